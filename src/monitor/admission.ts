@@ -102,7 +102,10 @@ export class Admission {
    * hello to all, which nobody answers, and has the later close. 4. Until its next heartbeat nobody would know it.
    */
   gone({ shutOut }: Peer, nowMs: number): void {
-    if (shutOut !== undefined) this.heard(shutOut, nowMs);
+    if (shutOut === undefined) return;
+    // It may have been challenged just before it was shut out, and its answer not let in.
+    this.#handshake.forget(shutOut);
+    this.heard(shutOut, nowMs);
   }
 
   /** An incarnation that is not up says that it ends: what of it is under way must not be taken for a newcomer. */

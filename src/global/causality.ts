@@ -19,14 +19,23 @@ interface Known {
 
 const NONE: Superseding = { supersedes: [], ended: undefined };
 
-/** What arbiters see standing, what is superseded under the name here, and what is to be taken over. */
+/**
+ * What arbiters see standing, what is superseded under the name here, what has ended here (an arbiter that has just joined may not
+ * know), and what is to be taken over.
+ */
 export function allOver(
   current: readonly Superseded[],
   known: readonly Superseded[],
+  ended: readonly EntryRef[],
   taken: readonly EntryRef[],
 ): readonly Superseded[] {
-  if (known.length + taken.length === 0) return current;
-  return [...current, ...known, ...taken.map(({ owner, id }) => ({ owner, id, how: "takenOver" as const }))];
+  if (known.length + ended.length + taken.length === 0) return current;
+  return [
+    ...current,
+    ...known,
+    ...ended.map(({ owner, id }) => ({ owner, id, how: "ended" as const })),
+    ...taken.map(({ owner, id }) => ({ owner, id, how: "takenOver" as const })),
+  ];
 }
 
 /** What a new registration of `self` supersedes: what its former entry did, and what is over since, each once. */

@@ -139,7 +139,8 @@ export class Owner {
     const takes = command.kind !== "register" || command.takeover;
     const { table } = this.#context;
     const taken: readonly EntryRef[] = takes ? table.visible(command.name) : [];
-    const over = allOver(end.current, table.supersededUnder(command.name), taken);
+    const ended = table.endedUnder(command.name);
+    const over = allOver(end.current, table.supersededUnder(command.name), ended, taken);
     const id = this.#begin(command.name, pid, meta, end.claim, over, former);
     this.#keepResolver(command.name, command.kind === "register" ? task.resolver : 0);
     this.#finish(task, { kind: "registered", id, position: id }, true);

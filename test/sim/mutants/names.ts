@@ -87,7 +87,7 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/owner.ts",
-        find: "const over = allOver(end.current, table.supersededUnder(command.name), taken);",
+        find: "const over = allOver(end.current, table.supersededUnder(command.name), ended, taken);",
         replace: "const over: readonly Superseded[] = [];",
       },
     ],

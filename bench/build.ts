@@ -1,5 +1,9 @@
+import { cpSync } from "node:fs";
 import { join } from "node:path";
 import { compile } from "../scripts/compile.ts";
+
+/** What the workers read besides their code. */
+const FILES = ["bench/erlang.escript"];
 
 /** The workers, compiled. */
 export interface Build extends Disposable {
@@ -12,6 +16,8 @@ export interface Build extends Disposable {
  */
 export function buildWorkers(): Build {
   const compiled = compile("bench");
+  for (const file of FILES)
+    cpSync(new URL(`../${file}`, import.meta.url), join(compiled.folder, file), { recursive: true });
   return {
     worker: join(compiled.folder, "bench", "worker.js"),
     [Symbol.dispose]: () => compiled[Symbol.dispose](),

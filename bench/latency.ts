@@ -9,5 +9,9 @@ export async function oneByOne(items: number, send: (item: number) => Promise<un
     await send(item);
     tookUs[item] = Number(process.hrtime.bigint() - began) / 1_000;
   }
+  return latenciesOf(tookUs);
+}
+
+export function latenciesOf(tookUs: Iterable<number>): Findings {
   return { figure: percentile(tookUs, 0.5), extras: { "p99, µs": percentile(tookUs, 0.99) } };
 }

@@ -23,13 +23,14 @@ export function writeReport(report: BenchReport): string {
 }
 
 function writeFigures({ startedAt, machine, quick, rows }: BenchReport): string {
-  const { cores, processor, system, node, natsServer, loadAverage } = machine;
+  const { cores, processor, system, node, natsServer, erlang, loadAverage } = machine;
+  const peer = erlang === null ? ". Erlang was left out: `erl` is not on the PATH" : `, Erlang/OTP ${erlang}`;
   const counts = rows.map((row) => row.rounds);
   const [least, most] = [Math.min(...counts), Math.max(...counts)];
   const rounds =
     most === 1 ? "One round" : `Medians of ${least === most ? most : `${least} to ${most}`} rounds`;
   return [
-    `${rounds} each, measured on ${startedAt.slice(0, 10)}: ${cores} cores (${processor}), ${system}, Node.js ${node}, nats-server ${natsServer}. Load average at the start: ${loadAverage.join(", ")}.`,
+    `${rounds} each, measured on ${startedAt.slice(0, 10)}: ${cores} cores (${processor}), ${system}, Node.js ${node}, nats-server ${natsServer}${peer}. Load average at the start: ${loadAverage.join(", ")}.`,
     ...(quick ? ["", "**A quick run:** it shows that the bench works, and judges nothing."] : []),
     "",
     ...tableOf(rows.flatMap((row) => linesOf(row, quick))),

@@ -1,5 +1,6 @@
 import { Arrivals, until } from "../arrivals.ts";
 import { type Benchmark, type Part, PLACES, type Place } from "../contest.ts";
+import { erlangCrowd } from "../erlang.ts";
 import { sendInWindows } from "../sending.ts";
 
 const MEMBERS = 1_000;
@@ -74,5 +75,6 @@ export const crowd: Benchmark = {
         };
       },
     },
+    ...erlangCrowd(MEMBERS, MESSAGE_BYTES),
   ],
 };

@@ -1,6 +1,7 @@
 import type { Process } from "../../src/index.ts";
 import { until } from "../arrivals.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";
+import { erlangRegister } from "../erlang.ts";
 import { fillNames } from "../filling.ts";
 import { oneByOne } from "../latency.ts";
 
@@ -66,6 +67,7 @@ function registerAmong(name: string, present: number): Benchmark {
     name,
     what: `one registration at a time, while the cluster has ${present === 0 ? "no other names" : `${present} names`}`,
     wanted: { ratio: 1.4 },
+    references: [plainRequest, ...(present === 0 ? erlangRegister : [])],
     ours: {
       name: "rollcall",
       does: "names.register() of a fresh name, one after the other",

@@ -1,4 +1,5 @@
 import type { Benchmark, Part, Place } from "../contest.ts";
+import { erlangMembers, erlangWhereis } from "../erlang.ts";
 import { fillNames } from "../filling.ts";
 
 const NAMES = 100_000;
@@ -87,6 +88,7 @@ export const whereis: Benchmark = {
         return reading((item) => (table.get(nameAt(item)) === undefined ? 0 : 1));
       },
     },
+    ...erlangWhereis,
   ],
 };
 
@@ -120,6 +122,7 @@ function membersOf(name: string, count: number): Benchmark {
           return reading(() => (table.get(GROUP)?.length === count ? 1 : 0));
         },
       },
+      ...erlangMembers(count),
     ],
   };
 }

@@ -33,6 +33,7 @@ function bench(rows: readonly Row[], quick: boolean): BenchReport {
     system: "Linux",
     node: "v20",
     natsServer: "2.10",
+    erlang: null,
     loadAverage: [0, 0, 0],
   };
   return { startedAt: "2026-01-02T03:04:05Z", machine, quick, rows };
@@ -64,6 +65,14 @@ describe("the report of a bench", () => {
     const report = reportOf([row], true);
     expect(report).not.toMatch(/reached|missed/);
     expect(report).toContain("it shows that the bench works, and judges nothing");
+  });
+
+  test("the report of a bench names the release of Erlang, or says that it was left out", () => {
+    const without = bench([row], false);
+    expect(writeReport(without)).toContain("Erlang was left out");
+    const report = writeReport({ ...without, machine: { ...without.machine, erlang: "25" } });
+    expect(report).toContain("Erlang/OTP 25");
+    expect(report).not.toContain("left out");
   });
 
   test("the figures of a bench take the place of earlier ones in a page, and of nothing else", () => {

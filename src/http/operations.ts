@@ -129,10 +129,13 @@ export class Operations {
 
   join(session: Session, scope: string, group: string, meta: unknown): void {
     const { groups } = this.scope(scope);
-    session.checkRoom();
     // Once is enough: a client that joins again after a doubt has not to leave twice.
-    if (groups.groupsOf(session.process).includes(group)) groups.update(group, session.process, () => meta);
-    else groups.join(group, session.process, { meta });
+    if (groups.count(group) > 0 && groups.groupsOf(session.process).includes(group)) {
+      groups.update(group, session.process, () => meta);
+      return;
+    }
+    session.takeRoom();
+    groups.join(group, session.process, { meta });
   }
 
   leave(session: Session, scope: string, group: string): void {
@@ -173,7 +176,7 @@ export class Operations {
   }
 
   monitor(session: Session, target: Target): string {
-    session.checkRoom();
+    session.takeRoom();
     const monitor = this.#options.node.monitor(this.#target(target));
     const id = session.monitorId();
     session.monitors.set(id, monitor);

@@ -55,6 +55,8 @@ export class Session {
   #lastCall = 0;
   #lastMonitor = 0;
   #asked = 0;
+  /** How many more things it may take before what it holds is counted again. */
+  #room = 0;
   /** Names that it is giving back, by key. */
   readonly #freeing = new Set<string>();
   readonly #readers = new Set<Reader>();
@@ -125,7 +127,7 @@ export class Session {
     // Whoever waits for an answer is there.
     const unkeep = this.keep();
     try {
-      this.checkRoom(this.#asked - 1);
+      this.takeRoom(this.#asked - 1);
       return await ask();
     } finally {
       this.#asked -= 1;
@@ -133,8 +135,18 @@ export class Session {
     }
   }
 
-  /** @throws LimitExceededError */
-  checkRoom(asked = this.#asked): void {
+  /**
+   * Takes room for one more thing to hold.
+   *
+   * @throws LimitExceededError
+   */
+  takeRoom(asked = this.#asked): void {
+    if (this.#room === 0) this.#room = this.#countRoom(asked);
+    this.#room -= 1;
+  }
+
+  /** Counting costs as much as it holds, so one count serves for as many requests. What others give it shows at the next count. */
+  #countRoom(asked: number): number {
     const { limits, scopes } = this.#options;
     let held = this.leases.size + this.monitors.size + asked;
     for (const { groups, names } of scopes)
@@ -145,6 +157,7 @@ export class Session {
         limits.holdings,
         "The session has too many names, memberships and monitors",
       );
+    return Math.min(limits.holdings - held, held + 1);
   }
 
   hold(scope: string, lease: Lease): void {

@@ -5,6 +5,7 @@ import type { StrictHolder, StrictNameEvent } from "../node/strict/types.ts";
 import type { Registration } from "../resolve/types.ts";
 import type { Feed, Row } from "./feed.ts";
 import { toJson } from "./json.ts";
+import { type Page, PagedMap, type PageQuery } from "./page.ts";
 
 /*
  * The tables that are watched, as the watches of the node tell them: kept beside the feeds, so that a snapshot and the changes
@@ -46,7 +47,7 @@ function tellAll(feed: Feed, tell: Tell, { event, key, told }: Story, story = ev
 }
 
 class Table<T> {
-  protected readonly byKey = new Map<string, TableRow<T>>();
+  protected readonly byKey = new PagedMap<TableRow<T>>();
   readonly #show: Shown<T>;
 
   constructor(show: Shown<T>) {
@@ -59,6 +60,10 @@ class Table<T> {
 
   rows(): Iterable<TableRow<T>> {
     return this.byKey.values();
+  }
+
+  page(query: PageQuery): Page<readonly [key: string, row: TableRow<T>]> {
+    return this.byKey.page(query);
   }
 
   protected put(key: string, value: T): void {
@@ -133,7 +138,7 @@ export class NamesTable extends Table<Registration> {
 }
 
 export class GroupsTable {
-  readonly #rows = new Map<string, Map<string, TableRow<Member>>>();
+  readonly #rows = new PagedMap<PagedMap<TableRow<Member>>>();
 
   get groups(): number {
     return this.#rows.size;
@@ -149,16 +154,27 @@ export class GroupsTable {
     for (const members of this.#rows.values()) yield* members.values();
   }
 
+  page(query: PageQuery): Page<readonly [group: string, members: { readonly size: number }]> {
+    return this.#rows.page(query);
+  }
+
+  pageOfMembers(group: string, query: PageQuery): Page<readonly [pid: string, row: TableRow<Member>]> {
+    return this.#rows.get(group)?.page(query) ?? { items: [] };
+  }
+
   apply(event: GroupEvent, feed: Feed, tell: Tell): void {
     if ("groups" in event) {
       this.#rows.clear();
-      for (const [group, members] of event.groups)
-        this.#rows.set(group, new Map(members.map((member) => [member.pid, rowOf(group, member)])));
+      for (const [group, members] of event.groups) {
+        const rows = new PagedMap<TableRow<Member>>();
+        for (const member of members) rows.set(member.pid, rowOf(group, member));
+        this.#rows.set(group, rows);
+      }
       feed.restart();
       return;
     }
     const { group, member } = event;
-    const members = this.#rows.get(group) ?? new Map<string, TableRow<Member>>();
+    const members = this.#rows.get(group) ?? new PagedMap<TableRow<Member>>();
     if (event.kind === "left") members.delete(member.pid);
     else members.set(member.pid, rowOf(group, member));
     if (members.size === 0) this.#rows.delete(group);

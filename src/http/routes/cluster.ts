@@ -1,8 +1,9 @@
 import type { OpenAPIHono } from "@hono/zod-openapi";
 import { z } from "@hono/zod-openapi";
+import { InvariantError } from "../../kernel/errors.ts";
+import { checkText } from "../../kernel/text.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
 import { endpoint, jsonBody } from "../endpoint.ts";
-import { pageOf } from "../page.ts";
 import * as schemas from "../schemas.ts";
 import { shownHolder, shownMember, shownNode, shownRegistration } from "../tables.ts";
 
@@ -176,10 +177,17 @@ export function addClusterRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePar
 }
 
 function addLists(app: OpenAPIHono<ServiceEnv>, { operations, watching }: ServiceParts): void {
+  const tablesOf = (scope: string) => {
+    // Throws for an unknown scope, and once the node has stopped: the tables then stay as they were.
+    operations.scope(scope).names.count();
+    const tables = watching.scope(scope);
+    if (tables === undefined) throw new InvariantError("every scope of the service is watched");
+    return tables;
+  };
   app.openapi(listNames, (c) => {
     const query = c.req.valid("query");
-    const { items, ...rest } = pageOf(operations.scope(query.scope).names.list(), ({ name }) => name, query);
-    return c.json({ items: items.map(shownRegistration), ...rest }, 200);
+    const { items, ...rest } = tablesOf(query.scope).namesTable.page(query);
+    return c.json({ items: items.map(([, { value }]) => shownRegistration(value)), ...rest }, 200);
   });
   app.openapi(whereis, (c) => {
     const { name } = c.req.valid("param");
@@ -187,10 +195,8 @@ function addLists(app: OpenAPIHono<ServiceEnv>, { operations, watching }: Servic
   });
   app.openapi(listStrict, (c) => {
     const query = c.req.valid("query");
-    operations.scope(query.scope);
-    const holders = watching.scope(query.scope)?.strictTable.rows() ?? [];
-    const { items, ...rest } = pageOf(holders, ({ key }) => key, query);
-    return c.json({ items: items.map(({ key, value }) => shownHolder(key, value)), ...rest }, 200);
+    const { items, ...rest } = tablesOf(query.scope).strictTable.page(query);
+    return c.json({ items: items.map(([key, { value }]) => shownHolder(key, value)), ...rest }, 200);
   });
   app.openapi(lookup, async (c) => {
     const { name } = c.req.valid("param");
@@ -199,15 +205,16 @@ function addLists(app: OpenAPIHono<ServiceEnv>, { operations, watching }: Servic
   });
   app.openapi(listGroups, (c) => {
     const query = c.req.valid("query");
-    const { groups } = operations.scope(query.scope);
-    const { items, ...rest } = pageOf(groups.list(), (group) => group, query);
-    return c.json({ items: items.map((group) => ({ group, members: groups.count(group) })), ...rest }, 200);
+    const { items, ...rest } = tablesOf(query.scope).groupsTable.page(query);
+    return c.json({ items: items.map(([group, { size }]) => ({ group, members: size })), ...rest }, 200);
   });
   app.openapi(listMembers, (c) => {
     const { group } = c.req.valid("param");
     const query = c.req.valid("query");
-    const members = operations.scope(query.scope).groups.members(group);
-    const { items, ...rest } = pageOf(members, ({ pid }) => pid, query);
-    return c.json({ items: items.map((member) => shownMember(group, member)), ...rest }, 200);
+    const { items, ...rest } = tablesOf(query.scope).groupsTable.pageOfMembers(
+      checkText(group, "group"),
+      query,
+    );
+    return c.json({ items: items.map(([, { value }]) => shownMember(group, value)), ...rest }, 200);
   });
 }

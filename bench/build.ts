@@ -3,11 +3,12 @@ import { join } from "node:path";
 import { compile } from "../scripts/compile.ts";
 
 /** What the workers read besides their code. */
-const FILES = ["bench/erlang.escript"];
+const FILES = ["bench/erlang.escript", "package.json", "src/http/page"];
 
 /** The workers, compiled. */
 export interface Build extends Disposable {
   readonly worker: string;
+  readonly growthWorker: string;
 }
 
 /**
@@ -20,6 +21,7 @@ export function buildWorkers(): Build {
     cpSync(new URL(`../${file}`, import.meta.url), join(compiled.folder, file), { recursive: true });
   return {
     worker: join(compiled.folder, "bench", "worker.js"),
+    growthWorker: join(compiled.folder, "bench", "growth", "worker.js"),
     [Symbol.dispose]: () => compiled[Symbol.dispose](),
   };
 }

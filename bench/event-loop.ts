@@ -32,7 +32,7 @@ function wallMs(): number {
   return Number(process.hrtime.bigint()) / 1e6;
 }
 
-function processorMs(): number {
+export function processorMs(): number {
   const { user, system } = process.cpuUsage();
   return (user + system) / 1_000;
 }

@@ -37,16 +37,19 @@ function writeFigures({ startedAt, machine, quick, rows }: BenchReport): string 
   ].join("\n");
 }
 
-/** Where a page has the figures: what is between these lines is replaced. */
-const BEGIN = "<!-- Written by `npm run bench -- --docs`. -->";
-const END = "<!-- End of what it writes. -->";
-
 /** @throws Error if the page has no place for figures */
 export function replaceFigures(page: string, report: BenchReport): string {
-  const begin = page.indexOf(BEGIN);
-  const end = page.indexOf(END, begin);
-  if (begin < 0 || end < 0) throw new Error(`the page needs these two lines: ${BEGIN} and ${END}`);
-  return `${page.slice(0, begin + BEGIN.length)}\n\n${writeFigures(report)}\n\n${page.slice(end)}`;
+  return replaceWritten(page, "bench", writeFigures(report));
+}
+
+/** Replaces what stands between the two lines that mark the part of an npm script in a page. */
+export function replaceWritten(page: string, script: string, text: string): string {
+  const first = `<!-- Written by \`npm run ${script} -- --docs\`. -->`;
+  const last = "<!-- End of what it writes. -->";
+  const begin = page.indexOf(first);
+  const end = page.indexOf(last, begin);
+  if (begin < 0 || end < 0) throw new Error(`the page needs these two lines: ${first} and ${last}`);
+  return `${page.slice(0, begin + first.length)}\n\n${text}\n\n${page.slice(end)}`;
 }
 
 function tableOf(lines: readonly Cells[]): readonly string[] {
@@ -137,7 +140,7 @@ function notesOf({ name, what, items, rounds, itemBytes, ours, references }: Row
 }
 
 /** Three digits that count, or all before the point. */
-function written(figure: number): string {
+export function written(figure: number): string {
   if (figure >= 100) return grouped(figure);
   if (Number.isInteger(figure)) return String(figure);
   return figure >= 10 ? figure.toFixed(1) : figure.toFixed(2);

@@ -3,7 +3,7 @@ import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 
 /** What the package holds of the docs: README and license come along with every package. */
-const INSTALLED = /^(docs\/[^/]+\.md|README\.md|SECURITY\.md|LICENSE)$/;
+const INSTALLED = /^(docs\/[^/]+\.(md|svg)|README\.md|SECURITY\.md|LICENSE)$/;
 
 const PAGES = [
   ...readdirSync("."),
@@ -55,7 +55,7 @@ test("every link between pages leads to a file, and to a heading if it names one
 
 test("the docs that are installed link to nothing that is not", () => {
   const { files } = JSON.parse(readFileSync("package.json", "utf8"));
-  expect(files).toEqual(expect.arrayContaining(["docs/*.md", "SECURITY.md"]));
+  expect(files).toEqual(expect.arrayContaining(["docs/*.md", "docs/*.svg", "SECURITY.md"]));
   const installed = LINKS.filter(({ page }) => /^docs\/[^/]+$/.test(page));
   expect(installed.length).toBeGreaterThan(50);
   expect(installed.filter(({ path }) => !INSTALLED.test(path))).toEqual([]);

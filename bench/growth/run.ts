@@ -1,0 +1,72 @@
+// `npm run bench:growth`: what one item costs among few and among many. See docs/scaling.md.
+import { execFile } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { cpus } from "node:os";
+import { dirname, join } from "node:path";
+import { parseArgs, promisify } from "node:util";
+import { buildWorkers } from "../build.ts";
+import { replaceWritten } from "../report.ts";
+import { drawPlot } from "./plot.ts";
+import { type Curve, writeTable } from "./report.ts";
+import type { GrowthOptions } from "./worker.ts";
+
+const PLOT = "growth.svg";
+
+const USAGE = `npm run bench:growth -- [options]
+
+  --to-limit WHAT   only names, members, groups or subscribers, and up to a million
+  --quick           few items: to see that it runs, not for figures
+  --docs FILE       puts the table into a Markdown file besides, and the plot beside it as ${PLOT}`;
+
+/** A garbage collection must neither go on into the time of the next step, nor shrink the heap by unused code. */
+const NODE_OPTIONS = [
+  "--expose-gc",
+  "--single-threaded-gc",
+  "--no-flush-bytecode",
+  "--max-old-space-size=4096",
+];
+
+try {
+  const {
+    help,
+    quick = false,
+    docs,
+    "to-limit": toLimit,
+  } = parseArgs({
+    options: {
+      help: { type: "boolean", short: "h" },
+      quick: { type: "boolean" },
+      docs: { type: "string" },
+      "to-limit": { type: "string" },
+    },
+  }).values;
+  if (help) console.log(USAGE);
+  else publish(await measure({ quick, toLimit }), docs);
+} catch (error) {
+  process.exitCode = 1;
+  console.error(error instanceof Error ? error.message : error);
+}
+
+async function measure(options: GrowthOptions): Promise<readonly Curve[]> {
+  using build = buildWorkers();
+  const running = promisify(execFile)(process.execPath, [
+    ...NODE_OPTIONS,
+    build.growthWorker,
+    JSON.stringify(options),
+  ]);
+  for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => running.child.kill());
+  const { stdout, stderr } = await running;
+  process.stderr.write(stderr);
+  return JSON.parse(stdout);
+}
+
+function publish(curves: readonly Curve[], docs: string | undefined): void {
+  if (curves.length === 0) throw new Error(`--to-limit names nothing that is measured.\n\n${USAGE}`);
+  const machine = `${cpus().length} cores (${cpus()[0]?.model}), Node.js ${process.version}`;
+  const table = `Processor time and memory per item, measured on ${new Date().toISOString().slice(0, 10)}: ${machine}.\n\n${writeTable(curves)}`;
+  console.log(table);
+  if (docs === undefined) return;
+  const text = `![Cost per item against the number of items](${PLOT})\n\n${table}`;
+  writeFileSync(docs, replaceWritten(readFileSync(docs, "utf8"), "bench:growth", text));
+  writeFileSync(join(dirname(docs), PLOT), drawPlot(curves));
+}

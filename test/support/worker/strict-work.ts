@@ -75,7 +75,9 @@ export class StrictWork {
   async #contend(name: string, random: Random): Promise<void> {
     while (!this.#isEnding) {
       let lease: Lease | undefined;
-      const process = this.#node.spawn((_message, { self }) => this.#write(name, lease, self));
+      const process = this.#node.spawn((calledMs, { self }) =>
+        this.#write(name, lease, self, Number(calledMs)),
+      );
       lease = await this.#register(name, process, random);
       if (lease === undefined) await pause(RETRY_MS * fraction(random));
       else {
@@ -94,7 +96,8 @@ export class StrictWork {
     const wait = fraction(random) < 0.9;
     const onLost = fraction(random) < 0.5 ? "exit" : "notify";
     const timeoutMs = wait ? TIMES.register : TIMES.atOnce;
-    this.#note(name, { kind: "asks", id, pid: process.pid, atMs: machineMs() });
+    const askedMs = machineMs();
+    this.#note(name, { kind: "asks", id, pid: process.pid, atMs: askedMs });
     try {
       const { signal } = this.#ending;
       const lease = await this.#node.strictNames.register(name, process, { wait, onLost, timeoutMs, signal });
@@ -103,7 +106,7 @@ export class StrictWork {
       lease.signal.addEventListener("abort", () => {
         this.#note(name, { kind: "aborted", token, isHeld: lease.isHeld(), atMs: machineMs() });
       });
-      this.#look(name, lease);
+      this.#look(name, lease, askedMs);
       return lease;
     } catch (error) {
       const atMs = machineMs();
@@ -134,7 +137,7 @@ export class StrictWork {
 
   async #callToWrite(lease: Lease): Promise<boolean> {
     try {
-      return await this.#node.call<boolean>(lease.pid, "write", { timeoutMs: TIMES.call });
+      return await this.#node.call<boolean>(lease.pid, machineMs(), { timeoutMs: TIMES.call });
     } catch {
       // It was ended, because it has lost the name.
       return false;
@@ -142,8 +145,8 @@ export class StrictWork {
   }
 
   /** In a handler: what a process does with what the name protects. */
-  async #write(name: string, lease: Lease | undefined, self: Process): Promise<boolean> {
-    if (lease === undefined || !this.#look(name, lease)) return false;
+  async #write(name: string, lease: Lease | undefined, self: Process, calledMs: number): Promise<boolean> {
+    if (lease === undefined || !this.#look(name, lease, calledMs)) return false;
     const token = Number(lease.token);
     const isTaken = await this.#witness.write(name, token);
     if (isTaken) return !self.signal.aborted;
@@ -151,14 +154,19 @@ export class StrictWork {
     return false;
   }
 
-  /** Tells what the lease says of itself now. */
-  #look(name: string, lease: Lease): boolean {
+  /**
+   * Tells what the lease says of itself now. `isHeld()` is about this moment. The signal is about the moment when the node last
+   * looked, before it ran this code: SIGSTOP may have come in between, and nothing can abort a signal in a process that stands still.
+   *
+   * @param sinceMs the node has looked since then
+   */
+  #look(name: string, lease: Lease, sinceMs: number): boolean {
     const token = Number(lease.token);
     const fromMs = machineMs();
     const { aborted } = lease.signal;
     const isHeld = lease.isHeld();
     const toMs = machineMs();
-    if (!aborted) this.#note(name, { kind: "held", by: "signal", token, fromMs, toMs });
+    if (!aborted) this.#note(name, { kind: "held", by: "signal", token, fromMs: sinceMs, toMs });
     if (isHeld) this.#note(name, { kind: "held", by: "isHeld", token, fromMs, toMs });
     return isHeld;
   }

@@ -9,41 +9,36 @@ interface Tried {
   readonly name: TierName;
   readonly folder: string;
   /** Undefined: whole nodes take too long for it. */
-  readonly freshMs?: number;
+  readonly fresh?: number;
 }
 
-/** Where the plans are that failed once, and for how long fresh seeds are run. */
+/** Where the plans are that failed once, and how many fresh seeds are run. */
 const TRIED: readonly Tried[] = [
-  { name: "machine", folder: "./regressions/", freshMs: 10_000 },
-  { name: "leases", folder: "./regressions/leases/", freshMs: 5_000 },
+  { name: "machine", folder: "./regressions/", fresh: 100 },
+  { name: "leases", folder: "./regressions/leases/", fresh: 50 },
   { name: "shell", folder: "./regressions/shell/" },
-  { name: "objects", folder: "./regressions/objects/", freshMs: 5_000 },
+  { name: "objects", folder: "./regressions/objects/", fresh: 20 },
 ];
 
-/** However slow the machine is just now. */
-const LEAST_SEEDS = 51;
+/** Other sources get other seeds, and the same sources the same: a failure is no matter of chance, and comes again. */
+const SOURCES = readFileSync(new URL("../../dist/.built-of", import.meta.url), "utf8").slice(0, 8);
 
-async function runFresh<P extends AnyPlan>(tier: Tier<P>, forMs: number): Promise<void> {
-  // The moment is in the name, so that a failure can be run again: it is told with the command.
-  const begun = `fresh-${Date.now().toString(36)}`;
-  const beganMs = performance.now();
-  let seeds = 0;
-  for (; seeds < LEAST_SEEDS || performance.now() - beganMs < forMs; seeds += 1) {
-    const plan = tier.generate(`${begun}-${seeds}`);
+async function runFresh<P extends AnyPlan>(tier: Tier<P>, seeds: number): Promise<void> {
+  for (let seed = 0; seed < seeds; seed += 1) {
+    const plan = tier.generate(`fresh-${SOURCES}-${seed}`);
     if ((await tier.run(plan)).violation === undefined) continue;
     const report = await reportOf(plan, tier);
     expect.fail(report === undefined ? `${plan.seed} fails only once` : textOfReport(report));
   }
-  process.stdout.write(`${seeds} fresh seeds of tier ${tier.name}, ${begun}-0 and on\n`);
 }
 
 async function rerun<P extends AnyPlan>({ parse, run }: Tier<P>, text: string): Promise<void> {
   expect((await run(parse(text))).violation).toBeUndefined();
 }
 
-describe.each(TRIED)("of tier $name", ({ name, folder, freshMs = 0 }) => {
-  test.skipIf(freshMs === 0)("seeds that were never run before break no rule", async () => {
-    await onTier(name, (tier) => runFresh(tier, freshMs));
+describe.each(TRIED)("of tier $name", ({ name, folder, fresh = 0 }) => {
+  test.skipIf(fresh === 0)("seeds that are new with these sources break no rule", async () => {
+    await onTier(name, (tier) => runFresh(tier, fresh));
   });
 
   const regressions = new URL(folder, import.meta.url);

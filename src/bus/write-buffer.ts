@@ -1,48 +1,54 @@
-const FIRST_BYTES = 4_096;
-/** A buffer that grew beyond this in a burst is not kept at that size. */
+/** Many small writes share one buffer of this size: to allocate one takes longer than to fill it. */
+const LEAST_BYTES = 16_384;
+/** A buffer that grew beyond this in a burst is not kept. */
 const KEPT_BYTES = 262_144;
 const CR = 13;
 const LF = 10;
 
 /** Gathers what goes into one socket in a turn, so that it leaves in one write. */
 export class WriteBuffer {
-  #buffer = Buffer.allocUnsafe(FIRST_BYTES);
-  #length = 0;
+  #buffer = Buffer.alloc(0);
+  /** What stands before this was taken, and is never written over: the socket may keep it for a while. */
+  #start = 0;
+  #end = 0;
 
   get length(): number {
-    return this.#length;
+    return this.#end - this.#start;
   }
 
   /** @param line latin1 */
   line(line: string): void {
     this.#reserve(line.length);
-    this.#length += this.#buffer.write(line, this.#length, "latin1");
+    this.#end += this.#buffer.write(line, this.#end, "latin1");
   }
 
   /** A payload, and the line end that follows it. */
   body(bytes: Uint8Array): void {
     this.#reserve(bytes.length + 2);
-    this.#buffer.set(bytes, this.#length);
-    this.#length += bytes.length;
-    this.#buffer[this.#length] = CR;
-    this.#buffer[this.#length + 1] = LF;
-    this.#length += 2;
+    this.#buffer.set(bytes, this.#end);
+    this.#end += bytes.length;
+    this.#buffer[this.#end] = CR;
+    this.#buffer[this.#end + 1] = LF;
+    this.#end += 2;
   }
 
-  /** What was gathered. The buffer goes with it, because the socket may keep it for a while. */
+  /** What was gathered. */
   take(): Buffer {
-    const taken = this.#buffer.subarray(0, this.#length);
-    const size = Math.min(KEPT_BYTES, Math.max(FIRST_BYTES, this.#length));
-    this.#buffer = Buffer.allocUnsafe(size);
-    this.#length = 0;
+    const taken = this.#buffer.subarray(this.#start, this.#end);
+    this.#start = this.#end;
+    if (this.#buffer.length > KEPT_BYTES) this.#moveTo(LEAST_BYTES);
     return taken;
   }
 
   #reserve(bytes: number): void {
-    const needed = this.#length + bytes;
-    if (needed <= this.#buffer.length) return;
-    const grown = Buffer.allocUnsafe(Math.max(needed, this.#buffer.length * 2));
-    this.#buffer.copy(grown, 0, 0, this.#length);
-    this.#buffer = grown;
+    if (this.#end + bytes > this.#buffer.length)
+      this.#moveTo(Math.max(LEAST_BYTES, 2 * (this.length + bytes)));
+  }
+
+  #moveTo(size: number): void {
+    const fresh = Buffer.allocUnsafe(size);
+    this.#end = this.#buffer.copy(fresh, 0, this.#start, this.#end);
+    this.#start = 0;
+    this.#buffer = fresh;
   }
 }

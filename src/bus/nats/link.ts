@@ -1,4 +1,4 @@
-import { createConnection, isIP, type Socket } from "node:net";
+import { createConnection, isIP, type OnReadOpts, type Socket } from "node:net";
 import { connect as connectTls, type TLSSocket } from "node:tls";
 import type { Authenticator, TlsOptions } from "nats";
 import { afterAwake } from "../../kernel/awake.ts";
@@ -41,6 +41,9 @@ interface Step {
 
 /** So much is sent at once, without waiting for the end of the turn. */
 const FULL_BYTES = 65_536;
+/** Reads fill a buffer of this size one after another, until too little is left of it. */
+const READ_BYTES = 65_536;
+const LEAST_READ_BYTES = 16_384;
 const PING = "PING\r\n";
 const HEADER_CODE = /^NATS\/1\.0\s+(\d{3})/;
 const NOBODY: LinkHandlers = { onMessage() {}, onInfo() {}, onRefusal() {}, onEnd() {} };
@@ -63,7 +66,10 @@ export class Link implements ServerSink {
 
   private constructor(plan: LinkPlan) {
     this.#plan = plan;
-    this.#socket = createConnection({ host: plan.address, port: plan.port });
+    const target = { host: plan.address, port: plan.port };
+    this.#socket = createConnection(
+      plan.tls === undefined ? { ...target, onread: this.#directly() } : target,
+    );
   }
 
   /**
@@ -236,13 +242,32 @@ export class Link implements ServerSink {
 
   #listen(): void {
     this.#watchEnd();
-    this.#socket.on("data", (chunk: Buffer) => {
-      try {
-        this.#reader.push(chunk);
-      } catch (error) {
-        this.#end(error instanceof Error ? error : new Error(String(error)));
-      }
-    });
+    this.#socket.on("data", (chunk: Buffer) => this.#read(chunk));
+  }
+
+  /** What is not encrypted is read past the socket's stream, which would allocate for each read as much as it could bring. */
+  #directly(): OnReadOpts {
+    let room = Buffer.alloc(0);
+    return {
+      buffer: () => {
+        if (room.length < LEAST_READ_BYTES) room = Buffer.allocUnsafe(READ_BYTES);
+        return room;
+      },
+      callback: (length) => {
+        const chunk = room.subarray(0, length);
+        room = room.subarray(length);
+        this.#read(chunk);
+        return true;
+      },
+    };
+  }
+
+  #read(chunk: Buffer): void {
+    try {
+      this.#reader.push(chunk);
+    } catch (error) {
+      this.#end(error instanceof Error ? error : new Error(String(error)));
+    }
   }
 
   #watchEnd(): void {

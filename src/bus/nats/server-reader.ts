@@ -20,6 +20,9 @@ const TAIL_BYTES = 2;
 const LF = 10;
 /** The longest line is INFO: it lists the members of a cluster of servers. */
 const LONGEST_LINE = 1_048_576;
+/** `MSG subject sid [reply] bytes`, and `HMSG subject sid [reply] headerBytes bytes`. */
+const MESSAGE_LINE = /^MSG ([^ ]+) ([^ ]+) (?:[^ ]* )?()(\d+)$/;
+const HEADERS_LINE = /^HMSG ([^ ]+) ([^ ]+) (?:[^ ]* )?(\d+) (\d+)$/;
 const ERROR_LINE = /^-ERR\s+'?(.*?)'?\s*$/i;
 const INFO_LINE = /^INFO\s+(.+?)\s*$/i;
 export const NOT_NATS = "this is not a NATS server";
@@ -107,11 +110,10 @@ export class ServerReader {
   }
 }
 
-/** `MSG subject sid [reply] bytes`, or `HMSG subject sid [reply] headerBytes bytes`. */
 function readAnnouncement(line: string): Announced {
-  const [verb, subject = "", sid = "", ...rest] = line.split(" ");
-  const bytes = Number(rest.at(-1));
-  const headerBytes = verb === "HMSG" ? Number(rest.at(-2)) : 0;
-  if (!Number.isSafeInteger(bytes) || !(headerBytes >= 0 && headerBytes <= bytes)) throw new Error(NOT_NATS);
+  const [, subject = "", sid = "", headers, all] = MESSAGE_LINE.exec(line) ?? HEADERS_LINE.exec(line) ?? [];
+  const bytes = Number(all);
+  const headerBytes = Number(headers);
+  if (!Number.isSafeInteger(bytes) || headerBytes > bytes) throw new Error(NOT_NATS);
   return { subject, sid, headerBytes, bytes };
 }

@@ -15,7 +15,11 @@ export function fieldsOf(request: LeaseRequest): readonly unknown[] {
       return [request.session, request.connection];
     case "acquire": {
       const items = request.items.map(({ claim, name, proposal, ticket, value }) => [
-        ...[name, claim, proposal, value, ticket ?? null],
+        name,
+        claim,
+        proposal,
+        value,
+        ticket ?? null,
       ]);
       return [request.session, request.connection, items];
     }

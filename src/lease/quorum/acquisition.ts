@@ -78,12 +78,13 @@ export class Acquisition extends Command {
     this.#tries += 1;
     const { claim, name, value, wait } = this.#options;
     const ticket = wait ? this.#ticket : undefined;
+    // Those who wait are in line anyway.
+    const oneFirst = !wait && this.#tries > 1;
     const ballot: Ballot = new Ballot({
       core,
       item: { name, claim, proposal: core.proposeToken(), value, ticket },
-      // Those who wait are in line anyway.
-      oneFirst: !wait && this.#tries > 1,
-      links: inOrderFor(name, links),
+      oneFirst,
+      links: oneFirst ? inOrderFor(name, links) : links,
       onWon: (won) => this.#won(ballot, won),
       onLost: () => this.#lost(ballot),
       onLate: (link, session) => this.port.held.answered({ name, claim }, link, session),

@@ -64,9 +64,14 @@ export class HeldNames {
 
   /** How long a name is held that these servers voted for; negative or 0: it is not. */
   leftMs(mask: number): number {
-    const times = this.#links.filter(({ bit }) => (mask & bit) !== 0).map((link) => link.leftMs);
-    times.sort((left, right) => right - left);
-    return times[this.#core.needed - 1] ?? Number.NEGATIVE_INFINITY;
+    // The longest time that a majority of them lasts. Without sorting: every step asks for it.
+    let longestMs = Number.NEGATIVE_INFINITY;
+    for (const { leftMs } of this.#links) {
+      let lasting = 0;
+      for (const link of this.#links) if ((mask & link.bit) !== 0 && link.leftMs >= leftMs) lasting += 1;
+      if (lasting >= this.#core.needed) longestMs = Math.max(longestMs, leftMs);
+    }
+    return longestMs;
   }
 
   leftMsOf(name: string, claim: number): number {
@@ -75,9 +80,9 @@ export class HeldNames {
   }
 
   /** @param asked servers that may still answer: they are not asked again meanwhile */
-  hold(held: Held, mask: number, asked: number): void {
-    const entry: Entry = { ...held, mask };
-    this.#byName.set(held.name, entry);
+  hold({ name, claim, token, value }: Held, mask: number, asked: number): void {
+    const entry: Entry = { name, claim, token, value, mask };
+    this.#byName.set(name, entry);
     this.#byMask.add(mask, entry);
     for (const link of this.#links) {
       if (((mask | asked) & link.bit) === 0) this.#missing[link.index]?.add(entry);
@@ -162,8 +167,8 @@ export class HeldNames {
   /** Takes out the names that are not held any more. */
   takeLost(): readonly Held[] {
     const lost: Held[] = [];
-    for (const [mask, entries] of [...this.#byMask.entries()]) {
-      if (this.leftMs(mask) <= 0) lost.push(...entries);
+    for (const [mask, entries] of this.#byMask.entries()) {
+      if (this.leftMs(mask) <= 0) for (const entry of entries) lost.push(entry);
     }
     for (const { name } of lost) this.drop(name);
     return lost;

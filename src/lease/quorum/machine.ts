@@ -118,7 +118,7 @@ export class QuorumMachine {
         this.#links[input.server]?.reply(input.id, input.reply);
         return;
       case "acquire":
-        this.#begin(new Acquisition(this.#port, { ...input, claim: this.#core.nextId() }));
+        this.#begin(new Acquisition(this.#port, { claim: this.#core.nextId(), ...input }));
         return;
       case "lookup":
         this.#begin(new Lookup(this.#port, input.command, input.name, input.timeoutMs));
@@ -192,10 +192,7 @@ export class QuorumMachine {
   }
 
   #release(command: number, claims: readonly { readonly name: string; readonly claim: number }[]): void {
-    const held = claims.flatMap(({ claim, name }) => {
-      const one = this.#held.get(name);
-      return one?.claim === claim ? [one] : [];
-    });
+    const held = claims.filter(({ claim, name }) => this.#held.get(name)?.claim === claim);
     let open = held.length;
     let isOver = false;
     const finish = (): void => {
@@ -215,7 +212,7 @@ export class QuorumMachine {
   }
 
   /** @param onMajority called when a majority has no vote any more */
-  #free({ claim, name }: Held, onMajority: () => void): void {
+  #free({ claim, name }: Pick<Held, "claim" | "name">, onMajority: () => void): void {
     const turns = new Map<string, number>();
     const { needed } = this.#core;
     let gone = 0;

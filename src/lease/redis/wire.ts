@@ -20,7 +20,13 @@ export type Argument = string | number | Uint8Array;
  * @param configuration in full, for the first `recover` to store
  */
 export function argumentsOf(request: LeaseRequest, configuration: string): readonly Argument[] {
-  const given = fieldsOf(request).flat(2).map(asArgument);
+  const given: Argument[] = [];
+  // Not by `flat`, which takes longer than all the rest.
+  const add = (field: unknown): void => {
+    if (Array.isArray(field)) for (const part of field) add(part);
+    else given.push(asArgument(field));
+  };
+  add(fieldsOf(request));
   return request.kind === "recover" ? [...given, configuration] : given;
 }
 
@@ -136,7 +142,7 @@ function list(value: unknown): readonly unknown[] {
 
 function text(value: unknown): string {
   if (typeof value === "string") return value;
-  if (value instanceof Uint8Array) return Buffer.from(value).toString();
+  if (value instanceof Uint8Array) return (Buffer.isBuffer(value) ? value : Buffer.from(value)).toString();
   throw new MalformedError(`an answer of the lease script that is ${typeof value} where it has a text`);
 }
 

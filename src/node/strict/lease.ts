@@ -32,12 +32,12 @@ export class HeldLease implements Lease {
   readonly #host: LeaseHost;
   #controller: AbortController | undefined;
   #ended = false;
-  /** Why the signal is aborted. */
-  #reason: unknown;
+  /** Why the signal is aborted. Made only if somebody has the signal: an error with its stack is a large part of a release. */
+  #reason: (() => Error) | undefined;
   #released: Promise<void> | undefined;
 
-  constructor({ host, ...of }: HeldLeaseOptions) {
-    this.#host = host;
+  constructor(of: HeldLeaseOptions) {
+    this.#host = of.host;
     this.key = of.key;
     this.scope = of.scope;
     this.name = of.name;
@@ -50,7 +50,7 @@ export class HeldLease implements Lease {
   get signal(): AbortSignal {
     // Ten thousand names need no more signals than somebody looks at.
     this.#controller ??= new AbortController();
-    if (this.#reason !== undefined) this.#controller.abort(this.#reason);
+    this.#abort();
     return this.#controller.signal;
   }
 
@@ -81,8 +81,13 @@ export class HeldLease implements Lease {
   }
 
   /** Lets everyone know. Users' code runs here. */
-  announceEnd(reason: unknown): void {
+  announceEnd(reason: () => Error): void {
     this.#reason ??= reason;
-    this.#controller?.abort(this.#reason);
+    this.#abort();
+  }
+
+  #abort(): void {
+    if (this.#reason !== undefined && this.#controller?.signal.aborted === false)
+      this.#controller.abort(this.#reason());
   }
 }

@@ -323,9 +323,7 @@ export class Leases implements LeaseHost, CommandTable {
     }
     const { meta, name, onLost, process, scope } = asked.of;
     const { pid } = process;
-    const lease = new HeldLease({
-      ...{ host: this, key, scope, name, pid, claim, token: BigInt(token), onLost },
-    });
+    const lease = new HeldLease({ host: this, key, scope, name, pid, claim, token: BigInt(token), onLost });
     this.counts.granted += 1;
     this.#held.set(key, lease);
     this.#byPid.add(pid, lease);
@@ -415,7 +413,7 @@ export class Leases implements LeaseHost, CommandTable {
     const lost = this.#lost;
     this.#lost = [];
     log.warn({ names: lost.slice(0, 10).map(({ name }) => name), lost: lost.length }, "Leases were lost.");
-    for (const lease of lost) lease.announceEnd(new LeaseLostError(lease.name, lease.token));
+    for (const lease of lost) lease.announceEnd(() => new LeaseLostError(lease.name, lease.token));
     for (const { name, onLost, pid, scope } of lost) {
       const process = core.processes.find(pid);
       if (onLost === "exit") process?.exit({ kind: "leaseLost", name });
@@ -434,8 +432,7 @@ export class Leases implements LeaseHost, CommandTable {
     for (const lease of leases) this.#drop(lease);
     this.counts.released += leases.length;
     this.#driver.afterwards(() => {
-      const reason = new DOMException(why, "AbortError");
-      for (const lease of leases) lease.announceEnd(reason);
+      for (const lease of leases) lease.announceEnd(() => new DOMException(why, "AbortError"));
     });
     const command = this.#nextCommand();
     return new Promise((resolve) => {

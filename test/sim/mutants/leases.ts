@@ -32,8 +32,8 @@ export const LEASES: readonly Mutant[] = [
     edits: [
       {
         file: `${QUORUM}/held-names.ts`,
-        find: "this.#links.filter(({ bit }) => (mask & bit) !== 0).map(",
-        replace: "this.#links.map(",
+        find: "(mask & link.bit) !== 0 && link.leftMs >= leftMs",
+        replace: "link.leftMs >= leftMs",
       },
     ],
     by: [ONE_HOLDER],

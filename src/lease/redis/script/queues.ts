@@ -41,7 +41,7 @@ end
 
 local function first(name)
   while true do
-    local waiter = redis.call('ZRANGE', prefix .. 'queue:' .. name, 0, 0)[1]
+    local waiter = redis.call('ZRANGE', prefix .. 'queue:' .. name, '0', '0')[1]
     if not waiter or deadWaiters == 0 or isAlive(sessionOf(waiter)) then return waiter end
     deadWaiters = deadWaiters - 1
     leave(name, waiter)
@@ -101,7 +101,7 @@ end
 
 -- Anything that hangs on a session that has ended goes, a bounded lot at each request.
 local function clearAway()
-  local session = redis.call('ZRANGEBYSCORE', prefix .. 'sessions', '-inf', whole(now), 'LIMIT', 0, 1)[1]
+  local session = redis.call('ZRANGEBYSCORE', prefix .. 'sessions', '-inf', whole(now), 'LIMIT', '0', '1')[1]
   if not session then return end
   if isAlive(session) then
     -- The clock of the set is not the one that counts.

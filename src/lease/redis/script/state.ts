@@ -10,8 +10,10 @@ local stateKey = KEYS[1]
 local prefix = string.sub(stateKey, 1, -6) -- without "state"
 local kind, digest, ttl, guardMs, nonce = ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4]), ARGV[5]
 
+-- Integers are written several times as fast, where they have 64 bits.
+local wholeFormat = string.format('%d', 2 ^ 40) == '1099511627776' and '%d' or '%.0f'
 local function whole(number)
-  return string.format('%.0f', number)
+  return string.format(wholeFormat, number)
 end
 
 local time = redis.call('TIME')

@@ -72,14 +72,15 @@ export class AlarmSearch {
     for (const shards of [this.#seen, this.#failed])
       for (const shard of shards.keys()) if (!assigned.has(shard)) shards.delete(shard);
     const others = [...assigned].filter((shard) => !this.#failed.has(shard));
+    let now = this.#owner.clock.now();
     for (const shard of [...others, ...this.#failed]) {
-      if (signal.aborted) return;
-      const { monotonicMs, wallMs } = this.#owner.clock.now();
+      const { monotonicMs, wallMs } = now;
       const seen = this.#seen.get(shard);
       const owner = this.#owner.ownerOf(shard);
       // Who had it until now may have set others.
       const isFresh = seen !== undefined && seen.owner === owner && monotonicMs - seen.atMs < ALARMS_MS;
       if (isFresh) continue;
+      if (signal.aborted) return;
       // Before the store is asked: what is set meanwhile it may not tell.
       this.#seen.set(shard, { atMs: monotonicMs, owner });
       this.#failed.delete(shard);
@@ -92,6 +93,7 @@ export class AlarmSearch {
         this.#failed.add(shard);
         throw asked.failure;
       }
+      now = this.#owner.clock.now();
       const keys = asked.answer;
       if (keys.length > 0) this.#owner.wake(shard, keys);
       if (keys.length >= ALARMS_AT_ONCE) this.#seen.delete(shard);

@@ -5,7 +5,7 @@ import {
   NoSuchNameError,
   NoSuchProcessError,
 } from "../kernel/errors.ts";
-import { type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
+import { livesOn, type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { quote } from "../kernel/quote.ts";
 import type { Value } from "../kernel/value.ts";
 import type { NameContext } from "./context.ts";
@@ -90,7 +90,9 @@ export class LocalCommands {
     switch (command.kind) {
       case "register": {
         const { pid, meta, takeover, resolver } = command;
-        this.#start(request, nodeOfPid(pid), { kind: "register", name, pid, meta, takeover }, resolver);
+        const { self } = this.#context.node;
+        const owner = livesOn(pid, self) ? self : nodeOfPid(pid);
+        this.#start(request, owner, { kind: "register", name, pid, meta, takeover }, resolver);
         return;
       }
       case "updateName":
@@ -164,6 +166,7 @@ export class LocalCommands {
       pending.outcomeAtMs = this.#context.nowMs;
       this.#noteWrite(pending, outcome);
       this.#conclude(request, pending, outcome);
+      if (this.#pending.get(request) === pending) this.#waiting.set(request, pending);
     };
     if (owner === this.#context.node.self) {
       const task = this.#owner.execute(command, resolver, done);
@@ -188,7 +191,6 @@ export class LocalCommands {
   }
 
   #conclude(request: number, pending: Pending, outcome: Outcome): void {
-    this.#waiting.set(request, pending);
     const { command } = pending;
     switch (outcome.kind) {
       case "registered":

@@ -5,26 +5,23 @@ import { showMeta, type Value } from "../kernel/value.ts";
 import type { Contender, Registration } from "../resolve/types.ts";
 import type { NameEnd, NamePut, Successor, Superseded } from "./name-ops.ts";
 
-/** What few entries need. */
-interface Rarity {
-  readonly supersedes: readonly Superseded[];
-  /** Of what is over: the process that had it. */
+/** What an entry says. */
+interface EntryContent extends Successor {
+  readonly name: string;
+  readonly claim: number;
   readonly was: number;
-  /** Told by the former owner, ahead of the new owner's own word. */
   readonly provisional: boolean;
 }
 
-const ORDINARY: Rarity = { supersedes: [], was: 0, provisional: false };
+const NOTHING: readonly Superseded[] = [];
 
 /**
  * One node's entry for one name, as every node holds it. Never changed: a write puts another in its place. There may be a
- * million of them, so what most have in common is held once.
+ * million of them, so this has no room for what only an `EntryWithHistory` needs.
  */
 export class NameEntry {
   readonly name: string;
   readonly owner: NodeId;
-  /** With the owner, names the registration for ever: the number of the operation that began it. */
-  readonly id: number;
   /** The number of the operation that last wrote it. */
   readonly sequence: number;
   /** 0: over; kept for what it supersedes. */
@@ -33,24 +30,28 @@ export class NameEntry {
   readonly claim: number;
   readonly high: number;
   readonly low: number;
-  readonly rarity: Rarity;
 
-  constructor(
-    content: Omit<Successor, "supersedes"> & Rarity & { readonly name: string; readonly claim: number },
-  ) {
-    const { supersedes, was, provisional } = content;
+  protected constructor(content: EntryContent) {
     const { high, low } = packStamp(content.stamp);
     this.name = content.name;
     this.owner = content.owner;
-    this.id = content.id;
     this.sequence = content.sequence;
     this.serial = content.serial;
     this.meta = content.meta;
     this.claim = content.claim;
     this.high = high;
     this.low = low;
-    const isOrdinary = supersedes.length === 0 && was === 0 && !provisional;
-    this.rarity = isOrdinary ? ORDINARY : { supersedes, was, provisional };
+  }
+
+  static of(content: EntryContent): NameEntry {
+    const { id, sequence, supersedes, was, provisional } = content;
+    const isOrdinary = id === sequence && supersedes.length === 0 && was === 0 && !provisional;
+    return isOrdinary ? new NameEntry(content) : new EntryWithHistory(content);
+  }
+
+  /** With the owner, names the registration for ever: the number of the operation that began it. */
+  get id(): number {
+    return this.sequence;
   }
 
   get stamp(): Stamp {
@@ -58,22 +59,69 @@ export class NameEntry {
   }
 
   get supersedes(): readonly Superseded[] {
-    return this.rarity.supersedes;
+    return NOTHING;
   }
 
+  /** Of what is over: the process that had it. */
   get was(): number {
-    return this.rarity.was;
+    return 0;
   }
 
+  /** Told by the former owner, ahead of the new owner's own word. */
   get provisional(): boolean {
-    return this.rarity.provisional;
+    return false;
   }
 
   /** As its owner would write it again: what a snapshot is made of. `OwnVerdicts` has what was news then. */
   get operation(): NamePut {
     const { name, id, serial, meta, stamp, claim, supersedes, was } = this;
-    const news = { reason: undefined, settled: undefined, successor: undefined, ended: undefined };
-    return { kind: "namePut", name, id, serial, meta, stamp, claim, supersedes, ...news, was };
+    return {
+      kind: "namePut",
+      name,
+      id,
+      serial,
+      meta,
+      stamp,
+      claim,
+      supersedes,
+      reason: undefined,
+      settled: undefined,
+      successor: undefined,
+      ended: undefined,
+      was,
+    };
+  }
+}
+
+/** One that was written again, takes the place of others, or is over. */
+class EntryWithHistory extends NameEntry {
+  readonly #id: number;
+  readonly #supersedes: readonly Superseded[];
+  readonly #was: number;
+  readonly #provisional: boolean;
+
+  constructor(content: EntryContent) {
+    super(content);
+    this.#id = content.id;
+    this.#supersedes = content.supersedes.length === 0 ? NOTHING : content.supersedes;
+    this.#was = content.was;
+    this.#provisional = content.provisional;
+  }
+
+  override get id(): number {
+    return this.#id;
+  }
+
+  override get supersedes(): readonly Superseded[] {
+    return this.#supersedes;
+  }
+
+  override get was(): number {
+    return this.#was;
+  }
+
+  override get provisional(): boolean {
+    return this.#provisional;
   }
 }
 
@@ -164,9 +212,9 @@ export class OwnEntries {
 
   remove(entry: NameEntry): void {
     const entries = this.#bySerial.get(entry.serial);
-    if (entries instanceof Set) entries.delete(entry);
-    if (entries === entry || (entries instanceof Set && entries.size === 0))
-      this.#bySerial.delete(entry.serial);
+    if (entries === entry) this.#bySerial.delete(entry.serial);
+    if (entries instanceof Set && entries.delete(entry) && entries.size === 1)
+      for (const only of entries) this.#bySerial.set(entry.serial, only);
     this.size -= 1;
     this.digest = (this.digest - hashNumber(entry.sequence)) >>> 0;
   }

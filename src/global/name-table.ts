@@ -274,10 +274,11 @@ export class NameTable {
     }
     const before = this.holder(entry.name);
     const former = this.entryOf(entry.owner, entry.name);
-    if (former !== undefined) table.entries.remove(former);
     if (entry.serial === 0) this.#recentEnds.note(entry.name, entry);
     else if (former !== undefined && former.id !== entry.id) this.#recentEnds.note(entry.name, former);
+    // In this order: a key that is deleted from a large Map again and again gets slow to find.
     table.entries.add(entry);
+    if (former !== undefined) table.entries.remove(former);
     this.#replaceProvisional(entry);
     this.#present(entry, former);
     this.#passed(entry);
@@ -346,7 +347,7 @@ export class NameTable {
     const former = expected.get(name);
     // Another log, which lags, tells of an earlier one.
     if (former !== undefined && former.sequence > successor.sequence) return;
-    const entry = new NameEntry({ name, ...successor, claim: 0, was: 0, provisional: true });
+    const entry = NameEntry.of({ name, ...successor, claim: 0, was: 0, provisional: true });
     expected.set(name, entry);
     this.#present(entry, former);
   }
@@ -462,7 +463,7 @@ function entryFrom(owner: NodeId, sequence: number, put: NamePut): NameEntry {
   const name = ownCopy(put.name);
   const id = put.id === 0 ? sequence : put.id;
   const provisional = false;
-  return new NameEntry({
+  return NameEntry.of({
     name,
     owner,
     id,

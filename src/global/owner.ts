@@ -353,7 +353,7 @@ export class Owner {
   /** Whether one more entry would be one too many. A name that has an entry here, live or over, takes no further one. */
   #isFullFor(name: string): boolean {
     const { limits, node, table } = this.#context;
-    return table.entryOf(node.self, name) === undefined && this.#namesHere() >= limits.namesPerNode;
+    return this.#namesHere() >= limits.namesPerNode && table.entryOf(node.self, name) === undefined;
   }
 
   #tombstoneOf(name: string): readonly Superseded[] {

@@ -5,25 +5,45 @@ import type { Group } from "./group.ts";
 import type { MemberPut } from "./group-ops.ts";
 import type { Member } from "./types.ts";
 
+/** Up to this many entries of a process stand in a plain array: a scan of so few is as fast as a Map, and a Map takes 200 bytes empty. */
+const FEW = 8;
+
+/** What members that join one after another mostly have in common. They share one of these. */
+interface Terms {
+  readonly owner: Owner;
+  readonly meta: Value;
+  readonly joins: number;
+}
+
 /**
  * One process in one group. There may be a million of these, so an entry holds the numbers that a pid is made of, not the
- * pid, and the list of a process's entries runs through the entries themselves. What it says never changes: a write puts another
- * in its place, so a snapshot may hold on to it.
+ * pid, and the list of a large group's members runs through the entries themselves. What it says never changes: a write puts
+ * another in its place, so a snapshot may hold on to it.
  */
 export class Entry {
-  /** The entry of the same process made after this one. */
-  newer: Entry | undefined = undefined;
-  older: Entry | undefined = undefined;
+  /** Its neighbours among the members of the same group and node. They belong to `Group`. */
+  previous: Entry | undefined = undefined;
+  next: Entry | undefined = undefined;
 
   constructor(
     readonly group: Group,
-    readonly owner: Owner,
     readonly serial: number,
     /** The number of the owner's operation that last wrote it. */
     readonly sequence: number,
-    readonly meta: Value,
-    readonly joins: number,
+    private readonly terms: Terms,
   ) {}
+
+  get owner(): Owner {
+    return this.terms.owner;
+  }
+
+  get meta(): Value {
+    return this.terms.meta;
+  }
+
+  get joins(): number {
+    return this.terms.joins;
+  }
 
   /** As its owner would write it again: what a snapshot is made of. */
   get operation(): MemberPut {
@@ -38,17 +58,20 @@ export class Entry {
   }
 }
 
+/** The entries of one process, in the order of joining. Most have one, and one that stands for subscribers may have a million. */
+type Memberships = Entry | readonly Entry[] | Map<string, Entry>;
+
 /** All that is known of one node's members. */
 export class Owner {
-  /** The newest entry of each process. */
-  readonly #newest = new Map<number, Entry>();
+  readonly #bySerial = new Map<number, Memberships>();
   #digest = 0;
-  #latestMeta = Value.undefined;
+  readonly #plain: Terms = { owner: this, meta: Value.undefined, joins: 1 };
+  #latest = this.#plain;
 
   constructor(readonly id: NodeId) {}
 
   get isEmpty(): boolean {
-    return this.#newest.size === 0;
+    return this.#bySerial.size === 0;
   }
 
   /**
@@ -59,53 +82,74 @@ export class Owner {
     return this.#digest;
   }
 
+  find(group: string, serial: number): Entry | undefined {
+    const held = this.#bySerial.get(serial);
+    if (held === undefined) return undefined;
+    return held instanceof Map ? held.get(group) : listOf(held).find((entry) => entry.group.name === group);
+  }
+
   add(entry: Entry): void {
-    const older = this.#newest.get(entry.serial);
-    if (older !== undefined) {
-      entry.older = older;
-      older.newer = entry;
-    }
-    this.#newest.set(entry.serial, entry);
+    const held = this.#bySerial.get(entry.serial);
+    if (held === undefined) this.#bySerial.set(entry.serial, entry);
+    else if (held instanceof Map) held.set(entry.group.name, entry);
+    else this.#keep(entry.serial, listOf(held).concat(entry));
     this.#digest = (this.#digest + hashNumber(entry.sequence)) >>> 0;
   }
 
   remove(entry: Entry): void {
-    const { newer, older } = entry;
-    if (older !== undefined) older.newer = newer;
-    if (newer !== undefined) newer.older = older;
-    else if (older !== undefined) this.#newest.set(entry.serial, older);
-    else this.#newest.delete(entry.serial);
-    entry.newer = undefined;
-    entry.older = undefined;
+    const held = this.#bySerial.get(entry.serial);
+    if (held instanceof Map && held.size > 1) held.delete(entry.group.name);
+    else
+      this.#keep(
+        entry.serial,
+        listOf(held).filter((other) => other !== entry),
+      );
     this.#digest = (this.#digest - hashNumber(entry.sequence)) >>> 0;
   }
 
-  /**
-   * Most members have no metadata, and those that join one after another often have the same. They share one value, instead of
-   * each holding the bytes that came for it.
-   */
-  shared(meta: Value): Value {
-    if (meta === Value.undefined) return meta;
-    for (const known of [Value.undefined, this.#latestMeta]) {
-      if (known.bytes.length === meta.bytes.length && Buffer.compare(known.bytes, meta.bytes) === 0)
-        return known;
-    }
-    this.#latestMeta = meta;
-    return meta;
+  /** The same member, written again. In place: a key that is deleted from a large Map again and again gets slow to find. */
+  replace(before: Entry, after: Entry): void {
+    const held = this.#bySerial.get(after.serial);
+    if (held instanceof Map) held.set(after.group.name, after);
+    else
+      this.#keep(
+        after.serial,
+        listOf(held).map((entry) => (entry === before ? after : entry)),
+      );
+    this.#digest = (this.#digest - hashNumber(before.sequence) + hashNumber(after.sequence)) >>> 0;
   }
 
+  /** For an entry that is about to be made. */
+  termsOf({ meta, joins }: MemberPut): Terms {
+    if (meta === Value.undefined && joins === 1) return this.#plain;
+    const isSame = this.#latest.joins === joins && Buffer.compare(this.#latest.meta.bytes, meta.bytes) === 0;
+    if (!isSame) this.#latest = { owner: this, meta, joins };
+    return this.#latest;
+  }
+
+  /** The newest first. */
   entriesOf(serial: number): Entry[] {
-    const entries: Entry[] = [];
-    for (let entry = this.#newest.get(serial); entry !== undefined; entry = entry.older) entries.push(entry);
-    return entries;
+    return listOf(this.#bySerial.get(serial)).toReversed();
   }
 
   entries(): Entry[] {
     const entries: Entry[] = [];
-    for (const newest of this.#newest.values()) {
-      for (let entry: Entry | undefined = newest; entry !== undefined; entry = entry.older)
-        entries.push(entry);
+    for (const held of this.#bySerial.values()) {
+      if (held instanceof Entry) entries.push(held);
+      else for (const entry of listOf(held).toReversed()) entries.push(entry);
     }
     return entries;
   }
+
+  #keep(serial: number, entries: readonly Entry[]): void {
+    const [first] = entries;
+    if (first === undefined) this.#bySerial.delete(serial);
+    else if (entries.length <= FEW) this.#bySerial.set(serial, entries.length === 1 ? first : entries);
+    else this.#bySerial.set(serial, new Map(entries.map((entry) => [entry.group.name, entry])));
+  }
+}
+
+function listOf(held: Memberships | undefined): readonly Entry[] {
+  if (held instanceof Map) return [...held.values()];
+  return held instanceof Entry ? [held] : (held ?? []);
 }

@@ -6,7 +6,7 @@ import type { Written } from "../replication/messages.ts";
 import { Entry, Owner } from "./entry.ts";
 import { Group } from "./group.ts";
 import type { GroupOperation, MemberDrop, MemberPut } from "./group-ops.ts";
-import { MemberLists } from "./member-lists.ts";
+import { type MemberList, MemberLists } from "./member-lists.ts";
 import type { GroupEvent, Member } from "./types.ts";
 
 const NONE: readonly GroupEvent[] = Object.freeze([]);
@@ -28,7 +28,10 @@ export class GroupTable {
   readonly #self: NodeId;
   readonly #groups = new Map<string, Group>();
   readonly #owners = new Map<NodeId, Owner>();
-  readonly #lists = new MemberLists();
+  readonly #lists = new MemberLists((group) => toMembers(this.#groups.get(group)?.entries() ?? []));
+  readonly #localLists = new MemberLists((group) =>
+    toMembers(this.#groups.get(group)?.entriesOn(this.#self) ?? []),
+  );
   #memberCount = 0;
 
   constructor(self: NodeId) {
@@ -136,17 +139,23 @@ export class GroupTable {
   }
 
   members(group: string): readonly Member[] {
-    const known = this.#lists.get(group);
-    if (known !== undefined) return known;
-    const found = this.#groups.get(group);
-    if (found === undefined) return [];
-    const members = toMembers(found.entries());
-    this.#lists.add(found.name, members);
-    return members;
+    return this.#lists.of(group).copy();
+  }
+
+  memberList(group: string): MemberList {
+    return this.#lists.of(group);
   }
 
   localMembers(group: string): readonly Member[] {
-    return toMembers(this.#groups.get(group)?.entriesOn(this.#self) ?? []);
+    return this.#localLists.of(group).copy();
+  }
+
+  localList(group: string): MemberList {
+    return this.#localLists.of(group);
+  }
+
+  member(group: string, pid: Pid): Member | undefined {
+    return this.#find(nodeOfPid(pid), group, serialOfPid(pid))?.toMember();
   }
 
   list(): readonly string[] {
@@ -185,17 +194,21 @@ export class GroupTable {
     return groups;
   }
 
+  #changed(group: string, node: NodeId): void {
+    this.#lists.forget(group);
+    if (node === this.#self) this.#localLists.forget(group);
+  }
+
   #newEvents(): GroupEvent[] | undefined {
     return this.watched ? [] : undefined;
   }
 
   #find(node: NodeId, group: string, serial: number): Entry | undefined {
-    const owner = this.#owners.get(node);
-    return owner === undefined ? undefined : this.#groups.get(group)?.find(owner, serial);
+    return this.#owners.get(node)?.find(group, serial);
   }
 
   #put(node: NodeId, sequence: number, operation: MemberPut, events: GroupEvent[] | undefined): void {
-    this.#lists.forget(operation.group);
+    this.#changed(operation.group, node);
     const entry = this.#find(node, operation.group, operation.serial);
     if (entry === undefined) {
       const added = this.#add(node, sequence, operation);
@@ -205,9 +218,8 @@ export class GroupTable {
     const changed =
       events !== undefined && (entry.joins !== operation.joins || !entry.meta.equals(operation.meta));
     const { group, owner, serial } = entry;
-    const after = new Entry(group, owner, serial, sequence, owner.shared(operation.meta), operation.joins);
-    owner.remove(entry);
-    owner.add(after);
+    const after = new Entry(group, serial, sequence, owner.termsOf(operation));
+    owner.replace(entry, after);
     group.replace(entry, after);
     if (changed) events.push({ kind: "updated", group: operation.group, member: after.toMember() });
   }
@@ -224,14 +236,7 @@ export class GroupTable {
       group = new Group(name);
       this.#groups.set(name, group);
     }
-    const entry = new Entry(
-      group,
-      owner,
-      operation.serial,
-      sequence,
-      owner.shared(operation.meta),
-      operation.joins,
-    );
+    const entry = new Entry(group, operation.serial, sequence, owner.termsOf(operation));
     owner.add(entry);
     group.add(entry);
     this.#memberCount += 1;
@@ -240,7 +245,7 @@ export class GroupTable {
 
   #remove(entry: Entry, reason: LeaveReason, events: GroupEvent[] | undefined): void {
     const { group, owner } = entry;
-    this.#lists.forget(group.name);
+    this.#changed(group.name, owner.id);
     group.remove(entry);
     if (group.size === 0) this.#groups.delete(group.name);
     owner.remove(entry);
@@ -263,7 +268,8 @@ export class GroupTable {
 }
 
 /** How often each process stands in the list, by serial. */
-function tally(pids: readonly Pid[]): ReadonlyMap<number, number> {
+function tally(pids: readonly Pid[]): Iterable<readonly [serial: number, times: number]> {
+  if (pids.length === 1) return [[serialOfPid(pids[0] as Pid), 1]];
   const times = new Map<number, number>();
   for (const pid of pids) {
     const serial = serialOfPid(pid);

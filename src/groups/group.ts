@@ -1,12 +1,12 @@
 import type { NodeId } from "../kernel/ids.ts";
-import type { Entry, Owner } from "./entry.ts";
+import type { Entry } from "./entry.ts";
 
-/** Up to this many members stand in a plain array: a scan of so few is as fast as a Map, and a Map takes 200 bytes empty. */
+/** Up to this many members stand in a plain array: to go over so few takes no time, and a Map takes 200 bytes empty. */
 const FEW = 8;
 
 /**
  * One group's members. Most groups are small and a few are huge, so there are two ways to keep them: an array, and, once
- * there are more than a few, a Map by node and serial, in which every change costs the same however many there are.
+ * there are more than a few, a linked list for each node, in which every change costs the same however many there are.
  */
 export class Group {
   #members: readonly Entry[] | Crowd = [];
@@ -15,11 +15,6 @@ export class Group {
 
   get size(): number {
     return this.#members instanceof Crowd ? this.#members.size : this.#members.length;
-  }
-
-  find(owner: Owner, serial: number): Entry | undefined {
-    if (this.#members instanceof Crowd) return this.#members.find(owner.id, serial);
-    return this.#members.find((entry) => entry.serial === serial && entry.owner === owner);
   }
 
   add(entry: Entry): void {
@@ -31,7 +26,7 @@ export class Group {
 
   /** The same member, written again. */
   replace(before: Entry, after: Entry): void {
-    if (this.#members instanceof Crowd) this.#members.replace(after);
+    if (this.#members instanceof Crowd) this.#members.replace(before, after);
     else this.#members = this.#members.map((entry) => (entry === before ? after : entry));
   }
 
@@ -51,79 +46,96 @@ export class Group {
   }
 
   countOn(node: NodeId): number {
-    if (this.#members instanceof Crowd) return this.#members.counts.get(node) ?? 0;
+    if (this.#members instanceof Crowd) return this.#members.countOn(node);
     return this.#members.reduce((count, entry) => (entry.owner.id === node ? count + 1 : count), 0);
   }
 
-  /** The nodes that have members, each with how many. To be read before the next change: it may be the living one. */
+  /** The nodes that have members, each with how many. */
   counts(): ReadonlyMap<NodeId, number> {
-    if (this.#members instanceof Crowd) return this.#members.counts;
+    if (this.#members instanceof Crowd) return this.#members.counts();
     const counts = new Map<NodeId, number>();
     for (const entry of this.#members) counts.set(entry.owner.id, (counts.get(entry.owner.id) ?? 0) + 1);
     return counts;
   }
 }
 
-/** A node that has only one member in the group, as in "one worker on each node", needs no Map of its own. */
-type OnNode = Entry | Map<number, Entry>;
+/** The members of one node, in the order of joining. */
+interface OnNode {
+  first: Entry | undefined;
+  last: Entry | undefined;
+  size: number;
+}
 
 class Crowd {
   readonly #byNode = new Map<NodeId, OnNode>();
-  /** Kept up to date at each change, because every publish reads it. */
-  readonly counts = new Map<NodeId, number>();
   size = 0;
 
   constructor(entries: readonly Entry[]) {
     for (const entry of entries) this.add(entry);
   }
 
-  find(node: NodeId, serial: number): Entry | undefined {
-    const there = this.#byNode.get(node);
-    if (there instanceof Map) return there.get(serial);
-    return there?.serial === serial ? there : undefined;
-  }
-
   add(entry: Entry): void {
-    const node = entry.owner.id;
-    const there = this.#byNode.get(node);
-    if (there instanceof Map) there.set(entry.serial, entry);
-    else if (there === undefined) this.#byNode.set(node, entry);
-    else this.#byNode.set(node, new Map([there, entry].map((each) => [each.serial, each])));
-    this.counts.set(node, (this.counts.get(node) ?? 0) + 1);
+    const there = this.#listFor(entry);
+    link(there, there.last, entry);
+    there.last = entry;
+    there.size += 1;
     this.size += 1;
   }
 
-  replace(entry: Entry): void {
-    const node = entry.owner.id;
-    const there = this.#byNode.get(node);
-    if (there instanceof Map) there.set(entry.serial, entry);
-    else this.#byNode.set(node, entry);
+  replace(before: Entry, after: Entry): void {
+    const there = this.#listFor(before);
+    link(there, before.previous, after);
+    link(there, after, before.next);
+    unlink(before);
   }
 
   remove(entry: Entry): void {
-    const node = entry.owner.id;
-    const there = this.#byNode.get(node);
-    if (there instanceof Map) there.delete(entry.serial);
-    const left = (this.counts.get(node) ?? 0) - 1;
-    if (left > 0) {
-      this.counts.set(node, left);
-    } else {
-      this.#byNode.delete(node);
-      this.counts.delete(node);
-    }
+    const there = this.#listFor(entry);
+    link(there, entry.previous, entry.next);
+    unlink(entry);
+    there.size -= 1;
+    if (there.size === 0) this.#byNode.delete(entry.owner.id);
     this.size -= 1;
   }
 
-  on(node: NodeId): Iterable<Entry> {
-    const there = this.#byNode.get(node);
-    if (there instanceof Map) return there.values();
-    return there === undefined ? [] : [there];
+  countOn(node: NodeId): number {
+    return this.#byNode.get(node)?.size ?? 0;
+  }
+
+  counts(): ReadonlyMap<NodeId, number> {
+    const counts = new Map<NodeId, number>();
+    for (const [node, { size }] of this.#byNode) counts.set(node, size);
+    return counts;
+  }
+
+  *on(node: NodeId): IterableIterator<Entry> {
+    for (let entry = this.#byNode.get(node)?.first; entry !== undefined; entry = entry.next) yield entry;
   }
 
   *all(): IterableIterator<Entry> {
-    for (const there of this.#byNode.values()) {
-      if (there instanceof Map) yield* there.values();
-      else yield there;
-    }
+    for (const node of this.#byNode.keys()) yield* this.on(node);
   }
+
+  #listFor({ owner }: Entry): OnNode {
+    let there = this.#byNode.get(owner.id);
+    if (there === undefined) {
+      there = { first: undefined, last: undefined, size: 0 };
+      this.#byNode.set(owner.id, there);
+    }
+    return there;
+  }
+}
+
+/** Makes neighbours of two. Undefined stands for an end of the list. */
+function link(list: OnNode, left: Entry | undefined, right: Entry | undefined): void {
+  if (left === undefined) list.first = right;
+  else left.next = right;
+  if (right === undefined) list.last = left;
+  else right.previous = left;
+}
+
+/** A snapshot that holds on to an entry must not keep all that came after it. */
+function unlink(entry: Entry): void {
+  entry.previous = undefined;
+  entry.next = undefined;
 }

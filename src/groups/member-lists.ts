@@ -1,36 +1,72 @@
+import { ownCopy } from "../kernel/text.ts";
 import { showsPlainly } from "../kernel/value.ts";
 import type { Member } from "./types.ts";
 
-/** Members that stand in all kept lists together. Past that the lists are made anew. */
+/** Members that stand in all kept lists together, unless one alone has more. Past that the lists are made anew. */
 const MEMBERS_KEPT = 131_072;
+
+/** The members of one group at one moment. */
+export class MemberList {
+  /** Nobody may change these. */
+  readonly all: readonly Member[];
+  /** No metadata has to be decoded anew for each reader. */
+  readonly #isPlain: boolean;
+  #frozen: readonly Member[] | undefined;
+
+  constructor(members: readonly Member[]) {
+    this.all = members;
+    this.#isPlain = members.every(showsPlainly);
+  }
+
+  /** The same for all readers. */
+  get frozen(): readonly Member[] {
+    this.#frozen ??= Object.freeze(this.copy().map((member) => Object.freeze(member)));
+    return this.#frozen;
+  }
+
+  /** The reader's own objects, to change as it likes. */
+  copy(): Member[] {
+    if (this.#isPlain) return this.all.map(({ pid, meta, node, joins }) => ({ pid, meta, node, joins }));
+    return this.all.map(copyOfMember);
+  }
+}
+
+export function copyOfMember(member: Member): Member {
+  if (showsPlainly(member)) return { ...member };
+  return Object.defineProperties({}, Object.getOwnPropertyDescriptors(member)) as Member;
+}
 
 /** The members of groups as they were last asked for: most groups are read more often than they change. */
 export class MemberLists {
-  readonly #lists = new Map<string, readonly Member[]>();
+  readonly #read: (group: string) => readonly Member[];
+  readonly #lists = new Map<string, MemberList>();
   #members = 0;
 
-  /** The reader's own objects, to change as it likes. */
-  get(group: string): Member[] | undefined {
-    return this.#lists.get(group)?.map(({ pid, meta, node, joins }) => ({ pid, meta, node, joins }));
+  constructor(read: (group: string) => readonly Member[]) {
+    this.#read = read;
   }
 
-  add(group: string, members: readonly Member[]): void {
-    if (members.length > MEMBERS_KEPT || !members.every(showsPlainly)) return;
-    if (this.#members + members.length > MEMBERS_KEPT) {
-      this.#lists.clear();
-      this.#members = 0;
-    }
-    this.#lists.set(
-      group,
-      members.map((member) => ({ ...member })),
-    );
-    this.#members += members.length;
+  of(group: string): MemberList {
+    return this.#lists.get(group) ?? this.#add(group);
   }
 
   /** Something about the group has changed. */
   forget(group: string): void {
     if (this.#members === 0) return;
-    this.#members -= this.#lists.get(group)?.length ?? 0;
+    this.#members -= this.#lists.get(group)?.all.length ?? 0;
     this.#lists.delete(group);
+  }
+
+  #add(group: string): MemberList {
+    const list = new MemberList(this.#read(group));
+    const { length } = list.all;
+    if (length === 0) return list;
+    if (this.#members + length > MEMBERS_KEPT) {
+      this.#lists.clear();
+      this.#members = 0;
+    }
+    this.#lists.set(ownCopy(group), list);
+    this.#members += length;
+    return list;
   }
 }

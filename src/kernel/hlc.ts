@@ -1,3 +1,4 @@
+import { base36Digit, readBase36 } from "./base36.ts";
 import type { Now } from "./clock.ts";
 import type { Brand } from "./ids.ts";
 
@@ -33,36 +34,40 @@ export interface PackedStamp {
 }
 
 export function packStamp(stamp: Stamp): PackedStamp {
-  const wallMs = readDigits(stamp, 0, WALL_DIGITS);
-  const counter = readDigits(stamp, WALL_DIGITS, stamp.length);
+  const wallMs = readBase36(stamp, 0, WALL_DIGITS);
+  const counter = readBase36(stamp, WALL_DIGITS, stamp.length);
   return { high: Math.floor(wallMs / LOW_MS), low: (wallMs % LOW_MS) * LOW_COUNTER + counter };
 }
 
 export function unpackStamp({ high, low }: PackedStamp): Stamp {
   const wallMs = high * LOW_MS + Math.floor(low / LOW_COUNTER);
-  return (writeDigits(wallMs, WALL_DIGITS) + writeDigits(low % LOW_COUNTER, COUNTER_DIGITS)) as Stamp;
+  return writeStamp(wallMs, low % LOW_COUNTER);
 }
 
-/** As `Number.parseInt` would, in a fifth of the time: there are as many stamps as registrations. */
-function readDigits(text: string, start: number, end: number): number {
-  let value = 0;
-  for (let index = start; index < end; index += 1) {
-    const unit = text.charCodeAt(index);
-    value = value * 36 + unit - (unit < 0x61 ? 0x30 : 0x57);
-  }
-  return value;
-}
-
-function writeDigits(value: number, digits: number): string {
-  return value.toString(36).padStart(digits, "0");
+/** In one piece: a text that is put together of several has to be copied before it is read. */
+function writeStamp(wallMs: number, counter: number): Stamp {
+  const high = Math.floor(wallMs / 36 ** 4);
+  const low = wallMs - high * 36 ** 4;
+  return String.fromCharCode(
+    base36Digit(high, 4),
+    base36Digit(high, 3),
+    base36Digit(high, 2),
+    base36Digit(high, 1),
+    base36Digit(high, 0),
+    base36Digit(low, 3),
+    base36Digit(low, 2),
+    base36Digit(low, 1),
+    base36Digit(low, 0),
+    base36Digit(counter, 3),
+    base36Digit(counter, 2),
+    base36Digit(counter, 1),
+    base36Digit(counter, 0),
+  ) as Stamp;
 }
 
 export class HybridClock {
   #wallMs = 0;
   #counter = 0;
-  /** How the wall's part was last written, and for which. */
-  #writtenMs = -1;
-  #written = "";
 
   /** A stamp later than every one given out or observed before. */
   next(now: Now): Stamp {
@@ -73,14 +78,14 @@ export class HybridClock {
     } else {
       this.#bump();
     }
-    return this.#reading();
+    return writeStamp(this.#wallMs, this.#counter);
   }
 
   /** Moves past a stamp that came in. False, and ignored, when it is too far ahead to be believed. */
   observe(stamp: Stamp, now: Now): boolean {
-    const wallMs = readDigits(stamp, 0, WALL_DIGITS);
+    const wallMs = readBase36(stamp, 0, WALL_DIGITS);
     if (wallMs > now.wallMs + MAX_AHEAD_MS) return false;
-    const counter = readDigits(stamp, WALL_DIGITS, stamp.length);
+    const counter = readBase36(stamp, WALL_DIGITS, stamp.length);
     if (wallMs > this.#wallMs || (wallMs === this.#wallMs && counter > this.#counter)) {
       this.#wallMs = wallMs;
       this.#counter = counter;
@@ -93,13 +98,5 @@ export class HybridClock {
     if (this.#counter < COUNTER_END) return;
     this.#wallMs += 1;
     this.#counter = 0;
-  }
-
-  #reading(): Stamp {
-    if (this.#writtenMs !== this.#wallMs) {
-      this.#writtenMs = this.#wallMs;
-      this.#written = writeDigits(this.#wallMs, WALL_DIGITS);
-    }
-    return (this.#written + writeDigits(this.#counter, COUNTER_DIGITS)) as Stamp;
   }
 }

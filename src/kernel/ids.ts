@@ -1,3 +1,4 @@
+import { readBase36 } from "./base36.ts";
 import { InvalidArgumentError } from "./errors.ts";
 
 declare const brand: unique symbol;
@@ -12,15 +13,19 @@ export type NodeId = Brand<string, "NodeId">;
 export type Pid = Brand<string, "Pid">;
 
 /** Nodes are named like hosts, because the name stands in NATS subjects, where permissions can bind it. */
-const NODE_NAME = /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,126}[A-Za-z0-9_-])?$/;
+const NAME = "[A-Za-z0-9](?:[A-Za-z0-9._-]{0,126}[A-Za-z0-9_-])?";
 
 /** Nine base-36 digits of start time, then eight of chance: sorts by age, and never repeats. */
-const INCARNATION = /^[0-9a-z]{17}$/;
+const INCARNATION = "[0-9a-z]{17}";
 const TIME_DIGITS = 9;
 const CHANCE_DIGITS = 8;
 
 /** Serials count up from 1 on each node. */
-const SERIAL = /^[1-9a-z][0-9a-z]{0,10}$/;
+const SERIAL = "[1-9a-z][0-9a-z]{0,10}";
+
+const NODE_NAME = new RegExp(`^${NAME}$`);
+const NODE_ID = new RegExp(`^${NAME}@${INCARNATION}$`);
+const PID = new RegExp(`^${NAME}@${INCARNATION}/${SERIAL}$`);
 
 export function checkNodeName(name: unknown): string {
   if (typeof name === "string" && NODE_NAME.test(name)) return name;
@@ -43,9 +48,7 @@ export function makeNodeId(name: string, incarnation: string): NodeId {
 }
 
 export function isNodeId(value: unknown): value is NodeId {
-  if (typeof value !== "string") return false;
-  const at = value.lastIndexOf("@");
-  return at > 0 && INCARNATION.test(value.slice(at + 1)) && NODE_NAME.test(value.slice(0, at));
+  return typeof value === "string" && NODE_ID.test(value);
 }
 
 export function checkNodeId(value: unknown, path = "node"): NodeId {
@@ -66,9 +69,7 @@ export function makePid(node: NodeId, serial: number): Pid {
 }
 
 export function isPid(value: unknown): value is Pid {
-  if (typeof value !== "string") return false;
-  const slash = value.lastIndexOf("/");
-  return slash > 0 && SERIAL.test(value.slice(slash + 1)) && isNodeId(value.slice(0, slash));
+  return typeof value === "string" && PID.test(value);
 }
 
 export function checkPid(value: unknown, path = "pid"): Pid {
@@ -77,11 +78,17 @@ export function checkPid(value: unknown, path = "pid"): Pid {
 }
 
 export function nodeOfPid(pid: Pid): NodeId {
-  return pid.slice(0, pid.lastIndexOf("/")) as NodeId;
+  return pid.slice(0, pid.indexOf("/")) as NodeId;
+}
+
+/** As `nodeOfPid(pid) === node`, without making a text. */
+export function livesOn(pid: Pid, node: NodeId): boolean {
+  // Incarnations are all of one length, so no id begins with another.
+  return pid.startsWith(node);
 }
 
 export function serialOfPid(pid: Pid): number {
-  return Number.parseInt(pid.slice(pid.lastIndexOf("/") + 1), 36);
+  return readBase36(pid, pid.indexOf("/") + 1, pid.length);
 }
 
 /** Orders strings by UTF-16 code unit: the same on every machine, whatever its locale. */

@@ -25,19 +25,14 @@ export function pack(tree: unknown): Uint8Array {
  */
 export function unpack(bytes: Uint8Array): unknown {
   if (skipOne(bytes, 0) !== bytes.length) throw new MalformedError("bytes after the end of a value");
-  return unpackChecked(plainView(bytes), 0, bytes.length);
+  return unpackChecked(bytes)[0];
 }
 
 /** Decodes trees that stand one after another and fill `bytes`. Otherwise like `unpack`. */
 export function unpackAll(bytes: Uint8Array): unknown[] {
-  const source = plainView(bytes);
-  const trees: unknown[] = [];
-  for (let start = 0; start < source.length; ) {
-    const end = skipOne(source, start);
-    trees.push(unpackChecked(source, start, end));
-    start = end;
-  }
-  return trees;
+  if (bytes.length === 0) return [];
+  for (let start = 0; start < bytes.length; ) start = skipOne(bytes, start);
+  return unpackChecked(bytes);
 }
 
 /** Not the caller's object, on which the library would leave a property, and not a Buffer, of which the views would be Buffers. */
@@ -45,9 +40,9 @@ function plainView(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
-function unpackChecked(bytes: Uint8Array, start: number, end: number): unknown {
+function unpackChecked(bytes: Uint8Array): unknown[] {
   try {
-    return unpackr.unpack(bytes, { start, end });
+    return unpackr.unpackMultiple(plainView(bytes));
   } catch (error) {
     // Nesting deeper than the stack is what is left to fail.
     throw new MalformedError("a value that cannot be decoded", { cause: error });

@@ -1,10 +1,8 @@
 const FIXSTR = 0xa0;
 const STR_8 = 0xd9;
 const STR_16 = 0xda;
-const STR_32 = 0xdb;
 const BIN_8 = 0xc4;
 const BIN_16 = 0xc5;
-const BIN_32 = 0xc6;
 
 // Most messages are a text or an array of bytes. What is here writes and reads these in the same form as the general way, in a
 // fraction of its time.
@@ -15,7 +13,7 @@ export function packText(text: string): Uint8Array {
   const header = length < 32 ? 1 : headerBytes(length);
   const packed = Buffer.allocUnsafe(header + length);
   if (header === 1) packed[0] = FIXSTR + length;
-  else writeHeader(packed, header, length, STR_8, STR_16, STR_32);
+  else writeHeader(packed, header, length, STR_8);
   packed.write(text, header);
   return packed;
 }
@@ -24,7 +22,7 @@ export function packBytes(bytes: Uint8Array): Uint8Array {
   const { length } = bytes;
   const header = headerBytes(length);
   const packed = Buffer.allocUnsafe(header + length);
-  writeHeader(packed, header, length, BIN_8, BIN_16, BIN_32);
+  writeHeader(packed, header, length, BIN_8);
   packed.set(bytes, header);
   return packed;
 }
@@ -56,20 +54,9 @@ function headerBytes(length: number): number {
   return length < 0x100 ? 2 : length < 0x10000 ? 3 : 5;
 }
 
-function writeHeader(
-  packed: Buffer,
-  header: number,
-  length: number,
-  ...[for8, for16, for32]: readonly [number, number, number]
-): void {
-  if (header === 2) {
-    packed[0] = for8;
-    packed[1] = length;
-  } else if (header === 3) {
-    packed[0] = for16;
-    packed.writeUInt16BE(length, 1);
-  } else {
-    packed[0] = for32;
-    packed.writeUInt32BE(length, 1);
-  }
+/** @param for8 the token for a length of one byte: those for two and four follow it */
+function writeHeader(packed: Buffer, header: number, length: number, for8: number): void {
+  packed[0] = for8 + ((header - 1) >> 1);
+  if (header === 2) packed[1] = length;
+  else packed.writeUIntBE(length, 1, header - 1);
 }

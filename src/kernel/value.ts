@@ -79,11 +79,15 @@ export class Value {
     return new Value(bytes);
   }
 
+  /** As `fromBytes`, with bytes of its own. */
+  static copyOf(bytes: Uint8Array): Value {
+    // Most metadata is undefined, which nothing else begins like.
+    return bytes[0] === NOTHING[0] ? Value.undefined : new Value(new Uint8Array(bytes));
+  }
+
   /** The same value with bytes of its own, for tables: the others are views that hold on to a whole frame. */
   kept(): Value {
-    // Most metadata is undefined, which nothing else begins like.
-    if (this.bytes[0] === NOTHING[0]) return Value.undefined;
-    return new Value(new Uint8Array(this.bytes));
+    return Value.copyOf(this.bytes);
   }
 
   /**
@@ -174,8 +178,12 @@ export function showMeta<T extends { readonly meta: unknown }>(holder: T, meta: 
   }
   Object.defineProperty(holder, "meta", { get: () => meta.get(), enumerable: true, configurable: true });
   // Printed like any property, and not as "[Getter]".
-  Object.defineProperty(holder, inspect.custom, { value: () => ({ ...holder }), configurable: true });
+  Object.defineProperty(holder, inspect.custom, { value: plainCopy, configurable: true });
   return holder;
+}
+
+function plainCopy(this: object): object {
+  return { ...this };
 }
 
 /** Whether `showMeta` made it a property like any other: then a copy of the object is as good as another one. */

@@ -2,6 +2,7 @@ import type { ResolverOutcome } from "../global/clash-coordinator.ts";
 import type { NameEffect } from "../global/context.ts";
 import type { NameCommand } from "../global/local-commands.ts";
 import type { NameAnswer } from "../global/types.ts";
+import type { MemberList } from "../groups/member-lists.ts";
 import type { GroupEvent, Member } from "../groups/types.ts";
 import type { Now } from "../kernel/clock.ts";
 import type { RollcallError } from "../kernel/errors.ts";
@@ -150,7 +151,11 @@ export interface NameReader {
 /** The local copy of a scope's groups. */
 export interface GroupReader {
   members(group: string): readonly Member[];
+  /** The same list for as long as the group does not change. */
+  memberList(group: string): MemberList;
   localMembers(group: string): readonly Member[];
+  localList(group: string): MemberList;
+  member(group: string, pid: Pid): Member | undefined;
   list(): readonly string[];
   groupsOf(pid: Pid): readonly string[];
   count(group: string, node?: NodeId): number;

@@ -1,7 +1,7 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkPid, type Pid } from "../kernel/ids.ts";
 import { checkFunction, checkKeys, keysOf } from "../runtime/option-checks.ts";
-import type { ProcessSettings } from "../runtime/process.ts";
+import { LocalProcess, type ProcessSettings } from "../runtime/process.ts";
 import type { Handler, PidLike, SpawnOptions, WaitingOptions, WatchOptions } from "../runtime/types.ts";
 import type { StrictRegisterOptions } from "./strict/types.ts";
 import type {
@@ -17,6 +17,7 @@ import type {
 
 /** The pid of a process, or a pid itself. */
 export function toPid(value: PidLike | unknown, path = "pid"): Pid {
+  if (value instanceof LocalProcess) return value.pid;
   if (typeof value === "object" && value !== null && "pid" in value) return checkPid(value.pid, path);
   return checkPid(value, path);
 }

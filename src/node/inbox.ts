@@ -1,6 +1,5 @@
-import { type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
+import { livesOn, type NodeId, type Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
-import { Value } from "../kernel/value.ts";
 import type { ClusterMessage } from "../machine/protocol.ts";
 import { Deadline, type Deadlines } from "../runtime/deadlines.ts";
 import { PeerClocks } from "../runtime/peer-clocks.ts";
@@ -123,27 +122,32 @@ export class Inbox {
       return;
     }
     const read = prelude.kind === "group" ? readPayloadForMany : readPayload;
+    const receive = this.#receiverOf(prelude);
     while (reader.next()) {
       try {
-        this.#deliver(prelude, read(content, reader.start, reader.end));
+        receive(read(content, reader.start, reader.end));
       } catch (error) {
         this.#malformed(error);
       }
     }
   }
 
-  #deliver(prelude: Prelude, message: unknown): void {
+  /** What takes each message of a repeated segment. */
+  #receiverOf(prelude: Prelude): (message: unknown) => void {
     const { counts, processes } = this.#options.core;
     const { from } = prelude;
     if (prelude.kind === "send") {
       const strictKey = keyOfHolding(prelude.holding);
-      if (!processes.deliver(prelude.to, { message, from, reply: undefined, strictKey }))
-        counts.messages.undelivered += 1;
-      return;
+      return (message) => {
+        if (!processes.deliver(prelude.to, { message, from, reply: undefined, strictKey }))
+          counts.messages.undelivered += 1;
+      };
     }
     const scope = this.#options.scopes.get(prelude.scope);
-    if (scope === undefined) counts.messages.undelivered += 1;
-    else scope.groups.messaging.receive(prelude.group, message, from, prelude.except);
+    return (message) => {
+      if (scope === undefined) counts.messages.undelivered += 1;
+      else scope.groups.messaging.receive(prelude.group, message, from, prelude.except);
+    };
   }
 
   #takeMessage(node: NodeId, message: UserMessage): void {
@@ -175,7 +179,7 @@ export class Inbox {
     if (isImpostor(node, from)) throw new MalformedError(`a call of ${node} that claims to be from ${from}`);
     const atMs = clock.now().monotonicMs;
     const lateMs = sentAtMs === undefined ? 0 : this.#clocks.heard(node, sentAtMs, atMs);
-    const decoded = Value.fromBytes(payload).get();
+    const decoded = readPayload(payload, 0, payload.length);
     const arrived = { from: node, id: call, timeoutMs, atMs, lateMs: lateMs ?? 0 };
     const reply = new RemoteReply(this.#options.replies, arrived, this.#waitingOf(node));
     const isLate = lateMs === undefined || lateMs > LATE_MS;
@@ -197,7 +201,7 @@ export class Inbox {
     if (call === undefined) {
       counts.messages.lateReplies += 1;
     } else if (message.kind === "reply") {
-      call.resolve(Value.fromBytes(message.payload).get());
+      call.resolve(readPayload(message.payload, 0, message.payload.length));
     } else {
       const { cause, circle, mailbox, reason, trace } = message;
       const error = reason?.kind === "error" ? traced(reason.error, trace) : undefined;
@@ -236,7 +240,7 @@ function keyOfHolding(holding: ScopedName | undefined): string | undefined {
 
 /** A node speaks for its own processes only. */
 function isImpostor(node: NodeId, from: Pid | undefined): boolean {
-  return from !== undefined && nodeOfPid(from) !== node;
+  return from !== undefined && !livesOn(from, node);
 }
 
 /** What is kept for all strangers together. */

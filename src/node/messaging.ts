@@ -1,5 +1,5 @@
 import { NodeDownError, NoSuchNameError, NoSuchProcessError } from "../kernel/errors.ts";
-import { nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
+import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { Value } from "../kernel/value.ts";
 import type { PendingCall } from "../runtime/calls.ts";
 import { waiting } from "../runtime/option-checks.ts";
@@ -30,7 +30,7 @@ export class Messaging {
     this.#core = core;
     this.#strict = new StrictMessaging(core, leases, {
       deliver: (to, value, from, holding) => this.#deliver(to, value, from, holding),
-      call: (to, value, caller, wait, holding) => this.#call(to, value, caller, wait, holding),
+      call: async (to, value, caller, wait, holding) => this.#call(to, value, caller, wait, holding),
     });
   }
 
@@ -44,13 +44,15 @@ export class Messaging {
     else if (pid === undefined || !this.#deliver(pid, value, from)) counts.messages.undelivered += 1;
   }
 
-  async call(to: Address, message: unknown, options: CallOptions | undefined): Promise<unknown> {
+  /** Not `async`: it throws what is wrong at once, and saves a promise for each call. */
+  call(to: Address, message: unknown, options: CallOptions | undefined): Promise<unknown> {
     const { limits, message: limit } = this.#core;
     const target = this.#resolve(to, "to");
     const caller = callerOf(this.#core, options?.from);
     const value = Value.encode(message, limit, "message");
     const wait = waiting("call", options, limits.callMs);
-    return (await this.#callTarget(target, to, value, caller, wait)).value;
+    if (typeof target === "string") return this.#call(target, value, caller, wait, undefined);
+    return this.#callTarget(target, to, value, caller, wait).then((reply) => reply.value);
   }
 
   async multicall(
@@ -122,7 +124,7 @@ export class Messaging {
     return stream;
   }
 
-  async #call(
+  #call(
     pid: Pid,
     value: Value,
     caller: Caller,
@@ -133,7 +135,7 @@ export class Messaging {
     const node = nodeOfPid(pid);
     const process = processes.find(pid);
     if (node === self && process === undefined) throw new NoSuchProcessError(pid);
-    if (node !== self && !machine.isUp(node)) throw new NodeDownError(node);
+    if (!machine.isUp(node)) throw new NodeDownError(node);
     if (isMadeUp(pid)) throw new NoSuchProcessError(pid);
     const call = calls.begin(pid, wait);
     if (process !== undefined) {
@@ -144,7 +146,7 @@ export class Messaging {
       return call.promise;
     }
     try {
-      this.#ask(call, wait.timeoutMs, value, caller, holding);
+      this.#ask(node, call, wait.timeoutMs, value, caller, holding);
     } catch (error) {
       call.reject(error);
     }
@@ -152,6 +154,7 @@ export class Messaging {
   }
 
   #ask(
+    node: NodeId,
     call: PendingCall,
     timeoutMs: number,
     { bytes: payload }: Value,
@@ -171,7 +174,7 @@ export class Messaging {
       sentAtMs: call.dueAtMs - timeoutMs,
       chain,
     });
-    call.remote = new RemoteCall(this.#core.outbox, call, encoded);
+    call.remote = new RemoteCall(this.#core.outbox, node, call.id, encoded);
     call.remote.send();
   }
 }

@@ -1,7 +1,8 @@
+import { copyOfMember } from "../groups/member-lists.ts";
 import type { GroupEvent, Member } from "../groups/types.ts";
 import { InvalidArgumentError, NotLocalError } from "../kernel/errors.ts";
 import { hashText, rendezvousWeight } from "../kernel/hash.ts";
-import { checkNodeId, compareText, type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
+import { checkNodeId, compareText, type NodeId, nodeOfPid } from "../kernel/ids.ts";
 import type { Random } from "../kernel/random.ts";
 import { checkText } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
@@ -42,10 +43,11 @@ export class ScopeGroups implements Groups {
   join(group: string, pid: PidLike | readonly PidLike[], options?: { readonly meta?: unknown }): void {
     this.#core.checkTakesWork();
     checkText(group, "group");
-    const given = toPids(pid);
+    const pids = toPids(pid);
     // Before the processes are looked at: a getter in it may end one of them.
     const meta = this.#metaOf(checkOptions(options, "join"));
-    const pids = this.#local(given, "join");
+    // All of them live processes of this node, or none is taken.
+    for (const each of pids) this.#core.processes.checkLocal(each, "join");
     if (pids.length === 0) return;
     this.#core.pump.feed({ kind: "join", scope: this.#scope, group, pids, meta });
   }
@@ -66,13 +68,13 @@ export class ScopeGroups implements Groups {
   update(group: string, pid: PidLike, change: (meta: unknown) => unknown): void {
     this.#core.checkOpen();
     checkText(group, "group");
-    const [member] = this.#local([toPid(pid)], "update");
+    const member = this.#core.processes.checkLocal(toPid(pid), "update").pid;
     checkFunction(
       change,
       "change",
       "a function that takes the current metadata and returns the new metadata",
     );
-    const present = this.#reader.localMembers(group).find((each) => each.pid === member);
+    const present = this.#reader.member(group, member);
     if (present === undefined)
       throw new InvalidArgumentError("pid", member, `a member of the group ${JSON.stringify(group)}`);
     const meta = Value.encode(change(present.meta), this.#core.metadata, "meta");
@@ -83,6 +85,13 @@ export class ScopeGroups implements Groups {
     this.#core.checkOpen();
     const members = this.#reader.members(group);
     // What has members is a group: that need not be checked.
+    if (members.length === 0) checkText(group, "group");
+    return members as readonly Member<Meta>[];
+  }
+
+  sharedMembers<Meta>(group: string): readonly Member<Meta>[] {
+    this.#core.checkOpen();
+    const members = this.#reader.memberList(group).frozen;
     if (members.length === 0) checkText(group, "group");
     return members as readonly Member<Meta>[];
   }
@@ -110,7 +119,8 @@ export class ScopeGroups implements Groups {
 
   pick<Meta>(group: string, strategy: PickStrategy = "nearest"): Member<Meta> | undefined {
     this.#core.checkOpen();
-    return this.#picker.pick(checkText(group, "group"), strategy) as Member<Meta> | undefined;
+    const picked = this.#picker.pick(checkText(group, "group"), strategy);
+    return picked && (copyOfMember(picked) as Member<Meta>);
   }
 
   publish(group: string, message: unknown, options?: PublishOptions): number {
@@ -129,12 +139,6 @@ export class ScopeGroups implements Groups {
     const signal = checkSignal(checkOptions(options, "watch")?.signal);
     const watch = this.streams.open(group === undefined ? undefined : checkText(group, "group"), signal);
     return watch as WatchIterator<GroupEvent<Meta>>;
-  }
-
-  /** All of them live processes of this node, or none is taken. */
-  #local(pids: readonly Pid[], operation: string): readonly Pid[] {
-    for (const each of pids) this.#core.processes.checkLocal(each, operation);
-    return pids;
   }
 
   #metaOf(options: { readonly meta?: unknown } | undefined): Value | undefined {
@@ -159,12 +163,13 @@ class MemberPicker {
   }
 
   pick(group: string, strategy: PickStrategy): Member | undefined {
-    if (strategy === "nearest")
-      return this.#any(this.#reader.localMembers(group)) ?? this.#any(this.#reader.members(group));
-    if (strategy === "random") return this.#any(this.#reader.members(group));
-    if (strategy === "roundRobin") return this.#next(group);
+    const near = strategy === "nearest" ? this.#any(this.#reader.localList(group).all) : undefined;
+    if (near !== undefined) return near;
+    const list = this.#reader.memberList(group);
+    if (strategy === "nearest" || strategy === "random") return this.#any(list.all);
+    if (strategy === "roundRobin") return this.#next(group, list.all);
     if (typeof strategy === "object" && strategy !== null && typeof strategy.hash === "string") {
-      return this.#drawnBy(strategy.hash, this.#reader.members(group));
+      return this.#drawnBy(strategy.hash, list.all);
     }
     throw new InvalidArgumentError(
       "strategy",
@@ -177,8 +182,7 @@ class MemberPicker {
     return members.length <= 1 ? members[0] : members[this.#random.u32() % members.length];
   }
 
-  #next(group: string): Member | undefined {
-    const members = this.#reader.members(group);
+  #next(group: string, members: readonly Member[]): Member | undefined {
     const turn = this.#turns.get(group) ?? 0;
     if (this.#turns.size >= TURNS) this.#turns.clear();
     this.#turns.set(group, turn + 1);

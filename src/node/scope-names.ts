@@ -43,7 +43,7 @@ export class ScopeNames implements Names {
 
   async register(name: string, pid: PidLike, options?: NameRegisterOptions): Promise<Registration> {
     if (options?.wait === undefined || options.wait === false)
-      return this.#register(name, pid, options, false);
+      return await this.#register(name, pid, options, false);
     if (options.wait !== true) throw new InvalidArgumentError("wait", options.wait, "true or false");
     return this.#registerWhenFree(name, pid, options);
   }

@@ -386,6 +386,8 @@ export interface Groups {
   /** Sets the metadata of a member of this node to what `change` makes of the present one. */
   update(group: string, pid: PidLike, change: (meta: unknown) => unknown): void;
   members<Meta = unknown>(group: string): readonly Member<Meta>[];
+  /** As `members`, without a copy: all callers get the same frozen list of frozen members, until the group changes. */
+  sharedMembers<Meta = unknown>(group: string): readonly Member<Meta>[];
   localMembers<Meta = unknown>(group: string): readonly Member<Meta>[];
   /** The groups that have members. */
   list(): readonly string[];

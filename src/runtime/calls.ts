@@ -1,6 +1,5 @@
 import { NodeDownError, type RollcallError } from "../kernel/errors.ts";
-import { type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
-import { SetsByKey } from "../kernel/sets-by-key.ts";
+import { livesOn, type NodeId, type Pid } from "../kernel/ids.ts";
 import type { AbortListeners } from "./abort-listeners.ts";
 import type { Deadlines } from "./deadlines.ts";
 import type { RemoteCall } from "./remote-call.ts";
@@ -51,7 +50,6 @@ export class PendingCall extends Wait<unknown> {
 export class Calls {
   readonly #waits: Waits;
   readonly #byId = new Map<number, PendingCall>();
-  readonly #byNode = new SetsByKey<NodeId, PendingCall>();
   #lastId = 0;
 
   constructor(deadlines: Deadlines, aborts: AbortListeners, pendingCalls: number) {
@@ -70,19 +68,19 @@ export class Calls {
     this.#lastId += 1;
     const call = new PendingCall(this, this.#waits, this.#lastId, callee, options);
     this.#byId.set(call.id, call);
-    this.#byNode.add(nodeOfPid(callee), call);
     return call;
   }
 
   /** The call that a node may answer; undefined when nobody waits for it any more, or it was not made to that node. */
   find(from: NodeId, id: number): PendingCall | undefined {
     const call = this.#byId.get(id);
-    return call !== undefined && nodeOfPid(call.callee) === from ? call : undefined;
+    return call !== undefined && livesOn(call.callee, from) ? call : undefined;
   }
 
   /** Nobody there is waited for any more. If the node lives on after all, it is not to begin what it has not begun. */
   nodeDown(node: NodeId): void {
-    for (const call of this.#byNode.get(node)) {
+    for (const call of this.#byId.values()) {
+      if (!livesOn(call.callee, node)) continue;
       call.remote?.takeBack();
       call.reject(new NodeDownError(node));
     }
@@ -97,6 +95,5 @@ export class Calls {
   /** For `PendingCall` only. */
   remove(call: PendingCall): void {
     this.#byId.delete(call.id);
-    this.#byNode.delete(nodeOfPid(call.callee), call);
   }
 }

@@ -1,5 +1,5 @@
 import { LimitExceededError, NoSuchProcessError, NotLocalError } from "../kernel/errors.ts";
-import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
+import { livesOn, makePid, type NodeId, type Pid, serialOfPid } from "../kernel/ids.ts";
 import type { Counts } from "./counts.ts";
 import {
   causeOfLoss,
@@ -81,14 +81,14 @@ export class ProcessTable {
 
   /** Undefined for a pid of another node, and for a dead one. */
   find(pid: Pid): LocalProcess | undefined {
-    return nodeOfPid(pid) === this.#self ? this.#bySerial.get(serialOfPid(pid)) : undefined;
+    return livesOn(pid, this.#self) ? this.#bySerial.get(serialOfPid(pid)) : undefined;
   }
 
   /**
    * @throws NotLocalError, NoSuchProcessError
    */
   checkLocal(pid: Pid, operation: string): LocalProcess {
-    if (nodeOfPid(pid) !== this.#self) throw new NotLocalError(pid, `${operation}()`);
+    if (!livesOn(pid, this.#self)) throw new NotLocalError(pid, `${operation}()`);
     const process = this.#bySerial.get(serialOfPid(pid));
     if (process === undefined) throw new NoSuchProcessError(pid);
     return process;

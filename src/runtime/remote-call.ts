@@ -1,19 +1,20 @@
-import { type NodeId, nodeOfPid } from "../kernel/ids.ts";
+import type { NodeId } from "../kernel/ids.ts";
 import { USER } from "../wire/frame.ts";
 import { userMessages } from "../wire/message-wire.ts";
 import type { Outbox } from "../wire/outbox.ts";
-import type { PendingCall } from "./calls.ts";
 
 const CLOCK_STOOD = userMessages.encode({ kind: "clockStood" });
 
 /** What this node sent to have a process of another one called, and what it says about it later. */
 export class RemoteCall {
   readonly #outbox: Outbox;
-  readonly #call: Pick<PendingCall, "callee" | "id">;
+  readonly #node: NodeId;
+  readonly #call: number;
   readonly #message: Uint8Array;
 
-  constructor(outbox: Outbox, call: Pick<PendingCall, "callee" | "id">, message: Uint8Array) {
+  constructor(outbox: Outbox, node: NodeId, call: number, message: Uint8Array) {
     this.#outbox = outbox;
+    this.#node = node;
     this.#call = call;
     this.#message = message;
   }
@@ -37,10 +38,6 @@ export class RemoteCall {
   /** Its caller has given up. If it has left already, the callee is told, which may not have begun it. */
   takeBack(): void {
     this.#outbox.withdraw(this.#message);
-    this.#outbox.sendBrief(this.#node, userMessages.encode({ kind: "takenBack", call: this.#call.id }));
-  }
-
-  get #node(): NodeId {
-    return nodeOfPid(this.#call.callee);
+    this.#outbox.sendBrief(this.#node, userMessages.encode({ kind: "takenBack", call: this.#call }));
   }
 }

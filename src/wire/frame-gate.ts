@@ -57,6 +57,8 @@ interface FrameGateOptions {
 }
 
 interface Sender {
+  /** Always the same string, which tables find faster than an equal one, and need not keep once more. */
+  readonly id: NodeId;
   readonly token: string;
   readonly takesPieces: boolean;
   epoch: number;
@@ -105,10 +107,11 @@ export class FrameGate {
     if (flaw !== undefined) return this.#drop(flaw, subject);
     const known = this.#senders.get(raw.sender);
     if (known === undefined && !isNodeId(raw.sender)) return this.#drop("malformed", subject);
-    const from = raw.sender as NodeId;
+    const from = known?.id ?? (raw.sender as NodeId);
     if (from === this.#options.self) return undefined;
     const { takesPieces } = raw;
     const sender = known ?? {
+      id: from,
       token: nameToken(nameOfNode(from)),
       takesPieces,
       epoch: 0,

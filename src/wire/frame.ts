@@ -157,7 +157,7 @@ export interface RawFrame {
 export function readFrame(data: Uint8Array): RawFrame | "malformed" | "version" {
   if (data.length < SENDER || data[0] !== MAGIC_0 || data[1] !== MAGIC_1) return "malformed";
   if (data[2] !== FORMAT_VERSION) return "version";
-  const bytes = Buffer.from(data.buffer, data.byteOffset, data.length);
+  const bytes = Buffer.isBuffer(data) ? data : Buffer.from(data.buffer, data.byteOffset, data.length);
   const signed = ((bytes[FLAGS] as number) & SIGNED) !== 0;
   const bodyStart = SENDER + (bytes[SENDER_LENGTH] as number);
   const bodyEnd = bytes.length - (signed ? MAC_BYTES : 0);
@@ -183,13 +183,12 @@ export interface RawSegment {
 /** Undefined when the lengths do not add up. */
 export function readSegments(body: Uint8Array): readonly RawSegment[] | undefined {
   const segments: RawSegment[] = [];
-  const view = new DataView(body.buffer, body.byteOffset, body.length);
   for (let position = 0; position < body.length; ) {
     const start = position + SEGMENT_BYTES;
     if (start > body.length) return undefined;
-    const end = start + view.getUint32(position + 1);
+    const end = start + lengthAt(body, position + 1);
     if (end > body.length) return undefined;
-    segments.push({ family: view.getUint8(position), content: body.subarray(start, end) });
+    segments.push({ family: body[position] as number, content: body.subarray(start, end) });
     position = end;
   }
   return segments;
@@ -231,19 +230,10 @@ export class RepeatedReader {
 }
 
 function lengthAt(bytes: Uint8Array, position: number): number {
-  const [first, second, third, fourth] = [
-    bytes[position],
-    bytes[position + 1],
-    bytes[position + 2],
-    bytes[position + 3],
-  ];
-  return (
-    (((first as number) << 24) |
-      ((second as number) << 16) |
-      ((third as number) << 8) |
-      (fourth as number)) >>>
-    0
-  );
+  let length = 0;
+  for (let at = position; at < position + PAYLOAD_LENGTH_BYTES; at += 1)
+    length = length * 256 + (bytes[at] as number);
+  return length;
 }
 
 /** What the nodes of a cluster that share a secret prove to each other with. */

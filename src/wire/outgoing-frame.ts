@@ -48,7 +48,7 @@ export class OutgoingFrame {
   append(stream: Stream, message: Uint8Array): number {
     const before = this.bytes;
     const { family, prelude } = stream;
-    let last = this.segments[this.segments.length - 1];
+    let last = this.segments.at(-1);
     if (last === undefined || last.stream !== stream) {
       const bytes = family === REPEATED_FAMILY ? PRELUDE_LENGTH_BYTES + prelude.length : 0;
       last = { stream, messages: [], bytes };

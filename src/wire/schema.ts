@@ -1,6 +1,6 @@
 import { invariant, RollcallError } from "../kernel/errors.ts";
 import { isStamp, type Stamp } from "../kernel/hlc.ts";
-import { isNodeId, isPid, type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
+import { isNodeId, isPid, type NodeId, type Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import { pack, unpackAll } from "../kernel/msgpack.ts";
 import { quote } from "../kernel/quote.ts";
@@ -81,34 +81,13 @@ export const nodeId: Field<NodeId> = {
   write: asIs,
 };
 
-/** The pids of a frame are mostly of one node, so its id is looked at once: a tenth of the work of checking each. */
-let nodeOfLastPid = "/";
-
 export const pid: Field<Pid> = {
   read(value) {
-    if (
-      typeof value === "string" &&
-      value.startsWith(nodeOfLastPid) &&
-      isSerialFrom(value, nodeOfLastPid.length)
-    )
-      return value as Pid;
-    if (!isPid(value)) throw unexpected(value, "a pid");
-    nodeOfLastPid = `${nodeOfPid(value)}/`;
-    return value;
+    if (isPid(value)) return value;
+    throw unexpected(value, "a pid");
   },
   write: asIs,
 };
-
-/** 1 to 11 digits of base 36, no zero in front: what `isPid` asks for behind the slash. */
-function isSerialFrom(value: string, start: number): boolean {
-  const digits = value.length - start;
-  if (digits < 1 || digits > 11 || value.charCodeAt(start) === 0x30) return false;
-  for (let index = start; index < value.length; index += 1) {
-    const unit = value.charCodeAt(index);
-    if (unit < 0x30 || unit > 0x7a || (unit > 0x39 && unit < 0x61)) return false;
-  }
-  return true;
-}
 
 function asIs(value: unknown): unknown {
   return value;
@@ -138,7 +117,7 @@ export function list<T>(inner: Field<T>, max: number): Field<readonly T[]> {
       return items;
     },
     write(items) {
-      invariant(items.length <= max, `a list on the wire has at most ${max} items, not ${items.length}`);
+      invariant(items.length <= max, "a list on the wire has no more items than its reader takes");
       const written: unknown[] = [];
       for (let index = 0; index < items.length; index += 1) written.push(inner.write(items[index] as T));
       return written;
@@ -277,7 +256,7 @@ function writeParts(
 
 function writeVariant(byKind: ReadonlyMap<string, Layout>, record: Tagged): unknown[] {
   const layout = byKind.get(record.kind);
-  invariant(layout !== undefined, `${quote(record.kind)} is a kind of the message table`);
+  invariant(layout !== undefined, "each kind of message is in the message table");
   return writeParts(layout, record, [layout.code]);
 }
 
@@ -304,7 +283,7 @@ function indexVariants(variants: Variants): {
 
 /** A user's value. Copied on the way in: it is kept for longer than the frame it came in. */
 export const value: Field<Value> = {
-  read: (wire) => Value.fromBytes(bytes.read(wire)).kept(),
+  read: (wire) => Value.copyOf(bytes.read(wire)),
   write: (held) => held.bytes,
 };
 

@@ -30,7 +30,7 @@ export class Subjects {
   readonly #cluster: string;
   /** Of the scopes that this node has open. */
   readonly #scopes = new Map<string, string>();
-  readonly #parsed = new Map<string, Destination | undefined>();
+  readonly #parsed = new Map<string, Destination>();
 
   constructor(cluster: string, self: NodeId) {
     this.#cluster = cluster;
@@ -69,10 +69,11 @@ export class Subjects {
 
   /** Undefined for a subject that is none of this cluster's. */
   parse(subject: string): Destination | undefined {
-    if (this.#parsed.has(subject)) return this.#parsed.get(subject);
+    const known = this.#parsed.get(subject);
+    if (known !== undefined) return known;
     if (this.#parsed.size >= REMEMBERED) this.#parsed.clear();
     const destination = this.#parse(subject);
-    this.#parsed.set(subject, destination);
+    if (destination !== undefined) this.#parsed.set(subject, destination);
     return destination;
   }
 

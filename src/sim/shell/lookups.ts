@@ -46,7 +46,12 @@ export class Lookups {
     const members = groups.members(group);
     const pids = members.map(({ pid }) => pid);
     const here = members.filter(({ node }) => node === id).map(({ pid }) => pid);
-    if (groups.count(group) !== pids.length || groups.count(group, { node: id }) !== here.length)
+    const shared = groups.sharedMembers(group).map(({ pid }) => pid);
+    if (
+      shared.join() !== pids.join() ||
+      groups.count(group) !== pids.length ||
+      groups.count(group, { node: id }) !== here.length
+    )
       this.#record.fail("all ways to read say the same", `members of ${group} on ${program.member.name}`);
     this.#picks(program, group, "nearest", here.length > 0 ? here : pids);
     this.#picks(program, group, "random", pids);

@@ -48,8 +48,8 @@ export const GROUPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/group-table.ts",
-        find: "owner.shared(operation.meta), operation.joins);",
-        replace: "entry.meta, operation.joins);",
+        find: "group, serial, sequence, owner.termsOf(operation));",
+        replace: "group, serial, sequence, owner.termsOf({ ...operation, meta: entry.meta }));",
       },
     ],
     by: [SAID_LAST],
@@ -60,8 +60,8 @@ export const GROUPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/entry.ts",
-        find: "known.bytes.length === meta.bytes.length && Buffer.compare(known.bytes, meta.bytes) === 0",
-        replace: "known.bytes.length === meta.bytes.length",
+        find: "Buffer.compare(this.#latest.meta.bytes, meta.bytes) === 0",
+        replace: "this.#latest.meta.bytes.length === meta.bytes.length",
       },
     ],
     by: [SAID_LAST],
@@ -96,8 +96,8 @@ export const GROUPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/group.ts",
-        find: "new Map([there, entry].map",
-        replace: "new Map([entry].map",
+        find: "link(there, there.last, entry);",
+        replace: "link(there, there.size === 1 ? undefined : there.last, entry);",
       },
     ],
     by: [READS, COUNTED],
@@ -108,8 +108,8 @@ export const GROUPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/group.ts",
-        find: "      this.#byNode.delete(node);\n      this.counts.delete(node);",
-        replace: "      this.#byNode.delete(node);",
+        find: "if (there.size === 0) this.#byNode.delete(entry.owner.id);",
+        replace: "",
       },
     ],
     by: [READS, "nothing is left of who is down"],

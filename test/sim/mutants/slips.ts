@@ -44,8 +44,8 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/entry.ts",
-        find: "    if (older !== undefined) older.newer = newer;\n",
-        replace: "",
+        find: "(other) => other !== entry",
+        replace: "(other, index, all) => (all.length === 3 ? index > 0 : other !== entry)",
       },
     ],
     by: [

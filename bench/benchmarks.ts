@@ -1,5 +1,5 @@
 import { calls, hotObject, objectCalls, objectStarts } from "./benchmarks/calls.ts";
-import { crowd } from "./benchmarks/crowd.ts";
+import { crowd, textCrowd } from "./benchmarks/crowd.ts";
 import { death } from "./benchmarks/death.ts";
 import { deliveries, textDeliveries } from "./benchmarks/deliveries.ts";
 import { idleCluster } from "./benchmarks/idle.ts";
@@ -7,7 +7,7 @@ import { join } from "./benchmarks/join.ts";
 import { joins } from "./benchmarks/joins.ts";
 import { callLatency, registerLatencies } from "./benchmarks/latencies.ts";
 import { memberMemory, nameMemory } from "./benchmarks/memory.ts";
-import { members, membersOfMany, whereis } from "./benchmarks/reads.ts";
+import { memberLists, whereis } from "./benchmarks/reads.ts";
 import { registrations } from "./benchmarks/registrations.ts";
 import { contenders, strictPairs, strictThroughput } from "./benchmarks/strict.ts";
 import type { Benchmark, Contestant } from "./contest.ts";
@@ -24,9 +24,9 @@ export const BENCHMARKS: readonly Benchmark[] = [
   callLatency,
   ...registerLatencies,
   crowd,
+  textCrowd,
   whereis,
-  members,
-  membersOfMany,
+  ...memberLists,
   nameMemory,
   memberMemory,
   join,

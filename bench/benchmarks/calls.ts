@@ -1,4 +1,5 @@
-import { defineObject, memoryObjects, type Process } from "../../src/index.ts";
+import { defineObject, memoryObjects, type ObjectStore, type Process } from "../../src/index.ts";
+import { redisObjects } from "../../src/redis.ts";
 import { until } from "../arrivals.ts";
 import type { Benchmark, Contestant, Part, Place, Round } from "../contest.ts";
 import { sendInLanes } from "../sending.ts";
@@ -59,13 +60,14 @@ const Counter = defineObject("counter", {
 function objects(
   does: string,
   send: (place: Place, item: number, round: Round) => Promise<unknown>,
+  store: (place: Place) => ObjectStore = () => memoryObjects(),
 ): Contestant {
   return {
     name: "rollcall",
     does: `${does}, ${IN_FLIGHT} under way at once`,
     async open(place: Place): Promise<Part> {
       const { index, node } = place;
-      if (index === 1) node.host(Counter, { store: memoryObjects() });
+      if (index === 1) node.host(Counter, { store: store(place) });
       await until(() => node.groups.list().some((group) => group.startsWith("objects:")));
       return part((item, round) => send(place, item, round));
     },
@@ -79,6 +81,7 @@ export const calls: Benchmark = {
   name: "calls",
   what: "calls to a process on another node",
   wanted: { ratio: 3 },
+  items: { full: 30_000, quick: 1_000 },
   ours: call,
   references: [plainRequest],
 };
@@ -97,10 +100,13 @@ export const objectCalls: Benchmark = {
 export const hotObject: Benchmark = {
   ...common,
   name: "hot-object",
-  what: "calls that change one object on another node, each answered when it is saved (in memory)",
-  wanted: { ratio: 0.5 },
-  ours: objects("calls to one object of another node, which saves into memory", ({ node }) =>
-    node.object(Counter, "hot").add(),
+  what: "calls that change one object on another node, each answered when it is saved in Redis",
+  wanted: { figure: 5_000 },
+  servers: { redis: 3 },
+  ours: objects(
+    "calls to one object of another node, which saves to one Redis server",
+    ({ node }) => node.object(Counter, "hot").add(),
+    ({ redisUrls: [url = ""] }) => redisObjects(url),
   ),
   references: [plainRequest],
 };
@@ -110,7 +116,7 @@ export const objectStarts: Benchmark = {
   name: "object-starts",
   unit: "starts a second",
   what: "first calls to objects on another node, which starts them from a store in memory",
-  wanted: { ratio: 0.5 },
+  wanted: { figure: 20_000 },
   ours: objects("one call to each of many objects that do not run yet", ({ node }, item, round) =>
     node.object(Counter, `${round.number}-${item}`).look(),
   ),

@@ -1,5 +1,5 @@
 import { Arrivals, until } from "../arrivals.ts";
-import { type Benchmark, type Part, PLACES, type Place } from "../contest.ts";
+import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";
 import { erlangCrowd } from "../erlang.ts";
 import { sendInWindows } from "../sending.ts";
 
@@ -21,15 +21,8 @@ function shareOf(index: number): number {
   return Math.floor(MEMBERS / PLACES) + (index < MEMBERS % PLACES ? 1 : 0);
 }
 
-export const crowd: Benchmark = {
-  name: "crowd",
-  what: `a Uint8Array of ${MESSAGE_BYTES} bytes, published by one node to a group of ${MEMBERS} members on three nodes, until the last has it`,
-  unit: "deliveries a second",
-  better: "more",
-  wanted: { figure: 3_000_000 },
-  items: { full: 3_000, quick: 50 },
-  unitsPerItem: MEMBERS,
-  ours: {
+function ours(published: Uint8Array | string): Contestant {
+  return {
     name: "rollcall",
     does: `groups.publish(), flushed() every ${WINDOW} messages, two at most under way; until the handler of every member has run for each`,
     async open({ index, node }: Place): Promise<Part> {
@@ -38,7 +31,7 @@ export const crowd: Benchmark = {
       const members = Array.from({ length: shareOf(index) }, () => node.spawn(receive, { mailbox: MAILBOX }));
       node.groups.join(GROUP, members);
       await until(() => node.groups.count(GROUP) === MEMBERS);
-      const send = (): void => void node.groups.publish(GROUP, message);
+      const send = (): void => void node.groups.publish(GROUP, published);
       return {
         async prepare({ items }) {
           arrivals.expect(items * members.length);
@@ -48,7 +41,18 @@ export const crowd: Benchmark = {
         async clear() {},
       };
     },
-  },
+  };
+}
+
+export const crowd: Benchmark = {
+  name: "crowd",
+  what: `a Uint8Array of ${MESSAGE_BYTES} bytes, published by one node to a group of ${MEMBERS} members on three nodes, until the last has it`,
+  unit: "deliveries a second",
+  better: "more",
+  wanted: { figure: 3_000_000 },
+  items: { full: 3_000, quick: 50 },
+  unitsPerItem: MEMBERS,
+  ours: ours(message),
   references: [
     {
       name: "plain publish",
@@ -77,4 +81,13 @@ export const crowd: Benchmark = {
     },
     ...erlangCrowd(MEMBERS, MESSAGE_BYTES),
   ],
+};
+
+/** Members share a text, as they share frozen objects and arrays. Of bytes each needs a copy. */
+export const textCrowd: Benchmark = {
+  ...crowd,
+  name: "text-crowd",
+  what: `a string of ${MESSAGE_BYTES} ASCII characters, published by one node to a group of ${MEMBERS} members on three nodes, until the last has it`,
+  ours: ours("a".repeat(MESSAGE_BYTES)),
+  references: crowd.references.slice(0, 1),
 };

@@ -137,7 +137,6 @@ export const join: Benchmark = {
   better: "less",
   wanted: { figure: 3_000, extras: { [HOLD_UP]: 50 } },
   items: { full: NAMES + MEMBERS, quick: 2 * FEW },
-  rounds: 3,
   ours: {
     name: "rollcall",
     does: "startNode(), until it resolves: the node has all names and members then",

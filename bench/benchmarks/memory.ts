@@ -11,6 +11,8 @@ const PLACES = 2;
 /** After all garbage is gone. */
 function heapBytes(): number {
   globalThis.gc?.();
+  // Buffers that one collection finds are counted until the next.
+  globalThis.gc?.();
   const { heapUsed, external } = process.memoryUsage();
   return heapUsed + external;
 }
@@ -94,7 +96,6 @@ const common = {
   better: "less",
   // With fewer, what a process forgets meanwhile may be more than they take.
   items: { full: 100_000, quick: 10_000 },
-  rounds: 3,
   places: PLACES,
   references: [mapOfObjects],
 } as const;

@@ -92,7 +92,7 @@ export const whereis: Benchmark = {
   ],
 };
 
-function membersOf(name: string, count: number): Benchmark {
+function membersOf(name: string, count: number, method: "members" | "sharedMembers"): Benchmark {
   return {
     ...common,
     name,
@@ -100,13 +100,13 @@ function membersOf(name: string, count: number): Benchmark {
     wanted: { figure: 60 },
     ours: {
       name: "rollcall",
-      does: "groups.members() of a group that does not change meanwhile",
+      does: `groups.${method}() of a group that does not change meanwhile`,
       async open({ node }) {
         node.groups.join(
           GROUP,
           Array.from({ length: count }, () => node.spawn()),
         );
-        return reading(() => (node.groups.members(GROUP).length === count ? 1 : 0));
+        return reading(() => (node.groups[method](GROUP).length === count ? 1 : 0));
       },
     },
     references: [
@@ -122,10 +122,13 @@ function membersOf(name: string, count: number): Benchmark {
           return reading(() => (table.get(GROUP)?.length === count ? 1 : 0));
         },
       },
-      ...erlangMembers(count),
+      ...(method === "members" ? erlangMembers(count) : []),
     ],
   };
 }
 
-export const members = membersOf("members-10", 10);
-export const membersOfMany = membersOf("members-1000", 1_000);
+export const memberLists = [
+  membersOf("members-10", 10, "members"),
+  membersOf("members-1000", 1_000, "members"),
+  membersOf("shared-members", 1_000, "sharedMembers"),
+];

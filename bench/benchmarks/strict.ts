@@ -192,7 +192,6 @@ export const contenders: Benchmark = {
   better: "less",
   wanted: { figure: 60 },
   items: { full: 400, quick: 32 },
-  rounds: 3,
   ours: {
     name: "rollcall",
     does: "strictNames.register() with wait, each contender on a node of its own, then release() at once",

@@ -42,12 +42,12 @@ import type {
   NodeClosed,
   ObjectAddress,
   Role,
-  Running,
   Scope,
   ScopeOptions,
   SendOptions,
   Singleton,
   SingletonOptions,
+  Started,
 } from "./types.ts";
 
 const A_TARGET = "a pid, a process, { node }, or { name, scope? }";
@@ -126,11 +126,7 @@ export class RunningNode implements ClusterNode {
     return process;
   }
 
-  singleton<T>(
-    name: string,
-    start: (role: Role<T>) => Running<T> | Promise<Running<T>>,
-    options?: SingletonOptions,
-  ): Singleton {
+  singleton<T>(name: string, start: (role: Role<T>) => Started<T>, options?: SingletonOptions): Singleton {
     return openSingleton(this, this.#parts.core, name, start, options);
   }
 

@@ -10,7 +10,7 @@ import { checkFunction, checkKeys, keysOf } from "../runtime/option-checks.ts";
 import type { Handler, HandlerContext, Process } from "../runtime/types.ts";
 import { type Deferred, deferred } from "../runtime/waits.ts";
 import type { NodeCore } from "./core.ts";
-import type { ClusterNode, Role, Running, Singleton, SingletonOptions } from "./types.ts";
+import type { ClusterNode, Role, Running, Singleton, SingletonOptions, Started } from "./types.ts";
 
 const OPTIONS = keysOf<SingletonOptions>({ strict: true });
 
@@ -62,7 +62,7 @@ export function openSingleton<T>(
   node: ClusterNode,
   core: NodeCore,
   name: string,
-  start: (role: Role<T>) => Running<T> | Promise<Running<T>>,
+  start: (role: Role<T>) => Started<T>,
   options: SingletonOptions | undefined,
 ): Singleton {
   core.checkTakesWork();
@@ -94,7 +94,7 @@ class Candidate<T> implements Singleton {
   readonly #node: ClusterNode;
   readonly #core: NodeCore;
   readonly #name: string;
-  readonly #start: (role: Role<T>) => Running<T> | Promise<Running<T>>;
+  readonly #start: (role: Role<T>) => Started<T>;
   readonly #strict: boolean;
   /** Stands by for this node, and gives the next one what this one leaves. */
   readonly #deputy: Process;
@@ -108,7 +108,7 @@ class Candidate<T> implements Singleton {
     node: ClusterNode,
     core: NodeCore,
     name: string,
-    start: (role: Role<T>) => Running<T> | Promise<Running<T>>,
+    start: (role: Role<T>) => Started<T>,
     strict: boolean,
   ) {
     this.#node = node;
@@ -187,6 +187,7 @@ class Candidate<T> implements Singleton {
       }
       await this.#awaitSuccessor();
     } finally {
+      this.#leaving.signal.removeEventListener("abort", end);
       end();
       process.exit();
     }
@@ -197,7 +198,7 @@ class Candidate<T> implements Singleton {
     let running: Running<T> | undefined;
     try {
       // It may have been lost while the state was on its way.
-      if (!signal.aborted) running = await this.#start({ handed, token, signal });
+      if (!signal.aborted) running = (await this.#start({ handed, token, signal })) ?? {};
     } finally {
       // What was taken over and not begun with is for the next one.
       if (running === undefined && !lost.aborted) await this.#offer(handed);
@@ -226,12 +227,14 @@ class Candidate<T> implements Singleton {
       const lease = await this.#node.strictNames.register(this.#name, process, { ...wait, onLost: "notify" });
       return { token: lease.token, lost: lease.signal, release: () => lease.release() };
     }
+    checkLikeOthers(this.#node, this.#name, false);
     await this.#node.names.register(this.#name, process, wait);
     const lost = new AbortController();
     void this.#watchName(process.pid, over).then(
       () => lost.abort(),
       () => lost.abort(),
     );
+    this.#watchOthers(over).catch(() => lost.abort());
     // With the process the name is free.
     return { token: undefined, lost: lost.signal, release: async () => process.exit() };
   }
@@ -242,6 +245,12 @@ class Candidate<T> implements Singleton {
       if (this.#node.names.whereis(this.#name)?.pid !== pid) return;
     // It is over for another reason, and the name is still held.
     await new Promise(() => undefined);
+  }
+
+  /** Nodes that began at once did not know of each other's `strict`. Rejects when it meets a strict one, to which this one gives way. */
+  async #watchOthers(signal: AbortSignal): Promise<void> {
+    for await (const _event of this.#node.groups.watch(GROUP + this.#name, { signal }))
+      checkLikeOthers(this.#node, this.#name, false);
   }
 
   /** Before the name is free, so that whoever has it next knows that there is something to be had. */

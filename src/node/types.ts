@@ -119,11 +119,7 @@ export interface ClusterNode extends AsyncDisposable {
    *
    * @throws InvalidArgumentError, also if another node takes part with another `strict`
    */
-  singleton<T>(
-    name: string,
-    start: (role: Role<T>) => Running<T> | Promise<Running<T>>,
-    options?: SingletonOptions,
-  ): Singleton;
+  singleton<T>(name: string, start: (role: Role<T>) => Started<T>, options?: SingletonOptions): Singleton;
 
   /**
    * Takes part in running the objects of a type. They are spread over all nodes that host it, and each runs on one of them.
@@ -412,3 +408,6 @@ export interface PublishOptions extends SendOptions {
   /** Only the members on this node, or on that one. */
   readonly only?: "local" | NodeId | undefined;
 }
+
+/** What the `start` of a singleton returns: nothing, if it takes no messages and hands nothing on. */
+export type Started<T> = Running<T> | undefined | Promise<Running<T> | undefined>;

@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { InvalidArgumentError, NoSuchProcessError } from "../../../src/kernel/errors.ts";
 import type { ClusterNode } from "../../../src/node/types.ts";
 import { Shells } from "../../support/shells.ts";
@@ -277,4 +277,47 @@ test("a strict one never runs twice while the node that runs it is cut off, and 
   await shells.run(3 * TTL_MS);
   expect([...running]).toEqual([second]);
   expect(most).toBe(1);
+});
+
+test("a start that returns nothing runs, once", async () => {
+  const shells = new Shells("singleton returns nothing");
+  const [a] = await shells.startAll("a");
+  let starts = 0;
+  const singleton = a.singleton("job", () => {
+    starts += 1;
+    // Ends what would else keep the event loop for ever.
+    if (starts > 1) void singleton.leave();
+  });
+  await shells.run(1_000);
+  expect([starts, singleton.runsHere]).toEqual([1, true]);
+});
+
+test("of nodes that begin at once and differ in strict, only the strict one goes on, and the other when that has left", async () => {
+  const { shells, start } = setUp("singleton differs at once");
+  const [a, b] = [await start("a"), await start("b")];
+  const strict = count(a, "counter", [], { strict: true });
+  const available = count(b, "counter", []);
+  await shells.run(3 * TTL_MS);
+  expect([strict.runsHere, available.runsHere]).toEqual([true, false]);
+  expect(b.groups.localMembers("singleton:counter")).toMatchObject([
+    { meta: { failed: expect.stringContaining("with strict: true") } },
+  ]);
+  await shells.until(strict.leave());
+  await shells.run(61_000);
+  expect(available.runsHere).toBe(true);
+});
+
+test("a singleton that begins again and again leaves no listeners behind", async () => {
+  const warn = vi.spyOn(process, "emitWarning");
+  onTestFinished(() => warn.mockRestore());
+  const shells = new Shells("singleton again");
+  const [a] = await shells.startAll("a");
+  const seen: Seen[] = [];
+  count(a, "counter", seen);
+  for (let round = 0; round < 15; round += 1) {
+    await shells.run(100);
+    await shells.until(a.names.unregister("counter"));
+  }
+  expect(seen.length).toBeGreaterThanOrEqual(15);
+  expect(warn).not.toHaveBeenCalled();
 });

@@ -1,3 +1,7 @@
+import type { ReadableNameTable } from "../../global/context.ts";
+import type { Pid } from "../../kernel/ids.ts";
+import type { Operation } from "../../machine/operations.ts";
+import type { ClusterMessage } from "../../machine/protocol.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../machine/types.ts";
 import type { Invariant } from "../invariant.ts";
@@ -7,9 +11,13 @@ import type { Judgement, World } from "../machine/world.ts";
 /** Until all who have met have read of a clash, a lost message included. Some resolvers take longer. */
 const LOOK_MS = 1_500;
 
+const ALIKE = "while a clash is open all show the same holder";
+
 /** While a clash is open, those who have read the same show the same holder: the oldest, and one of two that are equally old. */
 export class OpenClashesLookAlike implements Invariant {
   readonly #world: World;
+  /** Who was shown first, by the contenders. */
+  readonly #shown = new Map<string, Pid | undefined>();
   #looked = 0;
   #decidedAtMs = Number.NEGATIVE_INFINITY;
   #metAtMs = Number.NEGATIVE_INFINITY;
@@ -18,9 +26,30 @@ export class OpenClashesLookAlike implements Invariant {
     this.#world = world;
   }
 
-  stepped(_node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  stepped(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "resolved") this.#decidedAtMs = this.#world.nowMs;
     if (effects.some(({ kind }) => kind === "nodeEvent")) this.#metAtMs = this.#world.nowMs;
+    if (input.kind !== "frame") return;
+    for (const message of input.messages)
+      for (const operation of operationsIn(message))
+        if (operation.kind === "namePut") this.#compare(node, operation.name);
+  }
+
+  /** Whatever else goes on: who knows the same contenders shows the same one. */
+  #compare(node: SimNode, name: string): void {
+    const table = node.machine.names(DEFAULT_SCOPE) as ReadableNameTable | undefined;
+    // Also where it is the only one: what a node has looked up before must not stay in the way.
+    const pid = table?.whereis(name)?.pid;
+    const contenders = table?.visible(name) ?? [];
+    if (contenders.length < 2) return;
+    const known = contenders
+      .map(({ owner, id }) => `${owner}:${id}`)
+      .sort()
+      .join();
+    const first = this.#shown.get(known) ?? pid;
+    this.#shown.set(known, first);
+    if (pid !== first)
+      this.#world.fail(ALIKE, `${name}: ${pid} on ${node.id}, and ${first} before, of ${known}`);
   }
 
   settled(): void {
@@ -55,8 +84,13 @@ export class OpenClashesLookAlike implements Invariant {
     const other = shown.find(({ pid }) => pid !== shown[0]?.pid);
     if (other !== undefined)
       world.fail(
-        "while a clash is open all show the same holder",
+        ALIKE,
         `${clash.name}: ${shown[0]?.pid} on ${shown[0]?.node.id}, ${other.pid} on ${other.node.id}`,
       );
   }
+}
+
+function operationsIn(message: ClusterMessage): readonly Operation[] {
+  if (message.kind === "operations") return message.operations;
+  return message.kind === "snapshot" ? message.entries.map(({ operation }) => operation) : [];
 }

@@ -227,4 +227,29 @@ export const CLASHES: readonly Mutant[] = [
     by: ["stamps follow cause"],
     seeds: 30,
   },
+  {
+    name: "of equally old contenders the one shows that was met first",
+    edits: [
+      {
+        file: "src/global/name-table.ts",
+        find: "return shown.sort(byAge);",
+        replace: "return shown.sort((left, right) => (left.stamp === right.stamp ? 0 : byAge(left, right)));",
+      },
+    ],
+    by: ["while a clash is open all show the same holder"],
+    seeds: 2000,
+  },
+  {
+    name: "a name that was looked up hides an older contender",
+    edits: [
+      {
+        file: "src/global/name-table.ts",
+        find: "this.#lookups?.forget(name);",
+        replace:
+          "if (before === undefined || !this.visible(name).includes(before)) this.#lookups?.forget(name);",
+      },
+    ],
+    by: ["while a clash is open all show the same holder"],
+    seeds: 300,
+  },
 ];

@@ -1,5 +1,5 @@
 import { ownCopy } from "../kernel/text.ts";
-import { showsPlainly } from "../kernel/value.ts";
+import { showAnew, showsPlainly } from "../kernel/value.ts";
 import type { Member } from "./types.ts";
 
 /** Members that stand in all kept lists together, unless one alone has more. Past that the lists are made anew. */
@@ -31,9 +31,12 @@ export class MemberList {
   }
 }
 
+const NOBODY = new MemberList([]);
+
 export function copyOfMember(member: Member): Member {
   if (showsPlainly(member)) return { ...member };
-  return Object.defineProperties({}, Object.getOwnPropertyDescriptors(member)) as Member;
+  const { pid, node, joins } = member;
+  return showAnew({ pid, meta: undefined, node, joins }, () => member.meta);
 }
 
 /** The members of groups as they were last asked for: most groups are read more often than they change. */
@@ -60,7 +63,7 @@ export class MemberLists {
   #add(group: string): MemberList {
     const list = new MemberList(this.#read(group));
     const { length } = list.all;
-    if (length === 0) return list;
+    if (length === 0) return NOBODY;
     if (this.#members + length > MEMBERS_KEPT) {
       this.#lists.clear();
       this.#members = 0;

@@ -25,6 +25,11 @@ interface Order {
 export class PagedMap<V> extends Map<string, V> {
   #order: Order | undefined;
 
+  /** Without entries: `Map` would set them before there is room for their order. */
+  constructor() {
+    super([]);
+  }
+
   override set(key: string, value: V): this {
     if (this.#order !== undefined && !this.has(key)) this.#changed()?.added.add(key);
     return super.set(key, value);

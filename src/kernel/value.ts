@@ -176,7 +176,12 @@ export function showMeta<T extends { readonly meta: unknown }>(holder: T, meta: 
     if (error instanceof MalformedError) return holder;
     throw error;
   }
-  Object.defineProperty(holder, "meta", { get: () => meta.get(), enumerable: true, configurable: true });
+  return showAnew(holder, () => meta.get());
+}
+
+/** As `showMeta`, of metadata that is made anew at each access. */
+export function showAnew<T extends { readonly meta: unknown }>(holder: T, get: () => unknown): T {
+  Object.defineProperty(holder, "meta", { get, enumerable: true, configurable: true });
   // Printed like any property, and not as "[Getter]".
   Object.defineProperty(holder, inspect.custom, { value: plainCopy, configurable: true });
   return holder;

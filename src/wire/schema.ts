@@ -117,7 +117,8 @@ export function list<T>(inner: Field<T>, max: number): Field<readonly T[]> {
       return items;
     },
     write(items) {
-      invariant(items.length <= max, "a list on the wire has no more items than its reader takes");
+      if (items.length > max)
+        invariant(false, `a list on the wire has at most ${max} items, not ${items.length}`);
       const written: unknown[] = [];
       for (let index = 0; index < items.length; index += 1) written.push(inner.write(items[index] as T));
       return written;
@@ -256,7 +257,8 @@ function writeParts(
 
 function writeVariant(byKind: ReadonlyMap<string, Layout>, record: Tagged): unknown[] {
   const layout = byKind.get(record.kind);
-  invariant(layout !== undefined, "each kind of message is in the message table");
+  // Behind a condition, so that the text is not made for every message.
+  if (layout === undefined) invariant(false, `${quote(record.kind)} is a kind of the message table`);
   return writeParts(layout, record, [layout.code]);
 }
 

@@ -405,3 +405,30 @@ describe("groups and messages", () => {
     a.send(receiver, "x".repeat(1_000));
   });
 });
+
+describe.each([
+  ["can", { level: 1 }],
+  ["cannot", { at: new Date(1) }],
+])("members whose metadata %s be frozen", (_can, meta) => {
+  test("are shared as one frozen list until the group changes", async () => {
+    const [a] = await new Shells("shared members").startAll("a");
+    expect(a.groups.sharedMembers("g")).toBe(a.groups.sharedMembers("g"));
+    const process = a.spawn();
+    a.groups.join("g", process, { meta });
+    const before = a.groups.sharedMembers("g");
+    expect(a.groups.sharedMembers("g")).toBe(before);
+    expect([before, ...before].map(Object.isFrozen)).toEqual([true, true]);
+    a.groups.update("g", process, () => "other");
+    expect(a.groups.sharedMembers("g")).toMatchObject([{ meta: "other" }]);
+    expect(before).toEqual([{ pid: process.pid, node: a.id, joins: 1, meta }]);
+    expect(() => a.groups.sharedMembers("")).toThrow(InvalidArgumentError);
+  });
+
+  test("are the caller's own when they are listed or picked", async () => {
+    const [a] = await new Shells("own members").startAll("a");
+    a.groups.join("g", a.spawn(), { meta });
+    const read = () => [...a.groups.members("g"), ...a.groups.localMembers("g"), a.groups.pick("g")];
+    for (const member of read()) Object.assign(member ?? {}, { joins: 7 });
+    expect(read()).toMatchObject(Array(3).fill({ joins: 1, meta }));
+  });
+});

@@ -2,6 +2,7 @@ import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
+import { CROWDED } from "./test/support/node-flags.ts";
 
 // `unit` needs nothing but Node and stays fast: it is what `npm run check` runs. `real` starts servers and OS processes.
 const unit = ["test/unit/**/*.test.ts", "test/style/**/*.test.ts"];
@@ -71,6 +72,7 @@ export default defineConfig({
           name: "unit",
           include: unit,
           pool: "forks",
+          execArgv: [...CROWDED],
           // Loading the library anew for each file costs more than the tests do, and no module of it keeps anything.
           isolate: false,
           ...PATIENCE,
@@ -84,6 +86,7 @@ export default defineConfig({
           exclude: unit,
           globalSetup: "test/programs/setup.ts",
           pool: "forks",
+          execArgv: [...CROWDED],
           isolate: false,
           // Debian puts servers where the PATH of an ordinary user does not look.
           env: { PATH: `${process.env["PATH"] ?? ""}:/usr/sbin:/usr/local/bin:/usr/local/sbin` },

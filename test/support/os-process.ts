@@ -2,6 +2,7 @@ import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process"
 import { once } from "node:events";
 import { endWithUs } from "./end-with-us.ts";
 import { eventually } from "./eventually.ts";
+import { SHORT_LIVED } from "./node-flags.ts";
 
 /** A program in an OS process of its own, and all that it writes. It ends with its disposal, or with this process. */
 export class OsProcess implements AsyncDisposable {
@@ -13,7 +14,10 @@ export class OsProcess implements AsyncDisposable {
   readonly #closed: Promise<unknown>;
 
   constructor(words: readonly string[], options: Pick<SpawnOptions, "detached" | "env"> = {}) {
-    this.child = spawn(process.execPath, words, { ...options, stdio: ["pipe", "pipe", "pipe"] });
+    this.child = spawn(process.execPath, [...SHORT_LIVED, ...words], {
+      ...options,
+      stdio: ["pipe", "pipe", "pipe"],
+    });
     endWithUs(this.child);
     for (const stream of ["stdout", "stderr"] as const)
       this.child[stream]?.setEncoding("utf8").on("data", (text: string) => {

@@ -2,6 +2,7 @@ import { type ChildProcess, fork } from "node:child_process";
 import { programOf } from "../programs/program.ts";
 import { endWithUs } from "./end-with-us.ts";
 import { eventually, PATIENCE_MS } from "./eventually.ts";
+import { SHORT_LIVED } from "./node-flags.ts";
 import type { NodeCommands } from "./worker/node-commands.ts";
 import type { Ask, Remote, Report, TimedSighting, ToldError } from "./worker/protocol.ts";
 import type { ScopeCommands } from "./worker/scope-commands.ts";
@@ -43,7 +44,7 @@ export class Worker implements AsyncDisposable {
   constructor(name: string) {
     this.name = name;
     const child = fork(programOf(PROGRAM), {
-      execArgv: [],
+      execArgv: [...SHORT_LIVED],
       serialization: "advanced",
       stdio: ["ignore", "ignore", "pipe", "ipc"],
     });

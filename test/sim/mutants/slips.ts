@@ -7,6 +7,11 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/owner.ts",
+        find: "    this.#reasked.delete(name);\n    const kept",
+        replace: "    const kept",
+      },
+      {
+        file: "src/global/owner.ts",
         find: "    if (resolver === 0 && this.#reasked.size > 0) this.#reasked.delete(name);\n",
         replace: "",
       },

@@ -2,6 +2,7 @@
 import { setTimeout } from "node:timers/promises";
 import { type ClusterNode, embeddedBus, startNode } from "../../src/index.ts";
 import { freePort } from "../../test/support/free-port.ts";
+import { until } from "../arrivals.ts";
 import { processorMs } from "../event-loop.ts";
 import { summarize } from "../statistics.ts";
 import type { Curve, Point } from "./report.ts";
@@ -44,6 +45,8 @@ async function pointsOf(subject: Subject): Promise<readonly Point[]> {
   };
   await using here = await startNode({ ...options, name: "here" });
   await using there = await startNode({ ...options, name: "there" });
+  // So short a discovery may end before they have met, and `settled()` waits only for those who have.
+  await until(() => here.nodes().length === 2 && there.nodes().length === 2);
   const items = await subject.open(here, there);
   try {
     return await measure(here, items, most);

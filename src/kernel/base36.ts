@@ -1,5 +1,4 @@
-// Pids and stamps are numbers in base 36, and each registration reads and writes several. `Number.parseInt` and `toString(36)`
-// take several times as long as these.
+// Pids and stamps are numbers in base 36, and each registration reads and writes several. These make no texts on the way.
 
 const ZERO = 0x30;
 const A = 0x61;

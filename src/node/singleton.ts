@@ -1,5 +1,5 @@
 import { pause, within } from "../kernel/clock.ts";
-import { BusClosedError, InvalidArgumentError, messageOf } from "../kernel/errors.ts";
+import { BusClosedError, InvalidArgumentError, LimitExceededError, messageOf } from "../kernel/errors.ts";
 import { hashText, rendezvousWeight } from "../kernel/hash.ts";
 import { nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { quote } from "../kernel/quote.ts";
@@ -185,6 +185,8 @@ class Candidate<T> implements Singleton {
       } finally {
         await hold.release();
       }
+      // There was no room for a watch, and there would be none if it began again at once.
+      if (hold.lost.reason instanceof LimitExceededError) throw hold.lost.reason;
       await this.#awaitSuccessor();
     } finally {
       this.#leaving.signal.removeEventListener("abort", end);
@@ -232,9 +234,9 @@ class Candidate<T> implements Singleton {
     const lost = new AbortController();
     void this.#watchName(process.pid, over).then(
       () => lost.abort(),
-      () => lost.abort(),
+      (error: unknown) => lost.abort(error),
     );
-    this.#watchOthers(over).catch(() => lost.abort());
+    this.#watchOthers(over).catch((error: unknown) => lost.abort(error));
     // With the process the name is free.
     return { token: undefined, lost: lost.signal, release: async () => process.exit() };
   }

@@ -21,7 +21,7 @@ export type Argument = string | number | Uint8Array;
  */
 export function argumentsOf(request: LeaseRequest, configuration: string): readonly Argument[] {
   const given: Argument[] = [];
-  // Not by `flat`, which takes longer than all the rest.
+  // Not by `flat`, which is slow.
   const add = (field: unknown): void => {
     if (Array.isArray(field)) for (const part of field) add(part);
     else given.push(asArgument(field));

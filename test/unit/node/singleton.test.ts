@@ -321,3 +321,20 @@ test("a singleton that begins again and again leaves no listeners behind", async
   expect(seen.length).toBeGreaterThanOrEqual(15);
   expect(warn).not.toHaveBeenCalled();
 });
+
+test("a singleton that has no room for its watches says so, and stays out for a while", async () => {
+  const shells = new Shells("singleton without watches");
+  const a = await shells.start("a", { limits: { watches: 1 } });
+  const register = a.names.register.bind(a.names);
+  const tries = vi.spyOn(a.names, "register").mockImplementation((...given) => {
+    // Ends what would else keep the event loop for ever.
+    if (tries.mock.calls.length > 5) void singleton.leave();
+    return register(...given);
+  });
+  const singleton = count(a, "counter", []);
+  await shells.run(500);
+  expect(tries).toHaveBeenCalledTimes(1);
+  expect(a.groups.members("singleton:counter")).toMatchObject([
+    { meta: { failed: expect.stringContaining("watches") } },
+  ]);
+});

@@ -10,7 +10,7 @@ local stateKey = KEYS[1]
 local prefix = string.sub(stateKey, 1, -6) -- without "state"
 local kind, digest, ttl, guardMs, nonce = ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4]), ARGV[5]
 
--- Integers are written several times as fast, where they have 64 bits.
+-- As integers where these have 64 bits: that spares the formatting of floats.
 local wholeFormat = string.format('%d', 2 ^ 40) == '1099511627776' and '%d' or '%.0f'
 local function whole(number)
   return string.format(wholeFormat, number)

@@ -343,7 +343,13 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner {
     this.#withdrawn.add(shard);
     this.#tellSoon();
     const records = await this.table.close(shard, why, finishMs);
-    if (records.length > 0 || winner !== undefined) await this.#passOn(shard, records, winner);
+    // A clash that is still open ends with this node's name, and its other owner would never hear of it.
+    const rival = winner ?? this.#rivalOf(shard);
+    if (records.length > 0 || rival !== undefined) await this.#passOn(shard, records, rival);
+  }
+
+  #rivalOf(shard: number): Pid | undefined {
+    return this.definition.strict === true ? undefined : this.#placement.rivalOf(shard, this.#process.pid);
   }
 
   /** Whoever was to get a shard may have left meanwhile. If it is this node's again, it takes it when it has given it up. */

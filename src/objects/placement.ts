@@ -1,3 +1,4 @@
+import type { Pid } from "../kernel/ids.ts";
 import type { HostView } from "./cluster.ts";
 import { hostMetaOf } from "./host-meta.ts";
 import { assign, hasBit, SHARDS } from "./shards.ts";
@@ -42,6 +43,14 @@ export class Placement {
   ownerOf(shard: number): HostView | undefined {
     this.#owners ??= this.#readOwners();
     return this.#owners[shard] ?? this.#assigned[shard];
+  }
+
+  /** Who says that it has the shard, apart from `owner`. */
+  rivalOf(shard: number, owner: Pid): Pid | undefined {
+    return this.#hosts.find((host) => {
+      const shards = hostMetaOf(host)?.shards;
+      return host.pid !== owner && shards !== undefined && hasBit(shards, shard);
+    })?.pid;
   }
 
   #readOwners(): readonly (HostView | undefined)[] {

@@ -1,5 +1,5 @@
 import type { Cancel } from "../kernel/clock.ts";
-import { CallFailedError, LimitExceededError } from "../kernel/errors.ts";
+import { LimitExceededError } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import type { Cluster } from "./cluster.ts";
 import { groupOf } from "./host-meta.ts";
@@ -174,7 +174,7 @@ export class Routes {
     const owner = this.#placement.ownerOf(shard);
     const isReady = line.sent === 0 || line.owner === owner?.pid;
     if (owner !== undefined && isReady && owner.pid !== line.refused && this.#cluster.isUp(owner.node)) {
-      if (line.owner !== owner.pid) this.#renew(line);
+      if (line.sent === 0) this.#renew(line);
       line.owner = owner.pid;
       const calls = line.waiting.splice(0);
       if (calls.length > 1) calls.sort((one, other) => (one.order ?? 0) - (other.order ?? 0));
@@ -187,22 +187,19 @@ export class Routes {
     line.sent += 1;
     call.sent();
     const { question, shard } = call;
-    const { id } = line;
-    const inLine = question[0] === CALL ? [...question.slice(0, 6), id, line.heard] : question;
+    const inLine = question[0] === CALL ? [...question.slice(0, 6), line.id, line.heard] : question;
     const options = { timeoutMs: call.remainingMs(), signal: call.signal };
     this.#cluster.call(owner, inLine, options).then(
       (answer) => {
         line.sent -= 1;
         const [kind, actual] = answer as Answer;
-        if (kind === NOT_MINE && line.id === id && question[0] === CALL) line.heard += 1;
+        if (kind === NOT_MINE && question[0] === CALL) line.heard += 1;
         if (kind === NOT_MINE) this.#refused(call, line, owner, actual as number);
         else call.answered(answer as Answer, owner);
         if (line.sent === 0) this.#send(shard);
       },
       (error: unknown) => {
         line.sent -= 1;
-        // Where it has no answer, it may have been sent back.
-        if (line.id === id && !(error instanceof CallFailedError)) this.#renew(line);
         if (call.failed(error)) {
           line.waiting.push(call);
           this.#sendAgain();
@@ -212,6 +209,10 @@ export class Routes {
     );
   }
 
+  /**
+   * A call without an answer may have been sent back, and its owner would wait for ever until that is heard: so the count begins
+   * anew. Only when none is under way, or a later call could get ahead of it.
+   */
   #renew(line: Line): void {
     this.#lastId += 1;
     line.id = this.#lastId;

@@ -1,9 +1,9 @@
 import { MalformedError } from "../../kernel/malformed.ts";
 import { pack, unpack } from "../../kernel/msgpack.ts";
-import { fieldsOf } from "../request-fields.ts";
 import type { AcquireItem, ConfirmItem, LeaseRequest, ReleaseItem, SessionId } from "../requests.ts";
 import { bytes, counted, flag, list, text, whole } from "./fields.ts";
 import { LOG_START, type LogMark } from "./log-mark.ts";
+import { fieldsOf } from "./request-fields.ts";
 
 /** What stands in the log beside the requests: what the nodes tell each other about it. */
 export type LogNote =

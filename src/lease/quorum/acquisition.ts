@@ -9,7 +9,6 @@ import type { Turn } from "./window.ts";
 
 interface AcquisitionOptions {
   readonly command: number;
-  readonly claim: number;
   readonly name: string;
   readonly value: Uint8Array;
   readonly wait: boolean;
@@ -26,6 +25,7 @@ interface AcquisitionOptions {
 export class Acquisition extends Command {
   /** Whether it stands in line while somebody has the name. */
   readonly isWaiting: boolean;
+  readonly #claim: number;
   readonly #options: AcquisitionOptions;
   #ballot: Ballot | undefined;
   /** Until its ballot is over, or while it waits for one. */
@@ -36,8 +36,9 @@ export class Acquisition extends Command {
   #ticket = 0;
   #isMyTurn = false;
 
-  constructor(port: CommandPort, options: AcquisitionOptions) {
+  constructor(port: CommandPort, claim: number, options: AcquisitionOptions) {
     super(port, options.command, options.name, options.timeoutMs);
+    this.#claim = claim;
     this.#options = options;
     this.isWaiting = options.wait;
     this.isPatient = options.wait;
@@ -53,7 +54,8 @@ export class Acquisition extends Command {
   }
 
   protected giveUp(): void {
-    const { claim, name, wait } = this.#options;
+    const claim = this.#claim;
+    const { name, wait } = this.#options;
     this.#ballot?.giveUp(true);
     this.#endTurn();
     if (!wait) return;
@@ -76,7 +78,8 @@ export class Acquisition extends Command {
     this.#isMyTurn = false;
     this.#begunMs = core.now.monotonicMs;
     this.#tries += 1;
-    const { claim, name, value, wait } = this.#options;
+    const claim = this.#claim;
+    const { name, value, wait } = this.#options;
     const ticket = wait ? this.#ticket : undefined;
     // Those who wait are in line anyway.
     const oneFirst = !wait && this.#tries > 1;
@@ -108,7 +111,8 @@ export class Acquisition extends Command {
       this.#lost(ballot);
       return;
     }
-    const { claim, name, value } = this.#options;
+    const claim = this.#claim;
+    const { name, value } = this.#options;
     this.#endTurn();
     this.end();
     held.hold({ name, claim, token, value }, mask, open);
@@ -175,7 +179,7 @@ export class Acquisition extends Command {
   #again(): void {
     // Those that answer that they cannot are asked again all the same: nobody tells when they can.
     this.haveTooFewAnswered(this.#begunMs);
-    this.wakeAfter(this.port.core.backoffMs(this.#tries, `${this.#options.claim}`), () => this.attempt());
+    this.wakeAfter(this.port.core.backoffMs(this.#tries, `${this.#claim}`), () => this.attempt());
   }
 }
 

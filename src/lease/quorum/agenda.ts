@@ -81,7 +81,8 @@ export class Agenda {
   }
 
   #swapIfBefore(index: number, other: number): boolean {
-    const [item, before] = [this.#heap[index], this.#heap[other]];
+    const item = this.#heap[index];
+    const before = this.#heap[other];
     if (item === undefined || before === undefined || !this.#isBefore(index, other)) return false;
     this.#heap[index] = before;
     this.#heap[other] = item;
@@ -89,7 +90,8 @@ export class Agenda {
   }
 
   #isBefore(index: number, other: number): boolean {
-    const [left, right] = [this.#heap[index], this.#heap[other]];
+    const left = this.#heap[index];
+    const right = this.#heap[other];
     if (left === undefined || right === undefined) return false;
     return byTime(left, right) < 0;
   }

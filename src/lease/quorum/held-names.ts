@@ -117,7 +117,8 @@ export class HeldNames {
     if (entry === undefined) return undefined;
     this.#byName.delete(name);
     this.#byMask.delete(entry.mask, entry);
-    for (const missing of [...this.#missing, ...this.#refused]) missing.delete(entry);
+    for (const missing of this.#missing) missing.delete(entry);
+    for (const refused of this.#refused) refused.delete(entry);
     return entry;
   }
 

@@ -118,7 +118,7 @@ export class QuorumMachine {
         this.#links[input.server]?.reply(input.id, input.reply);
         return;
       case "acquire":
-        this.#begin(new Acquisition(this.#port, { claim: this.#core.nextId(), ...input }));
+        this.#begin(new Acquisition(this.#port, this.#core.nextId(), input));
         return;
       case "lookup":
         this.#begin(new Lookup(this.#port, input.command, input.name, input.timeoutMs));
@@ -137,6 +137,9 @@ export class QuorumMachine {
         return;
       case "yourTurn":
         for (const waiting of [...this.#waiting.get(input.name)]) waiting.yourTurn();
+        return;
+      case "together":
+        for (const one of input.inputs) this.#take(one);
         return;
       case "close":
         for (const link of this.#links) link.close();

@@ -31,6 +31,8 @@ export type LeaseInput =
   | { readonly kind: "answer"; readonly question: number; readonly holds: boolean }
   /** Somebody who released this name says that it is this node's turn. */
   | { readonly kind: "yourTurn"; readonly name: string }
+  /** In this order and in one step, so that they share their requests to the servers. */
+  | { readonly kind: "together"; readonly inputs: readonly LeaseInput[] }
   /** Ends all sessions. Nothing else may follow. */
   | { readonly kind: "close" }
   /** It is `deadlineMs`. */

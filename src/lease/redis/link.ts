@@ -40,6 +40,12 @@ interface Open {
   isLoading: boolean;
 }
 
+interface Sent {
+  readonly id: number;
+  readonly request: LeaseRequest;
+  readonly args: readonly Argument[];
+}
+
 /** One server: a connection, and another one when it ends. */
 export class RedisLink {
   readonly #needs: LinkNeeds;
@@ -72,7 +78,7 @@ export class RedisLink {
     this.#requests += 1;
     const given = argumentsOf(request, configuration);
     const args = [1, stateKey, request.kind, digest, ttlMs, guardMs, `${nonce}.${this.#requests}`, ...given];
-    this.#carryOut(open, id, "EVALSHA", SCRIPT_SHA, args);
+    this.#carryOut(open, { id, request, args }, "EVALSHA", SCRIPT_SHA);
   }
 
   async close(): Promise<void> {
@@ -144,15 +150,16 @@ export class RedisLink {
     else if (this.#lastWarning === "") this.#warn(`Cannot connect, and will keep trying: ${reason}`);
   }
 
-  #carryOut(open: Open, id: number, command: string, script: string, args: readonly Argument[]): void {
+  #carryOut(open: Open, sent: Sent, command: string, script: string): void {
+    const { args, id, request } = sent;
     open.inFlight += 1;
     void outcome(open.connection.command(command, script, ...args)).then(({ answer, error, isAnswer }) => {
       open.inFlight -= 1;
       // The connection has ended, or is about to: what comes of the request is not known, and not told.
       if (this.#open !== open || isAnswer === false) return;
-      if (error?.startsWith("NOSCRIPT") === true) this.#bringScript(open, id, args);
+      if (error?.startsWith("NOSCRIPT") === true) this.#bringScript(open, sent);
       else if (error !== undefined) this.#fail(open, id, error);
-      else this.#handlers.onReply(id, decoded(answer));
+      else this.#handlers.onReply(id, decoded(answer, request));
     });
   }
 
@@ -161,9 +168,9 @@ export class RedisLink {
    * carried out in the order in which they were sent, and others may be on their way already that find the script there, because
    * somebody else has brought it: then this one is given up.
    */
-  #bringScript(open: Open, id: number, args: readonly Argument[]): void {
+  #bringScript(open: Open, sent: Sent): void {
     if (open.inFlight === 0) {
-      this.#carryOut(open, id, "EVAL", SCRIPT, args);
+      this.#carryOut(open, sent, "EVAL", SCRIPT);
       return;
     }
     if (!open.isLoading) {
@@ -172,7 +179,7 @@ export class RedisLink {
         open.isLoading = false;
       });
     }
-    this.#handlers.onReply(id, {
+    this.#handlers.onReply(sent.id, {
       kind: "failed",
       message: "the server had lost the lease script, which was loaded again",
     });
@@ -207,9 +214,9 @@ export class RedisLink {
   }
 }
 
-function decoded(answer: unknown): LeaseReply {
+function decoded(answer: unknown, request: LeaseRequest): LeaseReply {
   try {
-    return decodeReply(answer);
+    return decodeReply(answer, request);
   } catch (error) {
     return { kind: "failed", message: messageOf(error) };
   }

@@ -1,12 +1,14 @@
 import { MalformedError } from "../../kernel/malformed.ts";
-import { fieldsOf } from "../request-fields.ts";
 import type {
+  AcquireItem,
   AcquireResult,
+  ConfirmItem,
   ConfirmResult,
   LeaseReply,
   LeaseRequest,
   Place,
   ReadResult,
+  ReleaseItem,
   ReleaseResult,
   SessionId,
   Vote,
@@ -20,29 +22,59 @@ export type Argument = string | number | Uint8Array;
  * @param configuration in full, for the first `recover` to store
  */
 export function argumentsOf(request: LeaseRequest, configuration: string): readonly Argument[] {
-  const given: Argument[] = [];
-  // Not by `flat`, which is slow.
-  const add = (field: unknown): void => {
-    if (Array.isArray(field)) for (const part of field) add(part);
-    else given.push(asArgument(field));
-  };
-  add(fieldsOf(request));
-  return request.kind === "recover" ? [...given, configuration] : given;
+  switch (request.kind) {
+    case "status":
+      return [];
+    case "recover":
+      return [request.guard, request.floor, request.first ? 1 : 0, configuration];
+    case "read":
+      return request.names;
+    case "open":
+    case "renew":
+    case "close":
+      return [request.session, request.connection];
+    default:
+      return [request.session, request.connection, packItems(request.items)];
+  }
 }
 
-function asArgument(field: unknown): Argument {
-  if (field === null) return "";
-  if (typeof field === "boolean") return field ? 1 : 0;
-  // The client takes a `Buffer` for bytes, and any other `Uint8Array` for something to be written as text.
-  if (field instanceof Uint8Array) return Buffer.from(field.buffer, field.byteOffset, field.byteLength);
-  return field as string | number;
+type Item = AcquireItem | ConfirmItem | ReleaseItem;
+
+/** What an item takes beside its name and value, at most: three lengths, the digits of a claim, and two numbers. */
+const AROUND_BYTES = 9 + 16 + 16;
+
+/**
+ * All in one argument, as `each` of the script reads them: the client takes longer over each argument than the server over a name.
+ */
+function packItems(items: readonly Item[]): Buffer {
+  let most = 0;
+  for (const item of items)
+    most += 3 * item.name.length + ("value" in item ? item.value.length : 0) + AROUND_BYTES;
+  const packed = Buffer.allocUnsafe(most);
+  let at = 0;
+  for (const item of items) {
+    const nameBytes = packed.write(item.name, at + 4);
+    at = packed.writeUInt32LE(nameBytes, at) + nameBytes;
+    const claim = String(item.claim);
+    at = packed.writeUInt8(claim.length, at);
+    for (let digit = 0; digit < claim.length; digit += 1) at = packed.writeUInt8(claim.charCodeAt(digit), at);
+    if ("leave" in item) at = packed.writeUInt8(item.leave ? 1 : 0, at);
+    else {
+      at = packed.writeDoubleLE("token" in item ? item.token : item.proposal, at);
+      at = packed.writeUInt32LE(item.value.length, at);
+      packed.set(item.value, at);
+      at += item.value.length;
+      if ("proposal" in item) at = packed.writeDoubleLE(item.ticket ?? -1, at);
+    }
+  }
+  return packed.subarray(0, at);
 }
 
 /**
  * What the script answered. Texts come as bytes, because values are bytes.
  * @throws MalformedError when it is nothing that the script answers
  */
-export function decodeReply(reply: unknown): LeaseReply {
+export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
   const [kind, ...rest] = list(reply);
   const [first, second] = rest;
   switch (text(kind)) {
@@ -68,8 +100,10 @@ export function decodeReply(reply: unknown): LeaseReply {
       return { kind: "closed" };
     case "misconfigured":
       return { kind: "misconfigured", theirs: text(first) };
-    case "acquired":
-      return { kind: "acquired", items: list(first).map(readAcquired) };
+    case "acquired": {
+      const asked = request.kind === "acquire" ? request.items : [];
+      return { kind: "acquired", items: asked.map((item, index) => readAcquired(list(first)[index], item)) };
+    }
     case "confirmed":
       return { kind: "confirmed", items: list(first).map(readConfirmed) };
     case "released":
@@ -81,7 +115,8 @@ export function decodeReply(reply: unknown): LeaseReply {
   }
 }
 
-function readAcquired(item: unknown): AcquireResult {
+function readAcquired(item: unknown, { proposal }: AcquireItem): AcquireResult {
+  if (item === 1) return { kind: "granted", token: proposal };
   const [kind, ...rest] = list(item);
   switch (text(kind)) {
     case "granted":
@@ -109,8 +144,7 @@ function readConfirmed(item: unknown): ConfirmResult {
 }
 
 function readReleased(item: unknown): ReleaseResult {
-  const next = text(item);
-  return { next: next === "" ? undefined : (next as SessionId) };
+  return { next: item === 0 ? undefined : (text(item) as SessionId) };
 }
 
 function readVote(item: unknown): ReadResult {

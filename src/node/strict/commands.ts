@@ -26,7 +26,9 @@ abstract class LeaseCommand<T> extends Wait<T> {
   readonly #table: CommandTable;
 
   constructor(table: CommandTable, id: number, key: string, options: WaitOptions) {
-    super(table.waits, { ...options, timeoutMs: Math.min(options.timeoutMs + BACKSTOP_MS, LONGEST_MS) });
+    const { operation, signal, subject } = options;
+    const timeoutMs = Math.min(options.timeoutMs + BACKSTOP_MS, LONGEST_MS);
+    super(table.waits, { operation, subject, timeoutMs, signal });
     this.id = id;
     this.key = key;
     this.options = options;

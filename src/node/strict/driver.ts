@@ -6,7 +6,6 @@ import type { LeaseLinks, LeaseStore } from "../../lease/port.ts";
 import { QuorumMachine } from "../../lease/quorum/machine.ts";
 import type { HoldingQuestion, LeaseEffect, LeaseInput, Quorum } from "../../lease/quorum/types.ts";
 import { Pump } from "../../runtime/pump.ts";
-import { RequestBatches } from "./request-batches.ts";
 
 /** What the servers do not take care of. */
 export type TellingEffect = Exclude<LeaseEffect, { kind: "send" | "warning" }>;
@@ -34,7 +33,7 @@ export class LeaseDriver {
   readonly #options: LeaseDriverOptions;
   readonly #machine: QuorumMachine;
   readonly #pump: Pump<LeaseInput, LeaseEffect>;
-  readonly #batches: RequestBatches;
+  #gathered: LeaseInput[] = [];
   #links: LeaseLinks | undefined;
   #closed = false;
   #cancelExplaining: Cancel | undefined;
@@ -50,14 +49,6 @@ export class LeaseDriver {
       owner: self,
       servers: store.servers.length,
       settings: store.settings,
-    });
-    this.#batches = new RequestBatches({
-      clock,
-      send: (server, id, request) => {
-        this.#requests += 1;
-        this.#links?.send(server, id, request);
-      },
-      onReply: (server, id, reply) => this.feed({ kind: "reply", server, id, reply }),
     });
     const machine = this.#machine;
     this.#pump = new Pump<LeaseInput, LeaseEffect>(
@@ -90,18 +81,25 @@ export class LeaseDriver {
       clock,
       random,
       onConnected: (server) => this.feed({ kind: "connected", server }),
-      onDisconnected: (server) => {
-        this.#batches.disconnected(server);
-        this.feed({ kind: "disconnected", server });
-      },
-      onReply: (server, id, reply) => this.#batches.reply(server, id, reply),
+      onDisconnected: (server) => this.feed({ kind: "disconnected", server }),
+      onReply: (server, id, reply) => this.feed({ kind: "reply", server, id, reply }),
       onWarning: (server, message) => this.#warn(server, message),
     });
   }
 
+  /** Now, behind what was gathered. */
   feed(input: LeaseInput): void {
+    this.#feedGathered();
     this.#pump.feed(input);
-    if (input.kind === "acquire" || input.kind === "lookup") this.#explainSoon();
+    if (input.kind === "lookup") this.#explainSoon();
+  }
+
+  /**
+   * By the end of this turn of the event loop, together with others: ten thousand names that are registered at once would else be
+   * thirty thousand requests, before which no renewal is carried out.
+   */
+  gather(input: LeaseInput): void {
+    if (this.#gathered.push(input) === 1) this.#options.clock.endOfTurn(() => this.#feedGathered());
   }
 
   /** Has users' code run when the inputs that are in line are done with. */
@@ -126,6 +124,8 @@ export class LeaseDriver {
   }
 
   holds(question: HoldingQuestion): boolean {
+    // Its release may be among them.
+    this.#feedGathered();
     return !this.#closed && this.#machine.holds(question, this.#options.clock.now());
   }
 
@@ -143,7 +143,6 @@ export class LeaseDriver {
   /** Ends the sessions and closes the connections. Idempotent. */
   async close(): Promise<void> {
     this.feed({ kind: "close" });
-    this.#batches.flush();
     this.#closed = true;
     this.#cancelExplaining?.();
     this.#heldForMs = Number.POSITIVE_INFINITY;
@@ -151,6 +150,14 @@ export class LeaseDriver {
     const links = this.#links;
     this.#links = undefined;
     await links?.close();
+  }
+
+  #feedGathered(): void {
+    const inputs = this.#gathered;
+    if (inputs.length === 0) return;
+    this.#gathered = [];
+    this.#pump.feed({ kind: "together", inputs });
+    if (inputs.some(({ kind }) => kind === "acquire")) this.#explainSoon();
   }
 
   /** A server that was started keeps out for longer than most callers wait: silence would look like a fault of theirs. */
@@ -173,7 +180,8 @@ export class LeaseDriver {
   #carryOut(effect: LeaseEffect): void {
     switch (effect.kind) {
       case "send":
-        this.#batches.send(effect.server, effect.id, effect.request);
+        this.#requests += 1;
+        this.#links?.send(effect.server, effect.id, effect.request);
         return;
       case "warning":
         this.#warn(effect.server, effect.message);

@@ -203,7 +203,7 @@ export class Leases implements LeaseHost, CommandTable {
         this.#driver.feed({ kind: "answer", question: message.question, holds: message.holds });
         return;
       case "leaseTurn":
-        this.#driver.feed({ kind: "yourTurn", name: keyOf(message.scope, message.name) });
+        this.#driver.gather({ kind: "yourTurn", name: keyOf(message.scope, message.name) });
         return;
     }
   }
@@ -247,7 +247,7 @@ export class Leases implements LeaseHost, CommandTable {
   withdraw(command: number): void {
     // The machine has not heard of it.
     if (this.#registering.get(command)?.hasBegun === false) return;
-    this.#driver.feed({ kind: "cancel", command });
+    this.#driver.gather({ kind: "cancel", command });
   }
 
   #begin(command: RegisterCommand): void {
@@ -257,7 +257,7 @@ export class Leases implements LeaseHost, CommandTable {
     if (!isWaiting) this.#asking += 1;
     const value = encodeHolder(process.pid, meta);
     const timeoutMs = Math.max(0, command.dueAtMs - BACKSTOP_MS - this.#options.core.clock.now().monotonicMs);
-    this.#driver.feed({ kind: "acquire", command: id, name: key, value, wait: isWaiting, timeoutMs });
+    this.#driver.gather({ kind: "acquire", command: id, name: key, value, wait: isWaiting, timeoutMs });
   }
 
   #abandon(commands: readonly RegisterCommand[], error?: RollcallError): void {
@@ -318,7 +318,7 @@ export class Leases implements LeaseHost, CommandTable {
     const asked = this.#registering.get(command);
     if (asked?.of.process.alive !== true) {
       asked?.abandon();
-      this.#driver.feed({ kind: "release", command: this.#nextCommand(), name: key, claim });
+      this.#driver.gather({ kind: "release", command: this.#nextCommand(), name: key, claim });
       return;
     }
     const { meta, name, onLost, process, scope } = asked.of;
@@ -438,7 +438,7 @@ export class Leases implements LeaseHost, CommandTable {
     return new Promise((resolve) => {
       this.#releasing.set(command, resolve);
       const claims = leases.map(({ claim, key }) => ({ name: key, claim }));
-      this.#driver.feed({ kind: "releaseAll", command, claims });
+      this.#driver.gather({ kind: "releaseAll", command, claims });
       if (this.#closing !== undefined) resolve();
     });
   }

@@ -66,10 +66,12 @@ local function enter(name, session, claim, ticket)
 end
 
 -- Its ticket, 0 if it has none; and how many are before it, all if it has none.
-local function placeOf(name, waiter)
+local function placeOf(name, session, claim)
   local queue = prefix .. 'queue:' .. name
   local waiting = redis.call('ZCARD', queue)
-  local ticket = waiting > 0 and redis.call('ZSCORE', queue, waiter)
+  if waiting == 0 then return 0, 0 end
+  local waiter = waiterOf(session, claim)
+  local ticket = redis.call('ZSCORE', queue, waiter)
   if not ticket then return 0, waiting end
   return tonumber(ticket), redis.call('ZRANK', queue, waiter)
 end

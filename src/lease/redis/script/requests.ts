@@ -2,7 +2,8 @@ import { MAX_TOKEN } from "../../limits.ts";
 
 /**
  * Last part: the requests. From `ARGV[6]` on: `recover` takes guard, floor, whether it is the first, and the configuration in
- * full; those of a session take it and the connection, then 5, 4 or 3 arguments for each item; `read` takes names.
+ * full; those of a session take it and the connection, then all items in one argument; `read` takes names. The usual answers
+ * are numbers, which are cheapest to read: 1 for a vote with the token that was proposed, 0 for a name that is kept for nobody.
  */
 export const REQUESTS = `
 local function recover()
@@ -17,19 +18,19 @@ local function recover()
 end
 
 local function acquire(session, name, claim, proposal, value, ticket)
-  local vote, waiter = voteOf(name), waiterOf(session, claim)
+  local vote = voteOf(name)
   local isLive = vote and isAlive(vote.session)
   local isOwn = isLive and vote.session == session and vote.claim == claim
-  if ticket ~= '' and not isOwn and not full then enter(name, session, claim, tonumber(ticket)) end
-  local number, ahead = placeOf(name, waiter)
+  if ticket >= 0 and not isOwn and not full then enter(name, session, claim, ticket) end
+  local number, ahead = placeOf(name, session, claim)
   if isLive and not isOwn then
     return { 'held', vote.session, vote.claim, whole(vote.token), valueOf(name), leftMs(vote.session), whole(number), ahead }
   end
   -- Who comes when it is first in line is served, even if it has let its reservation run out.
   if not isOwn and ahead > 0 then
     local turn, left = turnOf(name)
-    if turn and turn ~= waiter then
-      number, ahead = placeOf(name, waiter)
+    if turn and turn ~= waiterOf(session, claim) then
+      number, ahead = placeOf(name, session, claim)
       return { 'reserved', left, whole(number), ahead, sessionOf(turn) }
     end
   end
@@ -37,7 +38,7 @@ local function acquire(session, name, claim, proposal, value, ticket)
   local token = math.max(proposal, boundOf(vote) + 1)
   if token > ${MAX_TOKEN} then return { 'exhausted' } end
   setVote(name, vote, session, claim, token, value)
-  return { 'granted', whole(token) }
+  return token == proposal and 1 or { 'granted', whole(token) }
 end
 
 local function confirm(session, name, claim, token)
@@ -64,10 +65,11 @@ local function release(session, name, claim, leaves)
     deleteVote(name, vote)
     vote = nil
   end
-  if leaves then leave(name, waiterOf(session, claim)) end
-  if vote and isAlive(vote.session) then return '' end
+  if redis.call('ZCARD', prefix .. 'queue:' .. name) == 0 then return 0 end
+  if leaves == 1 then leave(name, waiterOf(session, claim)) end
+  if vote and isAlive(vote.session) then return 0 end
   local turn = turnOf(name)
-  return turn and sessionOf(turn) or ''
+  return turn and sessionOf(turn) or 0
 end
 
 local function read(name)
@@ -76,10 +78,14 @@ local function read(name)
   return { 'vote', vote.session, vote.claim, whole(vote.token), valueOf(name), leftMs(vote.session) }
 end
 
-local function each(size, from, carryOut)
-  local results = {}
-  for at = from, #ARGV, size do
-    results[#results + 1] = carryOut(at)
+-- Each item is a name and a claim, and then what the format says.
+local function each(session, format, carryOut)
+  local items, results, at = ARGV[8], {}, 1
+  format = '<I4c0Bc0' .. format
+  while at <= #items do
+    local item = { struct.unpack(format, items, at) }
+    at = item[#item]
+    results[#results + 1] = carryOut(session, unpack(item))
   end
   return results
 end
@@ -98,21 +104,13 @@ local function inSession()
     redis.call('SET', key, connection, 'KEEPTTL')
   end
   if kind == 'acquire' then
-    return { 'acquired', each(5, 8, function(at)
-      return acquire(session, ARGV[at], ARGV[at + 1], tonumber(ARGV[at + 2]), ARGV[at + 3], ARGV[at + 4])
-    end) }
+    return { 'acquired', each(session, 'dI4c0d', acquire) }
   elseif kind == 'confirm' then
-    return { 'confirmed', each(4, 8, function(at)
-      return confirm(session, ARGV[at], ARGV[at + 1], tonumber(ARGV[at + 2]))
-    end) }
+    return { 'confirmed', each(session, 'dI4c0', confirm) }
   elseif kind == 'attach' then
-    return { 'confirmed', each(4, 8, function(at)
-      return attach(session, ARGV[at], ARGV[at + 1], tonumber(ARGV[at + 2]), ARGV[at + 3])
-    end) }
+    return { 'confirmed', each(session, 'dI4c0', attach) }
   elseif kind == 'release' then
-    return { 'released', each(3, 8, function(at)
-      return release(session, ARGV[at], ARGV[at + 1], ARGV[at + 2] == '1')
-    end) }
+    return { 'released', each(session, 'B', release) }
   elseif kind == 'close' then
     redis.call('DEL', key)
     redis.call('ZADD', prefix .. 'sessions', '0', session)
@@ -129,7 +127,9 @@ local reply
 if kind == 'status' then
   reply = { 'ready', whole(max) }
 elseif kind == 'read' then
-  reply = { 'read', each(1, 6, function(at) return read(ARGV[at]) end) }
+  local votes = {}
+  for at = 6, #ARGV do votes[at - 5] = read(ARGV[at]) end
+  reply = { 'read', votes }
 else
   reply = inSession()
 end

@@ -38,7 +38,7 @@ if string.find(replication, 'role:slave', 1, true) then return redis.error_reply
 -- nothing to look at. It changes for less, too: when a primary gets its first replica, and when it has had none for an hour, which
 -- also takes the second one away, and leaves zeros. Then it is the same run if nobody has made a replica of it meanwhile.
 -- (INFO server takes 10 us.)
-local replicationId = string.match(replication, 'master_replid:(%w+)') or ''
+local replicationId = string.match(replication, 'master_replid:(%w+)', string.find(replication, 'master_replid:', 1, true)) or ''
 local run, switches, isOther = stored[2], stored[10], false
 if replicationId == '' or stored[9] ~= replicationId or not switches then
   local process = string.match(redis.call('INFO', 'server'), 'run_id:(%w+)')
@@ -55,13 +55,16 @@ if replicationId == '' or stored[9] ~= replicationId or not switches then
   isOther = isSwitched or (stored[2] ~= run and not hasLostSecond)
 end
 
+local isAsStored = run == stored[2] and replicationId == stored[9] and switches == stored[10]
 if isOther or now < seen or now - seen > ttl / 2 then
+  isAsStored = false
   needsFloor = needsFloor or isOther
   guard, from = run .. '/' .. nonce, now
 end
 seen = now
 
 local function remember(call)
+  if isAsStored then return call('HSET', stateKey, 'seen', whole(seen)) end
   return call('HSET', stateKey, 'seen', whole(seen), 'replication', replicationId, 'switches', switches, 'run', run,
     'guard', guard, 'from', whole(from), 'needsFloor', needsFloor and '1' or '0')
 end

@@ -1,6 +1,6 @@
-import type { LeaseRequest } from "./requests.ts";
+import type { LeaseRequest } from "../requests.ts";
 
-/** What a request says besides its kind, in the order in which every store writes it. */
+/** What a request says besides its kind, in the order in which the log has it. */
 export function fieldsOf(request: LeaseRequest): readonly unknown[] {
   switch (request.kind) {
     case "status":

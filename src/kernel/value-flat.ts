@@ -41,7 +41,10 @@ export function viewBytes(bytes: Uint8Array, start: number, end: number): Uint8A
   const token = bytes[start];
   if (token !== BIN_8 && token !== BIN_16) return undefined;
   const header = headerOf(bytes, start, end - start, token === BIN_8);
-  return header > 0 ? bytes.subarray(start + header, end) : undefined;
+  // Not by `subarray`, which takes twice as long for a `Buffer`.
+  return header > 0
+    ? new Uint8Array(bytes.buffer, bytes.byteOffset + start + header, end - start - header)
+    : undefined;
 }
 
 /** How long the header is that says how much follows; 0 when that is not what there is. */

@@ -3,6 +3,7 @@ import { nameOperations, type SettledClash, type Successor } from "../global/nam
 import { groupOperations } from "../groups/group-ops.ts";
 import { processExit } from "../replication/process-exit.ts";
 import { type Field, oneOf, type UnionOf } from "../wire/schema.ts";
+import { readFrequent, writeFrequent } from "./frequent-operations.ts";
 
 const variants = { ...nameOperations, ...groupOperations, exit: [2, processExit] } as const;
 const known = oneOf(variants);
@@ -19,9 +20,14 @@ export type Operation = UnionOf<typeof variants> | UnknownOperation;
 const UNKNOWN: UnknownOperation = { kind: "unknown" };
 
 export const operation: Field<Operation> = {
-  read: (wire) =>
-    Array.isArray(wire) && typeof wire[0] === "number" && !CODES.has(wire[0]) ? UNKNOWN : known.read(wire),
-  write: (held) => (held.kind === "unknown" ? [Number.MAX_SAFE_INTEGER] : known.write(held)),
+  read(wire) {
+    if (!Array.isArray(wire) || typeof wire[0] !== "number") return known.read(wire);
+    return readFrequent(wire) ?? (CODES.has(wire[0]) ? known.read(wire) : UNKNOWN);
+  },
+  write(held) {
+    if (held.kind === "namePut" || held.kind === "memberPut") return writeFrequent(held);
+    return held.kind === "unknown" ? [Number.MAX_SAFE_INTEGER] : known.write(held);
+  },
 };
 
 /** Roughly what an operation takes on the wire, in bytes. */

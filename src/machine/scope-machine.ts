@@ -54,7 +54,8 @@ export class ScopeMachine {
         apply: this.#apply,
         reset: this.#reset,
         extend: this.#extend,
-        ownEntries: () => [...this.names.ownEntries(), ...this.groups.entriesOf(node.self)],
+        ownEntries: () =>
+          (this.names.ownEntries() as readonly Written<Operation>[]).concat(this.groups.entriesOf(node.self)),
         digestOf: (owner) => this.digestOf(owner),
         sizeOf: sizeOfOperation,
         send: (to, message) => emit({ kind: "send", to, message }),

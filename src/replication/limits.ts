@@ -32,7 +32,7 @@ export const HELD_OPERATIONS = 65_536;
 export const SNAPSHOTS_SERVED = 16;
 
 /** The messages sent in answer to one question: bounds what waits in the outbound queue, and how long an answer takes to make. */
-export const MESSAGES_PER_ANSWER = 12;
+export const MESSAGES_PER_ANSWER = 6;
 
 /** How long an unanswered question waits before it is asked again. */
 export const RETRY_MS = 300;

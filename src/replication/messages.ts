@@ -1,4 +1,5 @@
-import { type Field, flag, list, nat, text, tuple, type Variants } from "../wire/schema.ts";
+import { MalformedError } from "../kernel/malformed.ts";
+import { type Field, flag, list, nat, text, type Variants } from "../wire/schema.ts";
 import { OPERATIONS_PER_MESSAGE } from "./limits.ts";
 
 /** An operation with the number under which its owner wrote it. */
@@ -32,6 +33,17 @@ export type ReplicationMessage<Op> =
   | ({ readonly kind: "snapshot"; readonly scope: string } & SnapshotChunk<Op>)
   | { readonly kind: "snapshotMore"; readonly scope: string; readonly id: number; readonly next: number };
 
+/** A tuple, spelled out: a snapshot has a million of them. */
+function written<Op>(operation: Field<Op>): Field<Written<Op>> {
+  return {
+    read(wire) {
+      if (!Array.isArray(wire)) throw new MalformedError("an entry that is no tuple");
+      return { sequence: nat.read(wire[0]), operation: operation.read(wire[1]) };
+    },
+    write: (entry) => [entry.sequence, operation.write(entry.operation)],
+  };
+}
+
 /** The wire forms of the above, for the message table. */
 export function replicationMessages<Op>(operation: Field<Op>) {
   return {
@@ -49,7 +61,7 @@ export function replicationMessages<Op>(operation: Field<Op>) {
         index: nat,
         last: flag,
         pause: flag,
-        entries: list(tuple({ sequence: nat, operation }), OPERATIONS_PER_MESSAGE),
+        entries: list(written(operation), OPERATIONS_PER_MESSAGE),
       },
     ],
     snapshotMore: [23, { scope: text, id: nat, next: nat }],

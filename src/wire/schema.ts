@@ -2,10 +2,11 @@ import { invariant, RollcallError } from "../kernel/errors.ts";
 import { isStamp, type Stamp } from "../kernel/hlc.ts";
 import { isNodeId, isPid, type NodeId, type Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
-import { pack, unpackAll } from "../kernel/msgpack.ts";
+import { unpackAll } from "../kernel/msgpack.ts";
 import { quote } from "../kernel/quote.ts";
 import { isText, NAME_BYTES } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
+import { TupleWriter } from "./tuple-writer.ts";
 
 /** How one part of a message looks on the wire, both ways. */
 export interface Field<T> {
@@ -167,8 +168,9 @@ export interface Messages<M> {
 
 export function defineMessages<const V extends Variants>(table: V): Messages<UnionOf<V>> {
   const { byCode, byKind } = indexVariants(table);
+  const writer = new TupleWriter();
   return {
-    encode: (message) => pack(writeVariant(byKind, message as Tagged)),
+    encode: (message) => writer.pack(writeVariant(byKind, message as Tagged)),
     decodeAll(body, onUnknown) {
       const messages: UnionOf<V>[] = [];
       for (const value of unpackAll(body)) {

@@ -28,6 +28,18 @@ describe("a lease", () => {
     await shells.until(released, 3_000);
   });
 
+  test("names that are released and asked for again in one turn share two requests to each server, in this order", async () => {
+    const { shells, start } = setUp("in turn");
+    const a = await start("a");
+    const register = (name: string) => a.strictNames.register(name, a.spawn());
+    const leases = await shells.until(Promise.all(["x", "y", "z"].map(register)));
+    await shells.run(20);
+    const { requests } = a.stats().leases;
+    const again = leases.map((lease) => Promise.all([lease.release(), register(lease.name)]));
+    await shells.until(Promise.all(again));
+    expect(a.stats().leases).toMatchObject({ held: 3, requests: requests + 2 * 3 });
+  });
+
   test("a lease is released by disposal", async () => {
     const { shells, start } = setUp("disposal");
     const a = await start("a");

@@ -1,0 +1,29 @@
+import { describe, expect, test } from "vitest";
+import { nameOperations } from "../../../src/global/name-ops.ts";
+import { groupOperations } from "../../../src/groups/group-ops.ts";
+import { MalformedError } from "../../../src/kernel/malformed.ts";
+import { operation } from "../../../src/machine/operations.ts";
+import { oneOf } from "../../../src/wire/schema.ts";
+
+const byShape = oneOf({ ...nameOperations, ...groupOperations });
+const NODE = `n@${"1".repeat(17)}`;
+const STAMP = "0123456789abc";
+const META = Uint8Array.of(42);
+const SETTLED = [[[`${NODE}/1`, META, STAMP, 5]], `${NODE}/1`, 1];
+const SUCCESSOR = [NODE, 6, 7, 8, META, STAMP, []];
+
+describe.each([
+  ["namePut", [0, "name", 1, 2, META, STAMP, 3, [[NODE, 4, 1]], [0], SETTLED, SUCCESSOR, [[NODE, 9]], 10]],
+  ["memberPut", [3, "group", 1, META, 2]],
+])("%s", (_, wire) => {
+  test("is read and written as its shape says", () => {
+    const held = byShape.read(wire);
+    expect(Object.entries(operation.read(wire))).toEqual(Object.entries(held));
+    expect(operation.write(held)).toEqual(byShape.write(held));
+  });
+
+  test("is refused if any part is something else", () => {
+    for (let part = 1; part < wire.length; part += 1)
+      expect(() => operation.read(wire.with(part, -1)), `part ${part}`).toThrow(MalformedError);
+  });
+});

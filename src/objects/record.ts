@@ -16,6 +16,8 @@ const ANSWERS = 64;
 /** The answers to the last named calls, the oldest first. */
 export type Answers = ReadonlyMap<string, Uint8Array>;
 
+const NO_ANSWERS: Answers = new Map();
+
 /** @throws InvalidArgumentError, LimitExceededError when it cannot be kept */
 export function encodeState(state: unknown): Value {
   try {
@@ -43,7 +45,7 @@ export function packState(state: Value, answers: Answers): Uint8Array {
  * @throws what `state`, `upgrade` or `schema` of the definition throws; Error for a state that is newer than the definition
  */
 export function loadState(definition: AnyDefinition, key: Key, record: ObjectRecord | undefined): Loaded {
-  if (record === undefined) return { state: encodeState(definition.state(key)), answers: new Map() };
+  if (record === undefined) return { state: encodeState(definition.state(key)), answers: NO_ANSWERS };
   const loaded = unpackState(record.state);
   const { schema, upgrade, version = 1 } = definition;
   if (record.version > version)

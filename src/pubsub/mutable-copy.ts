@@ -2,8 +2,9 @@
  * A copy of a value, as messages are, in which all can be changed: its plain objects and arrays are frozen, also those that stand in
  * a Map or Set. Its other parts stay what they are: they are its reader's own. What refers to itself still does.
  */
-export function thawed(value: unknown, copies = new Map<object, object>()): unknown {
+export function thawed(value: unknown, made?: Map<object, object>): unknown {
   if (typeof value !== "object" || value === null) return value;
+  const copies = made ?? new Map<object, object>();
   const known = copies.get(value);
   if (known !== undefined) return known;
   const keep = <T extends object>(copy: T): T => {

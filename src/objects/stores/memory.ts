@@ -37,12 +37,13 @@ class MemoryObjects implements ObjectStore {
   readonly #alarms = new Map<string, Map<string, number>>();
 
   async claim(id: ObjectId, token: bigint | undefined): Promise<Claimed | "superseded"> {
-    const former = this.#find(id);
+    const text = textOf(id);
+    const former = this.#find(text);
     const highest = former?.token ?? 0n;
     if (token !== undefined && token < highest) return "superseded";
     this.#turn += 1n;
     const record = former?.record;
-    this.#put(id, { turn: this.#turn, seq: 0, token: token ?? highest, record, shard: id.shard });
+    this.#put(id, text, { turn: this.#turn, seq: 0, token: token ?? highest, record, shard: id.shard });
     return { turn: this.#turn, record: copyOf(record) };
   }
 
@@ -52,9 +53,10 @@ class MemoryObjects implements ObjectStore {
     seq: number,
     record: ObjectRecord | undefined,
   ): Promise<"saved" | "superseded"> {
-    const former = this.#find(id);
+    const text = textOf(id);
+    const former = this.#find(text);
     if (former?.turn !== turn || seq < former.seq) return "superseded";
-    this.#put(id, { ...former, seq, record: copyOf(record), shard: id.shard });
+    this.#put(id, text, { ...former, seq, record: copyOf(record), shard: id.shard });
     return "saved";
   }
 
@@ -72,16 +74,14 @@ class MemoryObjects implements ObjectStore {
       .map(([key, atMs]) => ({ key: readKey(key), atMs }));
   }
 
-  #find(id: ObjectId): Entry | undefined {
-    const text = textOf(id);
+  #find(text: string): Entry | undefined {
     return this.#full.get(text) ?? this.#empty.get(text);
   }
 
-  #put(id: ObjectId, entry: Entry): void {
-    const text = textOf(id);
-    const former = this.#find(id);
-    if (former !== undefined) this.#setAlarm(id, former.shard, undefined);
-    this.#setAlarm(id, entry.shard, entry.record?.alarmMs);
+  #put(id: ObjectId, text: string, entry: Entry): void {
+    const former = this.#full.get(text);
+    if (former?.record?.alarmMs !== undefined) this.#setAlarm(id, former.shard, undefined);
+    if (entry.record?.alarmMs !== undefined) this.#setAlarm(id, entry.shard, entry.record.alarmMs);
     this.#empty.delete(text);
     if (entry.record === undefined) {
       this.#full.delete(text);

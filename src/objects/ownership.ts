@@ -240,7 +240,8 @@ export class Ownership {
     this.#options.onReleased(shard);
     this.#options.onChanged();
     cancel();
-    makeWay();
+    // Idle objects wait for nothing: all shards would go in one turn of the event loop, in which no call and no probe is answered.
+    this.#options.cluster.clock.endOfTurn(makeWay);
   }
 
   /** Opened again if that has failed: a node that stands still can hold it up. */

@@ -219,3 +219,27 @@ test("a named call that may have been made before does not say that it has not b
   b.host(Purse, { store });
   expect(await shells.until(paid)).toMatchObject({ cause: { message: "as planned" }, outcome: "unknown" });
 });
+
+test("a node that drains does other things between its shards, also when none of them has to wait for anything", async () => {
+  const { nodes, shells } = await startStage("in waves", "a");
+  const [a] = nodes;
+  const stoppedInTurn: number[] = [];
+  let stopped = 0;
+  const Quick = defineObject("quick", {
+    state: () => 0,
+    calls: { touch: () => undefined },
+    onStop() {
+      stopped += 1;
+      if (stopped > 1) return;
+      shells.clock.endOfTurn(() => {
+        stoppedInTurn.push(stopped);
+        stopped = 0;
+      });
+    },
+  });
+  a.host(Quick);
+  await shells.until(Promise.all(Array.from({ length: 200 }, (_, key) => a.object(Quick, `${key}`).touch())));
+  await shells.until(a.drain());
+  expect(stoppedInTurn.reduce((sum, count) => sum + count)).toBe(200);
+  expect(Math.max(...stoppedInTurn)).toBeLessThan(50);
+});

@@ -7,6 +7,7 @@ import { join } from "./benchmarks/join.ts";
 import { joins } from "./benchmarks/joins.ts";
 import { callLatency, registerLatencies } from "./benchmarks/latencies.ts";
 import { memberMemory, nameMemory } from "./benchmarks/memory.ts";
+import { objectMoves } from "./benchmarks/moves.ts";
 import { memberLists, whereis } from "./benchmarks/reads.ts";
 import { registrations } from "./benchmarks/registrations.ts";
 import { contenders, strictPairs, strictThroughput } from "./benchmarks/strict.ts";
@@ -36,6 +37,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   strictPairs,
   strictThroughput,
   contenders,
+  ...objectMoves,
 ];
 
 export function benchmarkNamed(name: string): Benchmark {

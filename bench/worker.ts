@@ -106,8 +106,9 @@ async function step({ contestant, step, round }: Extract<Command, { kind: "step"
   if (part === undefined) throw new Error(`${contestant} was not opened`);
   const findings = (await part[step](round)) ?? {};
   if (step !== "prepare") return findings;
-  // The garbage of one contestant must not be collected in the time of the other.
-  globalThis.gc?.();
+  // The garbage of one contestant must not be collected in the time of the other. Only the young: to collect all while nothing is
+  // under way also throws optimised code away, and each round would measure the compiler.
+  globalThis.gc?.({ type: "minor" });
   sent.toAll = 0;
   sent.toOne = 0;
   return findings;

@@ -79,7 +79,10 @@ const joining = async ({ connection, url, quick }: Place): Promise<Part> => {
   const expected = quick ? FEW : NAMES;
   let node: ClusterNode | undefined;
   return {
-    async prepare() {},
+    async prepare() {
+      // The tables of the node before it, which a process that joins does not have.
+      globalThis.gc?.();
+    },
     async send() {
       const loop = watchLoop();
       node = await startNode({

@@ -10,6 +10,7 @@ import { checkFunction, checkKeys, keysOf } from "../runtime/option-checks.ts";
 import type { Handler, HandlerContext, Process } from "../runtime/types.ts";
 import { type Deferred, deferred } from "../runtime/waits.ts";
 import type { NodeCore } from "./core.ts";
+import type { Lease } from "./strict/types.ts";
 import type { ClusterNode, Role, Running, Singleton, SingletonOptions, Started } from "./types.ts";
 
 const OPTIONS = keysOf<SingletonOptions>({ strict: true });
@@ -44,7 +45,8 @@ export interface Standing {
 
 /** The name, while it is held. */
 interface Hold {
-  readonly token: bigint | undefined;
+  /** With `strict`. */
+  readonly lease: Lease | undefined;
   readonly lost: AbortSignal;
   release(): Promise<void>;
 }
@@ -195,12 +197,13 @@ class Candidate<T> implements Singleton {
     }
   }
 
-  async #run({ lost, token }: Hold, signal: AbortSignal, inbox: RoleInbox): Promise<void> {
+  async #run({ lease, lost }: Hold, signal: AbortSignal, inbox: RoleInbox): Promise<void> {
     const handed = await this.#take();
+    const isHeld = (): boolean => lease?.isHeld() !== false && !signal.aborted;
     let running: Running<T> | undefined;
     try {
       // It may have been lost while the state was on its way.
-      if (!signal.aborted) running = (await this.#start({ handed, token, signal })) ?? {};
+      if (isHeld()) running = (await this.#start({ handed, token: lease?.token, signal, isHeld })) ?? {};
     } finally {
       // What was taken over and not begun with is for the next one.
       if (running === undefined && !lost.aborted) await this.#offer(handed);
@@ -227,7 +230,7 @@ class Candidate<T> implements Singleton {
     const wait = { wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: this.#leaving.signal };
     if (this.#strict) {
       const lease = await this.#node.strictNames.register(this.#name, process, { ...wait, onLost: "notify" });
-      return { token: lease.token, lost: lease.signal, release: () => lease.release() };
+      return { lease, lost: lease.signal, release: () => lease.release() };
     }
     checkLikeOthers(this.#node, this.#name, false);
     await this.#node.names.register(this.#name, process, wait);
@@ -238,7 +241,7 @@ class Candidate<T> implements Singleton {
     );
     this.#watchOthers(over).catch((error: unknown) => lost.abort(error));
     // With the process the name is free.
-    return { token: undefined, lost: lost.signal, release: async () => process.exit() };
+    return { lease: undefined, lost: lost.signal, release: async () => process.exit() };
   }
 
   /** Resolves when the name is somebody else's, or nobody's: whoever frees it tells the holder nothing. */

@@ -227,6 +227,8 @@ export interface Role<T> {
   readonly token: bigint | undefined;
   /** Aborted when it has to stop. */
   readonly signal: AbortSignal;
+  /** Whether it may go on. With `strict` it asks the clock: after the process stood still, timers can fire before `signal` aborts. */
+  readonly isHeld: () => boolean;
 }
 
 /** What the one that runs gives. */

@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { InvalidArgumentError, NoSuchProcessError } from "../../../src/kernel/errors.ts";
-import type { ClusterNode } from "../../../src/node/types.ts";
+import type { ClusterNode, Role } from "../../../src/node/types.ts";
 import { Shells } from "../../support/shells.ts";
-import { setUp, TTL_MS } from "./strict/stage.ts";
+import { setUp, stall, TTL_MS } from "./strict/stage.ts";
 
 interface Seen {
   readonly at: string;
@@ -337,4 +337,15 @@ test("a singleton that has no room for its watches says so, and stays out for a 
   expect(a.groups.members("singleton:counter")).toMatchObject([
     { meta: { failed: expect.stringContaining("watches") } },
   ]);
+});
+
+test("a strict one that has stood still past its lease can find that out before any timer has fired", async () => {
+  const { shells, start } = setUp("stood still");
+  const roles: Role<unknown>[] = [];
+  (await start("a")).singleton("job", (role) => void roles.push(role), { strict: true });
+  await shells.eventually(() => roles.length === 1);
+  expect(roles[0]?.isHeld()).toBe(true);
+  stall(shells, 2 * TTL_MS);
+  expect(roles[0]?.isHeld()).toBe(false);
+  expect(roles[0]?.signal.aborted).toBe(true);
 });

@@ -293,10 +293,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner {
     const { calls, reads = {} } = this.definition;
     const { type } = this.#settings;
     const isLeaving = this.#ownership.isClosing(shard) && (chain.length === 0 || this.#withdrawn.has(shard));
-    const sendBack = (): Answer => {
-      this.#refusals.note(question);
-      return [NOT_MINE, shard];
-    };
+    const sendBack = (): Answer => [NOT_MINE, shard, this.#refusals.note(question)];
     if (isLeaving || this.#refusals.precede(question)) return sendBack();
     if (!this.#ownership.owns(shard)) {
       return new Promise((resolve) => {

@@ -57,8 +57,8 @@ export interface CircleSearch {
 /** What a host answers to a call. What the call threw fails the call between the nodes instead. */
 export type Answer =
   | readonly [kind: typeof VALUE, value: unknown]
-  /** It has not begun: this node does not own the shard, whose number follows. */
-  | readonly [kind: typeof NOT_MINE, shard: number]
+  /** It has not begun: this node does not own the shard, whose number follows. Then, perhaps, how many of its line were sent back. */
+  | readonly [kind: typeof NOT_MINE, shard: number, sentBack?: number]
   /** It has not begun: the object could not be started. */
   | readonly [kind: typeof NOT_STARTED, cause: unknown]
   /** It has not begun: too many calls wait, or too many objects are active. */

@@ -22,7 +22,8 @@ const FINISH_MS = 10_000;
 const SWEEPS = 32;
 
 interface Handed {
-  readonly record: ObjectRecord;
+  /** Several after a network split, if they can be merged. */
+  readonly records: readonly ObjectRecord[];
   readonly atMs: number;
 }
 
@@ -104,7 +105,8 @@ export class ObjectTable {
       return;
     }
     const handed = this.#handed.get(id.shard) ?? new Map<string, Handed>();
-    handed.set(text, { record, atMs: this.#host.cluster.clock.now().monotonicMs });
+    const before = (this.#host.definition.merge && handed.get(text)?.records) ?? [];
+    handed.set(text, { records: [...before, record], atMs: this.#host.cluster.clock.now().monotonicMs });
     this.#handed.set(id.shard, handed);
     this.#sweepLater();
   }
@@ -167,7 +169,7 @@ export class ObjectTable {
     this.#handed.delete(shard);
     if (this.#host.store !== undefined) return [];
     return [
-      ...[...handed].map(([text, { record }]) => [text, record] as const),
+      ...[...handed].flatMap(([text, { records }]) => records.map((record) => [text, record] as const)),
       ...ended.flatMap(({ id, saver: { latest } }) =>
         latest === undefined ? [] : [[textOfKey(id.key), latest] as const],
       ),
@@ -295,9 +297,9 @@ export class ObjectTable {
       this.#active += 1;
       this.#host.cluster.counts.starts += 1;
       // Kept until here, for a start may fail. Another may have come meanwhile.
-      const handed = this.#handed.get(id.shard)?.get(text)?.record;
+      const handed = this.#handed.get(id.shard)?.get(text)?.records ?? [];
       this.#handed.get(id.shard)?.delete(text);
-      if (handed !== undefined && handed !== record) this.#merge(activation, handed);
+      for (const other of handed) if (other !== record) this.#merge(activation, other);
     }
     for (const errand of starting.errands) {
       if (activation !== undefined) errand.perform(activation);
@@ -322,7 +324,7 @@ export class ObjectTable {
       });
     // Where a call has waited for the shard, the state that comes with the shard is right behind it.
     await Promise.resolve();
-    return { turn: 0n, record: this.#handed.get(id.shard)?.get(text)?.record };
+    return { turn: 0n, record: this.#handed.get(id.shard)?.get(text)?.records[0] };
   }
 
   #sweepLater(): void {

@@ -21,11 +21,13 @@ export class Refusals {
     return heard < (this.#given.get(line) ?? 0);
   }
 
-  note([, , , , , , line, heard = 0]: CallQuestion): void {
-    if (line === undefined) return;
+  /** @returns how many of its line were sent back, with this one */
+  note([, , , , , , line, heard = 0]: CallQuestion): number {
+    if (line === undefined) return 0;
     const given = this.#given.get(line) ?? heard;
     this.#given.delete(line);
     this.#given.set(line, given + 1);
     forgetOldest(this.#given, LINES_KEPT);
+    return given + 1;
   }
 }

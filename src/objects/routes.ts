@@ -1,5 +1,5 @@
 import type { Cancel } from "../kernel/clock.ts";
-import { LimitExceededError } from "../kernel/errors.ts";
+import { CallFailedError, LimitExceededError } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import type { Cluster } from "./cluster.ts";
 import { groupOf } from "./host-meta.ts";
@@ -49,6 +49,9 @@ interface Line {
   /** What the owner knows the line by, and how many calls have come back from it: see `Refusals`. */
   id: number;
   heard: number;
+  /** How many the owner says that it has sent back, and how many calls ended without an answer: these may be among them. */
+  told: number;
+  unanswered: number;
 }
 
 interface RoutesListener {
@@ -156,6 +159,8 @@ export class Routes {
         refused: undefined,
         id: 0,
         heard: 0,
+        told: 0,
+        unanswered: 0,
       });
     }
   }
@@ -187,19 +192,22 @@ export class Routes {
     line.sent += 1;
     call.sent();
     const { question, shard } = call;
-    const inLine = question[0] === CALL ? [...question.slice(0, 6), line.id, line.heard] : question;
+    const heard = Math.max(line.heard, Math.min(line.told, line.heard + line.unanswered));
+    const inLine = question[0] === CALL ? [...question.slice(0, 6), line.id, heard] : question;
     const options = { timeoutMs: call.remainingMs(), signal: call.signal };
     this.#cluster.call(owner, inLine, options).then(
       (answer) => {
         line.sent -= 1;
-        const [kind, actual] = answer as Answer;
+        const [kind, actual, told] = answer as Answer;
         if (kind === NOT_MINE && question[0] === CALL) line.heard += 1;
+        if (kind === NOT_MINE && typeof told === "number") line.told = Math.max(line.told, told);
         if (kind === NOT_MINE) this.#refused(call, line, owner, actual as number);
         else call.answered(answer as Answer, owner);
         if (line.sent === 0) this.#send(shard);
       },
       (error: unknown) => {
         line.sent -= 1;
+        if (!(error instanceof CallFailedError)) line.unanswered += 1;
         if (call.failed(error)) {
           line.waiting.push(call);
           this.#sendAgain();
@@ -209,14 +217,13 @@ export class Routes {
     );
   }
 
-  /**
-   * A call without an answer may have been sent back, and its owner would wait for ever until that is heard: so the count begins
-   * anew. Only when none is under way, or a later call could get ahead of it.
-   */
+  /** Only when no call is under way, or a later one could get ahead of it. */
   #renew(line: Line): void {
     this.#lastId += 1;
     line.id = this.#lastId;
     line.heard = 0;
+    line.told = 0;
+    line.unanswered = 0;
   }
 
   #refused(call: RoutedCall, line: Line, owner: Pid, shard: number): void {

@@ -156,7 +156,7 @@ export const OBJECTS: readonly Mutant[] = [
     [KEPT],
     600,
     "object-table.ts",
-    "...[...handed].map(([text, { record }]) => [text, record] as const),",
+    "...[...handed].flatMap(([text, { records }]) => records.map((record) => [text, record] as const)),",
     "",
   ),
   planted(

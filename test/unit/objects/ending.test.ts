@@ -243,3 +243,55 @@ test("a node that drains does other things between its shards, also when none of
   expect(stoppedInTurn.reduce((sum, count) => sum + count)).toBe(200);
   expect(Math.max(...stoppedInTurn)).toBeLessThan(50);
 });
+
+test("a call that was given up, and then sent back, does not keep later ones behind a long call in its shard", async () => {
+  const { nodes, shells } = await startStage("given up", "a", "b");
+  const [a, b] = nodes;
+  const Near = defineObject("near", {
+    state: () => 0,
+    together: () => "one",
+    async onStart(self) {
+      if (self.key !== "ending") return;
+      await pause(shells.clock, 1_000);
+      self.end();
+    },
+    calls: { long: () => pause(shells.clock, 25_000), quick: () => "done" },
+  });
+  a.host(Near);
+  await shells.until(b.object(Near, "idle").quick());
+  const long = b.object(Near, "busy", { timeoutMs: 60_000 }).long();
+  const enough = new AbortController();
+  shells.clock.after(100, () => enough.abort());
+  await shells.until(failureOf(b.object(Near, "ending", { signal: enough.signal }).quick()));
+  await shells.run(2_000);
+  expect(await shells.until(b.object(Near, "idle").quick())).toBe("done");
+  await shells.until(long);
+});
+
+test.each([["a"], ["b"], ["a and b"]])(
+  "the states of both sides are merged, though %s drain as a split ends",
+  async (leaving) => {
+    const { nodes, shells } = await startStage("merged late", "a", "b", "c");
+    const [a, b, c] = nodes;
+    const Log = defineObject("log", {
+      state: () => [] as string[],
+      calls: { add: (self, line: string) => void self.state.push(line) },
+      reads: { lines: (state) => state.toSorted().join() },
+      merge: (mine, theirs) => [...mine, ...theirs],
+    });
+    const keys = Array.from({ length: 30 }, (_, index) => `k${index}`);
+    for (const node of nodes) node.host(Log, { deployment: node === c ? 0 : 1 });
+    await shells.run(6_000);
+    shells.network.partition([["a"], ["b", "c"]]);
+    await shells.run(20_000);
+    for (const key of keys)
+      for (const node of [a, b]) await shells.until(node.object(Log, key).add(node.name));
+    shells.network.heal();
+    await shells.eventually(() => [a, b].every((node) => node.groups.count("objects:log") === 3));
+    const leavers = nodes.filter(({ name }) => leaving.split(" ").includes(name));
+    await shells.until(Promise.all(leavers.map((node) => node.drain())));
+    await shells.run(20_000);
+    const lines = await shells.until(Promise.all(keys.map((key) => c.object(Log, key).lines())));
+    expect(lines).toEqual(keys.map(() => "a,b"));
+  },
+);

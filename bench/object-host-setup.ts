@@ -30,6 +30,7 @@ export function counterOf({ cluster, strict }: ObjectHostSetup, round: number) {
     calls: {
       add(self) {
         self.state.count += 1;
+        return self.state.count;
       },
     },
   });

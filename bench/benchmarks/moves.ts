@@ -16,7 +16,7 @@ const PAUSE = "p99 of the calls meanwhile, ms";
 /** Above what anybody waits on a busy machine. */
 const PATIENCE_MS = 60_000;
 
-type Add = (item: number, id?: string) => Promise<unknown>;
+type Add = (item: number, id?: string) => Promise<number>;
 type End = (host: ChildProcess, add: Add, items: number) => Promise<Findings>;
 
 /** The first place calls. All objects run in a further process, and go to the second place when that ends. */
@@ -59,6 +59,11 @@ function moving(cluster: string, strict: boolean, does: string, end: End): Conte
   };
 }
 
+/** Each object has counted once before its node ended. */
+function checkKept(count: number): void {
+  if (count < 2) throw new Error("an object has lost its state");
+}
+
 const drain: End = async (host, add, items) => {
   const tookMs: number[] = [];
   const beganMs = performance.now();
@@ -72,17 +77,20 @@ const drain: End = async (host, add, items) => {
     while (drainedMs === undefined) {
       const atMs = performance.now();
       calls += 1;
-      await add(calls % items);
+      checkKept(await add(calls % items));
       tookMs.push(performance.now() - atMs);
     }
   };
   await Promise.all(Array.from({ length: CALLERS }, caller));
-  return { figure: drainedMs ?? 0, extras: { [PAUSE]: percentile(tookMs, 0.99) } };
+  return {
+    figure: drainedMs ?? 0,
+    extras: { [PAUSE]: percentile(tookMs, 0.99), "the longest of them, ms": percentile(tookMs, 1) },
+  };
 };
 
 const kill: End = async (host, add, items) => {
   host.kill("SIGKILL");
-  await sendInLanes(items, IN_FLIGHT, (item) => add(item, "after the kill"));
+  await sendInLanes(items, IN_FLIGHT, (item) => add(item, "after the kill").then(checkKept));
   return {};
 };
 

@@ -45,6 +45,8 @@ const AROUND_BYTES = 9 + 16 + 16;
 
 /**
  * All in one argument, as `each` of the script reads them: the client takes longer over each argument than the server over a name.
+ * Little-endian: name (4 bytes of length), claim (1 byte of length, digits), and then either a byte for `leave`, or token or
+ * proposal (a double), value (4 bytes of length) and, with a proposal, the ticket (a double, -1 for none).
  */
 function packItems(items: readonly Item[]): Buffer {
   let most = 0;

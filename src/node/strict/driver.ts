@@ -28,7 +28,7 @@ interface LeaseDriverOptions {
 /** How long too few servers may take part before it is said why: they are reached by then, if they can be. */
 const EXPLAIN_AFTER_MS = 500;
 
-/** Feeds the quorum machine, one input at a time, and connects it to the lease servers and to time. */
+/** Feeds the quorum machine, and connects it to the lease servers and to time. */
 export class LeaseDriver {
   readonly #options: LeaseDriverOptions;
   readonly #machine: QuorumMachine;

@@ -12,7 +12,7 @@ export const RELEASE_MS = 1_000;
 
 /**
  * How much longer than the caller said a command is waited for, in milliseconds. The machine gives up in time, and knows why; if
- * this comes first, something is broken.
+ * this comes first, the event loop stood still before the machine was told, or something is broken.
  */
 export const BACKSTOP_MS = 100;
 

@@ -117,11 +117,21 @@ export class SimLeaseNode {
     this.#cancel = this.#options.clock.after(delayMs, () => this.feed({ kind: "tick" }));
   }
 
+  /** Commands that have piled up go in one step, as those of one turn do on a real node. */
+  #next(): LeaseInput | undefined {
+    const commands = this.#inputs.findIndex(
+      ({ kind }) => !["acquire", "cancel", "release", "releaseAll", "yourTurn"].includes(kind),
+    );
+    return commands > 1
+      ? { kind: "together", inputs: this.#inputs.splice(0, commands) }
+      : this.#inputs.shift();
+  }
+
   #run(): void {
     if (this.#isStepping || this.isPaused) return;
     this.#isStepping = true;
     if (this.clock.isDrifting) this.#options.felt("drift");
-    for (let input = this.#inputs.shift(); input !== undefined; input = this.#inputs.shift()) {
+    for (let input = this.#next(); input !== undefined; input = this.#next()) {
       for (const effect of this.machine.step(input, this.now())) this.#options.carryOut(this, effect);
       this.#options.stepped(this);
     }

@@ -78,7 +78,7 @@ local function read(name)
   return { 'vote', vote.session, vote.claim, whole(vote.token), valueOf(name), leftMs(vote.session) }
 end
 
--- Each item is a name and a claim, and then what the format says.
+-- Each item is a name and a claim, and then what the format says. Behind them struct.unpack gives where the next one begins.
 local function each(session, format, carryOut)
   local items, results, at = ARGV[8], {}, 1
   format = '<I4c0Bc0' .. format

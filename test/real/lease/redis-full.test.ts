@@ -24,7 +24,8 @@ async function full(): Promise<readonly [Member, Member]> {
   const [a, b] = [await stage.member(store, "a"), await stage.member(store, "b")];
   const value = new Uint8Array(2_000);
   const items = NAMES.map((name) => ({ name, claim: 1, proposal: 1, value, ticket: undefined }));
-  await a.ask("acquire", { items });
+  // One by one: the buffer of a large request counts as used, and is freed at a moment of the server's choosing.
+  for (const item of items) await a.ask("acquire", { items: [item] });
   const used = Number(/used_memory:(\d+)/.exec(String(await server.ask("INFO", "memory")))?.[1]);
   await server.ask("CONFIG", "SET", "maxmemory", `${Math.floor(0.9 * used)}`);
   return [a, b];

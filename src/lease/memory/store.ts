@@ -73,10 +73,13 @@ export class MemoryLeases implements LeaseStore {
     request: LeaseRequest,
     answer: (reply: LeaseReply) => void,
   ): void {
-    this.#later(() => {
+    const lane = links.lane(server);
+    lane.underWay.push(() => {
       const reply = this.members[server]?.execute(request, links.configuration);
       if (reply !== undefined) this.#later(() => answer(reply));
-    }, links.lane(server));
+    });
+    // Real timers of different lengths fire in any order, and a release that came late would take back a later vote.
+    this.#later(() => lane.underWay.shift()?.(), lane);
   }
 
   /** For `MemoryLinks` only. */
@@ -115,6 +118,8 @@ function keyOf(server: number, client: string): string {
 interface Lane {
   isUp: boolean;
   lastMs: number;
+  /** Requests, in the order of sending. */
+  readonly underWay: (() => void)[];
   /** Goes up when the connection breaks: replies to what was sent before are not told. */
   breaks: number;
 }
@@ -133,11 +138,11 @@ class MemoryLinks implements LeaseLinks {
     this.name = options.clientName;
     this.#options = options;
     this.#store = store;
-    this.#lanes = store.servers.map(() => ({ isUp: false, lastMs: 0, breaks: 0 }));
+    this.#lanes = store.servers.map(() => ({ isUp: false, lastMs: 0, underWay: [], breaks: 0 }));
   }
 
   lane(server: number): Lane {
-    return this.#lanes[server] ?? { isUp: false, lastMs: 0, breaks: 0 };
+    return this.#lanes[server] ?? { isUp: false, lastMs: 0, underWay: [], breaks: 0 };
   }
 
   connect(server: number): void {

@@ -224,6 +224,8 @@ export class ServerLink {
     items: readonly ConfirmItem[],
     done: (results: readonly ConfirmResult[] | undefined) => void,
   ): void {
+    // As in `acquire`: what a lost ballot of the same claim owed would take this vote back, if it came again behind it.
+    for (const { claim } of items) this.#forget(claim);
     this.#askInSession(kind, { items }, (reply) => {
       done(reply?.kind === "confirmed" ? reply.items : undefined);
     });

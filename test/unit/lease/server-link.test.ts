@@ -176,3 +176,16 @@ describe("votes that are to be taken back", () => {
     expect(link.session).toBe(session);
   });
 });
+
+test("what a lost ballot owed is not sent again behind the vote that its claim has got since", () => {
+  const { link, sent } = setUp();
+  link.owe({ name: "x", claim: 1, leave: false });
+  link.endStep();
+  link.store("attach", [{ name: "x", claim: 1, token: 5, value: new Uint8Array() }], () => undefined);
+  const [release, attach] = sent();
+  link.reply(release?.id ?? 0, { kind: "failed", message: "not now" });
+  link.reply(attach?.id ?? 0, { kind: "confirmed", items: [{ kind: "stored" }] });
+  link.owe({ name: "y", claim: 2, leave: true });
+  link.endStep();
+  expect(sent().map(({ request }) => request)).toMatchObject([{ kind: "release", items: [{ name: "y" }] }]);
+});

@@ -11,6 +11,9 @@ const IN_FLIGHT = 256;
 /** Items between two flushes of the plain client. */
 const WINDOW = 4_096;
 
+/** Each look wakes a process up, which the plain client is spared. A round ends at most this much later for it. */
+const LOOK_EVERY_MS = 5;
+
 const TELL = "bench.registrations.tell";
 const ASK = "bench.registrations.ask";
 
@@ -37,7 +40,7 @@ const ours: Contestant = {
         if (pid === undefined) throw new Error("the round was not prepared");
         await sendInLanes(round.items, IN_FLIGHT, (item) => node.names.register(nameOf(round, item), pid));
       },
-      arrived: ({ items }) => until(() => node.names.count() === items),
+      arrived: ({ items }) => until(() => node.names.count() === items, LOOK_EVERY_MS),
       async clear() {
         holder?.exit();
         await until(() => node.names.count() === 0);

@@ -1,3 +1,4 @@
+import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { NameContext } from "./context.ts";
 import { RETRY_MS, WAITING_CLAIMS } from "./limits.ts";
@@ -50,7 +51,7 @@ interface ClaimQueue {
 export class Arbiter {
   readonly #context: NameContext;
   readonly #isOpen: (claim: number) => boolean;
-  readonly #queues = new Map<string, ClaimQueue>();
+  readonly #queues = new HashTable<string, ClaimQueue>();
   /** The names that wait for a log to be applied further. */
   readonly #awaiting = new Set<string>();
   /** Claims that wait, over all names. */
@@ -73,6 +74,10 @@ export class Arbiter {
     const granted = queue.granted;
     if (granted !== undefined && sameClaim(granted, claim)) {
       this.#grant(queue, claim);
+      return;
+    }
+    if (granted === undefined && queue.claims.length === 0 && this.#isPlainlyFree(claim)) {
+      this.#give(queue, claim, nowMs);
       return;
     }
     const place = queue.claims.findIndex((waiting) => sameClaim(waiting, claim));
@@ -111,7 +116,13 @@ export class Arbiter {
     if (queue?.granted?.from !== owner || queue.granted.claim !== claim) return;
     queue.granted = undefined;
     // Those that waited behind it are refused on what was just applied: it stood while they asked.
-    this.#refuseAll(queue, name);
+    if (queue.claims.length > 0) this.#refuseAll(queue, name);
+    else this.#close(name, queue);
+  }
+
+  /** Whether claims wait for the name. */
+  isWanted(name: string): boolean {
+    return this.#waiting > 0 && this.#queues.has(name);
   }
 
   /** The table changed under this name: what was in the way may be gone. */
@@ -138,6 +149,7 @@ export class Arbiter {
 
   /** The log of `owner` is applied further. */
   advanced(owner: NodeId, position: number, nowMs: number): void {
+    if (this.#awaiting.size === 0) return;
     for (const name of this.#awaiting) {
       const queue = this.#queues.get(name);
       const awaited = queue?.awaited;
@@ -148,7 +160,7 @@ export class Arbiter {
 
   /** Called after the table has been purged of the node. */
   peerDown(node: NodeId, nowMs: number): void {
-    for (const [name, queue] of [...this.#queues]) {
+    for (const [name, queue] of this.#queues.entries()) {
       if (queue.granted?.from === node) queue.granted = undefined;
       if (queue.asked?.owner === node) queue.asked = undefined;
       if (queue.awaited?.owner === node) queue.awaited = undefined;
@@ -159,7 +171,7 @@ export class Arbiter {
 
   tick(nowMs: number): void {
     if (this.#queues.size === 0) return;
-    for (const [name, queue] of [...this.#queues]) {
+    for (const [name, queue] of this.#queues.entries()) {
       const asked = queue.asked;
       if (asked === undefined) {
         this.#doubtGrant(name, queue, nowMs);
@@ -219,9 +231,7 @@ export class Arbiter {
       const ahead = this.#ahead(first);
       if (first.takeover ? this.#mayTake(first, visible) : holder === undefined && ahead === undefined) {
         this.#remove(queue, (waiting) => waiting === first);
-        queue.granted = first;
-        queue.grantedAtMs = nowMs;
-        this.#grant(queue, first);
+        this.#give(queue, first, nowMs);
         continue;
       }
       if (ahead !== undefined && (first.takeover || holder === undefined)) {
@@ -252,6 +262,11 @@ export class Arbiter {
     );
   }
 
+  /** Neither the claimer nor this node knows of a holder, as for most claims. */
+  #isPlainlyFree({ name, takeover, seen }: Claim): boolean {
+    return !takeover && seen.length === 0 && this.#context.table.holder(name) === undefined;
+  }
+
   #mayTake(claim: Claim, visible: readonly EntryRef[]): boolean {
     const expected = claim.expect;
     return expected === undefined || visible.some((entry) => sameRegistration(entry, expected));
@@ -280,14 +295,19 @@ export class Arbiter {
     });
   }
 
+  #give(queue: ClaimQueue, claim: Claim, nowMs: number): void {
+    queue.granted = claim;
+    queue.grantedAtMs = nowMs;
+    this.#grant(queue, claim);
+  }
+
   #grant(queue: ClaimQueue, claim: Claim): void {
     queue.asked = undefined;
     queue.awaited = undefined;
     const { table } = this.#context;
-    const taken = table
-      .visible(claim.name)
-      .map(({ owner, id }) => ({ owner, id, how: "takenOver" as const }));
-    const current: Superseded[] = [...taken, ...table.supersededUnder(claim.name)];
+    const current: Superseded[] = [];
+    for (const { owner, id } of table.visible(claim.name)) current.push({ owner, id, how: "takenOver" });
+    for (const superseded of table.supersededUnder(claim.name)) current.push(superseded);
     for (const { owner, id } of table.endedUnder(claim.name)) {
       if (owner !== claim.from) current.push({ owner, id, how: "ended" });
     }
@@ -344,7 +364,7 @@ export class Arbiter {
   #close(name: string, queue: ClaimQueue): void {
     if (queue.granted !== undefined || queue.claims.length > 0) return;
     this.#queues.delete(name);
-    this.#awaiting.delete(name);
+    if (this.#awaiting.size > 0) this.#awaiting.delete(name);
   }
 }
 

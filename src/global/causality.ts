@@ -1,3 +1,4 @@
+import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import { ENDS_REMEMBERED, ENDS_REMEMBERED_PER_NAME } from "./limits.ts";
 import { type EntryRef, type NameEntry, sameRegistration } from "./name-entry.ts";
@@ -147,8 +148,8 @@ export class Ended {
  * It is told for as long as is remembered, which is longer than logs commonly lag behind each other.
  */
 export class RecentEnds {
-  #recent = new Map<string, readonly EntryRef[]>();
-  #older: ReadonlyMap<string, readonly EntryRef[]> = new Map();
+  #recent = new HashTable<string, readonly EntryRef[]>();
+  #older = new HashTable<string, readonly EntryRef[]>();
 
   of(name: string): readonly EntryRef[] {
     if (this.#recent.size === 0) return NO_ENDS;
@@ -161,7 +162,7 @@ export class RecentEnds {
     const others = before.length === 0 ? before : before.filter((other) => other.owner !== owner);
     if (this.#recent.size >= ENDS_REMEMBERED) {
       this.#older = this.#recent;
-      this.#recent = new Map();
+      this.#recent = new HashTable();
     }
     this.#recent.set(
       name,

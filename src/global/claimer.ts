@@ -1,4 +1,5 @@
 import { forgetOldest } from "../kernel/forget-oldest.ts";
+import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Arbiter } from "./arbiter.ts";
 import type { ArbiterMembership } from "./arbiter-membership.ts";
@@ -54,7 +55,7 @@ export class Claimer<T> {
   readonly #arbiter: Arbiter;
   readonly #ended: (subject: T, end: ClaimEnd) => boolean;
   /** By the numbers they have on the wire now. */
-  readonly #open = new Map<number, OpenClaim<T>>();
+  readonly #open = new HashTable<number, OpenClaim<T>>();
   readonly #unmet = new Map<string, UnmetHolder>();
   #last = 0;
 
@@ -160,7 +161,7 @@ export class Claimer<T> {
 
   /** Called after `ArbiterMembership` knows. */
   peerDown(node: NodeId, nowMs: number): void {
-    for (const open of [...this.#open.values()]) {
+    for (const open of this.#open.values()) {
       if (open.arbiters.includes(node)) this.#again(open, nowMs);
     }
   }
@@ -168,7 +169,7 @@ export class Claimer<T> {
   tick(nowMs: number): void {
     for (const name of this.#unmet.keys()) if (!this.#isHeldByUnmet(name, nowMs)) this.#unmet.delete(name);
     if (this.#open.size === 0) return;
-    for (const open of [...this.#open.values()]) {
+    for (const open of this.#open.values()) {
       if (open.arbiters.length === 0) this.#start(open, nowMs);
       const asked = open.arbiters[open.granted];
       if (asked === undefined || asked === this.#context.node.self) continue;
@@ -213,7 +214,7 @@ export class Claimer<T> {
   }
 
   #isHeldByUnmet(name: string, nowMs: number): boolean {
-    const holder = this.#unmet.get(name);
+    const holder = this.#unmet.size === 0 ? undefined : this.#unmet.get(name);
     return (
       holder !== undefined && nowMs < holder.untilMs && this.#context.log.positionOf(holder.owner) < holder.id
     );

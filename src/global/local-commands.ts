@@ -5,7 +5,8 @@ import {
   NoSuchNameError,
   NoSuchProcessError,
 } from "../kernel/errors.ts";
-import { livesOn, type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
+import { HashTable } from "../kernel/hash-table.ts";
+import { type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { quote } from "../kernel/quote.ts";
 import type { Value } from "../kernel/value.ts";
 import type { NameContext } from "./context.ts";
@@ -13,6 +14,7 @@ import type { Command, Outcome } from "./messages.ts";
 import { type NameEntry, pidOf, toRegistration } from "./name-entry.ts";
 import type { Owner } from "./owner.ts";
 import type { RemoteCommands } from "./remote-commands.ts";
+import type { Task } from "./task.ts";
 import type { NameAnswer } from "./types.ts";
 
 /** What a caller on this node wants of a name. */
@@ -45,13 +47,18 @@ export type NameCommand =
     };
 
 /** Asked of an owner, or waiting until this node has applied what the owner wrote: its caller reads its own writes. */
-interface Pending {
-  readonly command: Command;
-  readonly owner: NodeId;
-  cancel: () => void;
+class Pending {
+  /** What has to be given up with it: a task of this node, or a request to another. */
+  task: Task | undefined;
+  cancel: (() => void) | undefined;
   outcome: Outcome | undefined;
-  outcomeAtMs: number;
-  tries: number;
+  outcomeAtMs = 0;
+
+  constructor(
+    readonly command: Command,
+    readonly owner: NodeId,
+    readonly tries: number,
+  ) {}
 }
 
 /** A name may be handed from owner to owner under a command that follows it: so often it is followed. */
@@ -64,9 +71,9 @@ export class LocalCommands {
   readonly #context: NameContext;
   readonly #owner: Owner;
   readonly #remoteCommands: RemoteCommands;
-  readonly #pending = new Map<number, Pending>();
+  readonly #pending = new HashTable<number, Pending>();
   /** Those that have their outcome, and wait for it to show here. */
-  readonly #waiting = new Map<number, Pending>();
+  readonly #waiting = new HashTable<number, Pending>();
 
   constructor(context: NameContext, owner: Owner, remoteCommands: RemoteCommands) {
     this.#context = context;
@@ -79,10 +86,8 @@ export class LocalCommands {
   }
 
   isBusyBefore(request: number): boolean {
-    for (const pending of this.#pending.keys()) {
-      if (pending < request) return true;
-    }
-    return false;
+    // Requests are numbered in the order in which they are given.
+    return (this.#pending.firstKey() ?? request) < request;
   }
 
   give(command: NameCommand): void {
@@ -90,8 +95,8 @@ export class LocalCommands {
     switch (command.kind) {
       case "register": {
         const { pid, meta, takeover, resolver } = command;
-        const { self } = this.#context.node;
-        const owner = livesOn(pid, self) ? self : nodeOfPid(pid);
+        const { node } = this.#context;
+        const owner = node.isAlive(pid) ? node.self : nodeOfPid(pid);
         this.#start(request, owner, { kind: "register", name, pid, meta, takeover }, resolver);
         return;
       }
@@ -142,7 +147,8 @@ export class LocalCommands {
     if (pending === undefined) return;
     this.#pending.delete(request);
     this.#waiting.delete(request);
-    pending.cancel();
+    if (pending.task !== undefined) this.#owner.cancel(pending.task);
+    pending.cancel?.();
     const { command, outcome, owner } = pending;
     // It is written, and its caller has waited in vain for an older contender to go: it must not stand for nobody.
     if (owner === this.#context.node.self && command.kind === "register" && outcome?.kind === "registered")
@@ -152,13 +158,13 @@ export class LocalCommands {
   /** A log went further, a name changed, or a node went: some answers may be due. */
   review(): void {
     if (this.#waiting.size === 0) return;
-    for (const [request, pending] of [...this.#waiting]) {
+    for (const [request, pending] of this.#waiting.entries()) {
       if (pending.outcome !== undefined) this.#conclude(request, pending, pending.outcome);
     }
   }
 
   #start(request: number, owner: NodeId, command: Command, resolver: number, tries = 0): void {
-    const pending: Pending = { command, owner, cancel: () => {}, outcome: undefined, outcomeAtMs: 0, tries };
+    const pending = new Pending(command, owner, tries);
     this.#pending.set(request, pending);
     const done = (outcome: Outcome) => {
       if (this.#pending.get(request) !== pending) return;
@@ -169,8 +175,7 @@ export class LocalCommands {
       if (this.#pending.get(request) === pending) this.#waiting.set(request, pending);
     };
     if (owner === this.#context.node.self) {
-      const task = this.#owner.execute(command, resolver, done);
-      pending.cancel = () => this.#owner.cancel(task);
+      pending.task = this.#owner.execute(command, resolver, done);
     } else if (this.#context.log.follows(owner)) {
       pending.cancel = this.#remoteCommands.ask(owner, command, this.#context.nowMs, done);
     } else {

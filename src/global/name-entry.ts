@@ -1,6 +1,9 @@
+import { flattened } from "../kernel/flattened.ts";
 import { hashNumber } from "../kernel/hash.ts";
+import { HashTable } from "../kernel/hash-table.ts";
 import { packStamp, type Stamp, unpackStamp } from "../kernel/hlc.ts";
 import { compareText, makePid, type NodeId, type Pid } from "../kernel/ids.ts";
+import { ownCopy } from "../kernel/text.ts";
 import { showMeta, type Value } from "../kernel/value.ts";
 import type { Contender, Registration } from "../resolve/types.ts";
 import type { NameEnd, NamePut, Successor, Superseded } from "./name-ops.ts";
@@ -125,6 +128,26 @@ class EntryWithHistory extends NameEntry {
   }
 }
 
+export function entryFrom(owner: NodeId, sequence: number, put: NamePut): NameEntry {
+  const { serial, meta, stamp, claim, supersedes, was } = put;
+  const name = ownCopy(put.name);
+  const id = put.id === 0 ? sequence : put.id;
+  const provisional = false;
+  return NameEntry.of({
+    name,
+    owner,
+    id,
+    sequence,
+    serial,
+    meta,
+    stamp,
+    claim,
+    supersedes,
+    was,
+    provisional,
+  });
+}
+
 /** A registration without its content. */
 export interface EntryRef {
   readonly owner: NodeId;
@@ -179,9 +202,9 @@ export interface HolderChange {
   readonly end: NameEnd;
 }
 
-/** All entries of one owner, by process; under 0, those that are over. Most processes have one, which needs no set. */
+/** All entries of one owner, by process; under 0, those that are over. Most processes have one, which needs no list. */
 export class OwnEntries {
-  readonly #bySerial = new Map<number, NameEntry | Set<NameEntry>>();
+  readonly #bySerial = new HashTable<number, NameEntry | Several>();
   size = 0;
   /** The same on two nodes that know the same: which operation last wrote each entry. */
   digest = 0;
@@ -189,23 +212,20 @@ export class OwnEntries {
   of(serial: number): readonly NameEntry[] {
     const entries = this.#bySerial.get(serial);
     if (entries === undefined) return [];
-    return entries instanceof Set ? [...entries] : [entries];
+    return entries instanceof Several ? entries.list() : [entries];
   }
 
   all(): readonly NameEntry[] {
-    const all: NameEntry[] = [];
-    for (const entries of this.#bySerial.values()) {
-      if (entries instanceof Set) for (const entry of entries) all.push(entry);
-      else all.push(entries);
-    }
-    return all;
+    return flattened(this.#bySerial.values(), this.size, (entries) =>
+      entries instanceof Several ? entries.list() : [entries],
+    );
   }
 
   add(entry: NameEntry): void {
     const entries = this.#bySerial.get(entry.serial);
     if (entries === undefined) this.#bySerial.set(entry.serial, entry);
-    else if (entries instanceof Set) entries.add(entry);
-    else this.#bySerial.set(entry.serial, new Set([entries, entry]));
+    else if (entries instanceof Several) entries.add(entry);
+    else this.#bySerial.set(entry.serial, new Several([entries, entry]));
     this.size += 1;
     this.digest = (this.digest + hashNumber(entry.sequence)) >>> 0;
   }
@@ -213,9 +233,43 @@ export class OwnEntries {
   remove(entry: NameEntry): void {
     const entries = this.#bySerial.get(entry.serial);
     if (entries === entry) this.#bySerial.delete(entry.serial);
-    if (entries instanceof Set && entries.delete(entry) && entries.size === 1)
-      for (const only of entries) this.#bySerial.set(entry.serial, only);
+    if (entries instanceof Several && entries.remove(entry) === 1)
+      for (const only of entries.list()) this.#bySerial.set(entry.serial, only);
     this.size -= 1;
     this.digest = (this.digest - hashNumber(entry.sequence)) >>> 0;
+  }
+}
+
+/** The entries of one process, oldest first. Not a `Set`, which holds the event loop up each time that a large one grows. */
+class Several {
+  #entries: NameEntry[];
+  /** Those of them that were removed. They are sorted out when they are a quarter. */
+  #removed: Set<NameEntry> | undefined;
+
+  constructor(entries: NameEntry[]) {
+    this.#entries = entries;
+  }
+
+  list(): NameEntry[] {
+    const removed = this.#removed;
+    return removed === undefined
+      ? this.#entries.slice()
+      : this.#entries.filter((entry) => !removed.has(entry));
+  }
+
+  add(entry: NameEntry): void {
+    this.#entries.push(entry);
+  }
+
+  /** @returns how many are left */
+  remove(entry: NameEntry): number {
+    this.#removed ??= new Set();
+    this.#removed.add(entry);
+    const left = this.#entries.length - this.#removed.size;
+    if (4 * this.#removed.size >= this.#entries.length) {
+      this.#entries = this.list();
+      this.#removed = undefined;
+    }
+    return left;
   }
 }

@@ -384,7 +384,9 @@ export class NameMachine {
   #makeTable(log: NameContext["log"]): NameTable {
     return new NameTable({
       holderChanged: this.#holderChanged,
-      nameTouched: (name) => {
+      nameTouched: (name, isNew) => {
+        // A lone holder supersedes nobody and clashes with nobody.
+        if (isNew && !this.#hasClashed && !this.#arbiter.isWanted(name)) return;
         // Often the same one several times in a row, which is looked at once.
         const isDue = this.#looked < this.#touched.length && this.#touched.at(-1) === name;
         if (!isDue) this.#touched.push(name);

@@ -1,5 +1,5 @@
+import { HashTable } from "../kernel/hash-table.ts";
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
-import { ownCopy } from "../kernel/text.ts";
 import type { Written } from "../replication/messages.ts";
 import type { Registration } from "../resolve/types.ts";
 import { Ended, RecentEnds } from "./causality.ts";
@@ -7,6 +7,7 @@ import { Lookups } from "./lookups.ts";
 import {
   byAge,
   type EntryRef,
+  entryFrom,
   type HolderChange,
   NameEntry,
   OwnEntries,
@@ -28,8 +29,8 @@ import type {
 interface NameTablePort {
   /** Another registration holds the name here, or the same one was written again. */
   holderChanged(change: HolderChange): void;
-  /** Anything about the name changed: contenders, what is superseded, who holds it. */
-  nameTouched(name: string): void;
+  /** Anything about the name changed: contenders, what is superseded, who holds it. `isNew`: it had no entry, and now a holder. */
+  nameTouched(name: string, isNew: boolean): void;
   /** The log of `owner` is applied up to here. Infinity: it is not followed, and nothing is expected of it. */
   positionOf(owner: NodeId): number;
 }
@@ -50,7 +51,7 @@ const RELEASED: NameEnd = { kind: "released" };
  */
 export class NameTable {
   readonly #port: NameTablePort;
-  readonly #byName = new Map<string, NameEntry | readonly NameEntry[]>();
+  readonly #byName = new HashTable<string, NameEntry | readonly NameEntry[]>();
   readonly #owners = new Map<NodeId, OwnerTable>();
   /** Successors told ahead of their owners, by owner. */
   readonly #provisional = new Map<NodeId, Map<string, NameEntry>>();
@@ -135,8 +136,9 @@ export class NameTable {
   entryOf(owner: NodeId, name: string): NameEntry | undefined {
     const present = this.#byName.get(name);
     if (present === undefined) return undefined;
-    const isOwn = (entry: NameEntry): boolean => entry.owner === owner && !entry.provisional;
-    return isMany(present) ? present.find(isOwn) : isOwn(present) ? present : undefined;
+    if (!isMany(present)) return present.owner === owner && !present.provisional ? present : undefined;
+    for (const entry of present) if (entry.owner === owner && !entry.provisional) return entry;
+    return undefined;
   }
 
   /** Registrations of the name that ended lately, by their own nodes' word. */
@@ -157,7 +159,7 @@ export class NameTable {
   }
 
   *list(): IterableIterator<Registration> {
-    for (const name of [...this.#byName.keys()]) {
+    for (const name of this.#byName.keys()) {
       const holder = this.holder(name);
       if (holder !== undefined) yield toRegistration(holder);
     }
@@ -234,8 +236,9 @@ export class NameTable {
   extend(owner: NodeId, entries: readonly Written<NamePut>[]): void {
     const table = this.#table(owner);
     for (const { sequence, operation } of entries) {
-      if (this.entryOf(owner, operation.name)?.sequence === sequence) continue;
-      this.#put(table, entryFrom(owner, sequence, operation), operation);
+      const entry = entryFrom(owner, sequence, operation);
+      if (this.entryOf(owner, entry.name)?.sequence === sequence) continue;
+      this.#put(table, entry, operation);
     }
   }
 
@@ -268,15 +271,15 @@ export class NameTable {
   }
 
   #put(table: OwnerTable, entry: NameEntry, { reason, successor, ended }: NamePut): void {
-    if (ended === undefined && successor === undefined && !this.#byName.has(entry.name)) {
-      this.#putFirst(table, entry, reason);
+    const isPlain = ended === undefined && successor === undefined && this.#isLive(entry);
+    if (isPlain && !this.#byName.has(entry.name)) {
+      this.#putFirst(table, entry);
       return;
     }
     const before = this.holder(entry.name);
     const former = this.entryOf(entry.owner, entry.name);
     if (entry.serial === 0) this.#recentEnds.note(entry.name, entry);
     else if (former !== undefined && former.id !== entry.id) this.#recentEnds.note(entry.name, former);
-    // In this order: a key that is deleted from a large Map again and again gets slow to find.
     table.entries.add(entry);
     if (former !== undefined) table.entries.remove(former);
     this.#replaceProvisional(entry);
@@ -288,13 +291,15 @@ export class NameTable {
   }
 
   /** Of a name that nothing is known of, as most are when they are registered. */
-  #putFirst(table: OwnerTable, entry: NameEntry, reason: NameEnd | undefined): void {
+  #putFirst(table: OwnerTable, entry: NameEntry): void {
     const { name } = entry;
     table.entries.add(entry);
-    if (entry.serial === 0) this.#recentEnds.note(name, entry);
     this.#byName.set(name, entry);
     this.#passed(entry);
-    this.#tell(name, undefined, reason ?? RELEASED);
+    this.#held += 1;
+    table.held += 1;
+    this.#port.holderChanged({ name, before: undefined, after: entry, end: RELEASED });
+    this.#port.nameTouched(name, true);
   }
 
   /** What the owner wrote of the name before this is over by its own word, and so is this if it is a tombstone. */
@@ -415,7 +420,7 @@ export class NameTable {
         before.owner !== after.owner;
       if (changed) this.#port.holderChanged({ name, before, after, end: this.#reason(before, after, end) });
     }
-    this.#port.nameTouched(name);
+    this.#port.nameTouched(name, false);
   }
 
   /** A holder that was superseded rather than dropped has not ended by itself: say by whom it was put aside. */
@@ -456,26 +461,6 @@ export class NameTable {
 /** Of the registration that the entry stands for, unless that is over. */
 function liveId(entry: NameEntry | undefined): number | undefined {
   return entry === undefined || entry.serial === 0 ? undefined : entry.id;
-}
-
-function entryFrom(owner: NodeId, sequence: number, put: NamePut): NameEntry {
-  const { serial, meta, stamp, claim, supersedes, was } = put;
-  const name = ownCopy(put.name);
-  const id = put.id === 0 ? sequence : put.id;
-  const provisional = false;
-  return NameEntry.of({
-    name,
-    owner,
-    id,
-    sequence,
-    serial,
-    meta,
-    stamp,
-    claim,
-    supersedes,
-    was,
-    provisional,
-  });
 }
 
 /** An owner has one entry for a name at a time: what it registered before the one that is superseded is over as well. */

@@ -1,4 +1,5 @@
 import type { ExitReason } from "../kernel/exit-reason.ts";
+import { HashTable } from "../kernel/hash-table.ts";
 import { makePid, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { Value } from "../kernel/value.ts";
 import { allOver, inheriting, superseding, unitedWith } from "./causality.ts";
@@ -20,11 +21,11 @@ export class Owner {
   readonly #claimer: Claimer<Task>;
   readonly #adopt: Adopt;
   readonly #namesHere: () => number;
-  readonly #queues = new Map<string, TaskQueue>();
+  readonly #queues = new HashTable<string, TaskQueue>();
   /** The resolver that each name was registered with, where one was. */
-  readonly #resolvers = new Map<string, number>();
+  readonly #resolvers = new HashTable<string, number>();
   /** How often names were registered once more for the process that has them: whoever asked for that counts on them too. */
-  readonly #reasked = new Map<string, number>();
+  readonly #reasked = new HashTable<string, number>();
   /** Names whose entry is over and stays only for what it supersedes. */
   readonly #tombstones = new Set<string>();
 
@@ -327,7 +328,7 @@ export class Owner {
     this.#reasked.delete(name);
     const kept = former === undefined ? this.#tombstoneOf(name) : former.supersedes;
     const over = superseded.length === 0 ? kept : unitedWith(kept, superseded, self);
-    this.#tombstones.delete(name);
+    if (this.#tombstones.size > 0) this.#tombstones.delete(name);
     const { supersedes, ended } = superseding(this.#context, name, over);
     const id = this.#context.log.write({
       kind: "namePut",
@@ -357,9 +358,7 @@ export class Owner {
   }
 
   #tombstoneOf(name: string): readonly Superseded[] {
-    return this.#tombstones.has(name)
-      ? (this.#context.table.entryOf(this.#context.node.self, name)?.supersedes ?? [])
-      : [];
+    return this.#context.table.entryOf(this.#context.node.self, name)?.supersedes ?? [];
   }
 
   /** Other metadata, same registration. Equal metadata is no write at all. */

@@ -1,4 +1,6 @@
+import { flattened } from "../kernel/flattened.ts";
 import { hashNumber } from "../kernel/hash.ts";
+import { HashTable } from "../kernel/hash-table.ts";
 import { makePid, type NodeId } from "../kernel/ids.ts";
 import { showMeta, Value } from "../kernel/value.ts";
 import type { Group } from "./group.ts";
@@ -63,7 +65,8 @@ type Memberships = Entry | readonly Entry[] | Map<string, Entry>;
 
 /** All that is known of one node's members. */
 export class Owner {
-  readonly #bySerial = new Map<number, Memberships>();
+  readonly #bySerial = new HashTable<number, Memberships>();
+  #size = 0;
   #digest = 0;
   readonly #plain: Terms = { owner: this, meta: Value.undefined, joins: 1 };
   #latest = this.#plain;
@@ -93,21 +96,23 @@ export class Owner {
     if (held === undefined) this.#bySerial.set(entry.serial, entry);
     else if (held instanceof Map) held.set(entry.group.name, entry);
     else this.#keep(entry.serial, listOf(held).concat(entry));
+    this.#size += 1;
     this.#digest = (this.#digest + hashNumber(entry.sequence)) >>> 0;
   }
 
   remove(entry: Entry): void {
     const held = this.#bySerial.get(entry.serial);
-    if (held instanceof Map && held.size > 1) held.delete(entry.group.name);
+    if (held instanceof Map && held.size > 2) held.delete(entry.group.name);
     else
       this.#keep(
         entry.serial,
         listOf(held).filter((other) => other !== entry),
       );
+    this.#size -= 1;
     this.#digest = (this.#digest - hashNumber(entry.sequence)) >>> 0;
   }
 
-  /** The same member, written again. In place: a key that is deleted from a large Map again and again gets slow to find. */
+  /** The same member, written again. In place: it keeps its place in the order. */
   replace(before: Entry, after: Entry): void {
     const held = this.#bySerial.get(after.serial);
     if (held instanceof Map) held.set(after.group.name, after);
@@ -133,12 +138,9 @@ export class Owner {
   }
 
   entries(): Entry[] {
-    const entries: Entry[] = [];
-    for (const held of this.#bySerial.values()) {
-      if (held instanceof Entry) entries.push(held);
-      else for (const entry of listOf(held).toReversed()) entries.push(entry);
-    }
-    return entries;
+    return flattened(this.#bySerial.values(), this.#size, (held) =>
+      held instanceof Entry ? [held] : listOf(held).toReversed(),
+    );
   }
 
   #keep(serial: number, entries: readonly Entry[]): void {

@@ -36,7 +36,8 @@ export interface PackedStamp {
 export function packStamp(stamp: Stamp): PackedStamp {
   const wallMs = readBase36(stamp, 0, WALL_DIGITS);
   const counter = readBase36(stamp, WALL_DIGITS, stamp.length);
-  return { high: Math.floor(wallMs / LOW_MS), low: (wallMs % LOW_MS) * LOW_COUNTER + counter };
+  const high = Math.floor(wallMs / LOW_MS);
+  return { high, low: (wallMs - high * LOW_MS) * LOW_COUNTER + counter };
 }
 
 export function unpackStamp({ high, low }: PackedStamp): Stamp {

@@ -20,7 +20,8 @@ export function isText(value: unknown, maxBytes = NAME_BYTES): value is string {
 
 /** A text that was read from a frame may be a slice, which keeps the text of the whole frame in memory. This one does not. */
 export function ownCopy(text: string): string {
-  return text.length < SHORTEST_SLICE ? text : Buffer.from(text).toString();
+  // `join` writes its parts into a new string, where `+` would only refer to them.
+  return text.length < SHORTEST_SLICE ? text : [text.slice(0, 1), text.slice(1)].join("");
 }
 
 /** The engine copies what is shorter. */

@@ -1,11 +1,14 @@
+import { type ClaimMessage, claimMessages } from "../global/messages.ts";
 import { type NamePut, nameOperations } from "../global/name-ops.ts";
 import { groupOperations, type MemberPut } from "../groups/group-ops.ts";
 
-// The two operations that large tables are made of, spelled out: a loop over the keys of a shape takes several times as long.
-// A test compares them with their shapes.
+// The two operations that large tables are made of, and the two messages of each registration, spelled out: a loop over the keys
+// of a shape takes several times as long. A test compares them with their shapes.
 
 const [NAME_PUT, name] = nameOperations.namePut;
 const [MEMBER_PUT, member] = groupOperations.memberPut;
+const [CLAIM, claim] = claimMessages.claim;
+const [GRANTED, granted] = claimMessages.granted;
 
 /** Undefined: it is another operation. @throws MalformedError */
 export function readFrequent(wire: readonly unknown[]): NamePut | MemberPut | undefined {
@@ -52,5 +55,45 @@ export function writeFrequent(put: NamePut | MemberPut): unknown {
     name.successor.write(put.successor),
     name.ended.write(put.ended),
     put.was,
+  ];
+}
+
+/** Undefined: it is another message. @throws MalformedError */
+export function readClaiming(wire: readonly unknown[]): ClaimMessage | undefined {
+  if (wire[0] === GRANTED) {
+    return {
+      kind: "granted",
+      scope: granted.scope.read(wire[1]),
+      claim: granted.claim.read(wire[2]),
+      name: granted.name.read(wire[3]),
+      current: granted.current.read(wire[4]),
+    };
+  }
+  if (wire[0] !== CLAIM) return undefined;
+  return {
+    kind: "claim",
+    scope: claim.scope.read(wire[1]),
+    claim: claim.claim.read(wire[2]),
+    name: claim.name.read(wire[3]),
+    takeover: claim.takeover.read(wire[4]),
+    expect: claim.expect.read(wire[5]),
+    seen: claim.seen.read(wire[6]),
+  };
+}
+
+export function writeClaiming(tagged: { readonly kind: string }): readonly unknown[] | undefined {
+  const message = tagged as ClaimMessage;
+  if (message.kind === "granted")
+    return [GRANTED, message.scope, message.claim, message.name, granted.current.write(message.current)];
+  if (message.kind !== "claim") return undefined;
+  const { scope, takeover, expect, seen } = message;
+  return [
+    CLAIM,
+    scope,
+    message.claim,
+    message.name,
+    takeover,
+    claim.expect.write(expect),
+    claim.seen.write(seen),
   ];
 }

@@ -3,7 +3,7 @@ import type { Now } from "../kernel/clock.ts";
 import { DuplicateNodeError, IncompatibleVersionError } from "../kernel/errors.ts";
 import type { ExitReason, NodeDownCause } from "../kernel/exit-reason.ts";
 import { HybridClock, type Stamp } from "../kernel/hlc.ts";
-import { livesOn, type NodeId, nameOfNode, type Pid, serialOfPid } from "../kernel/ids.ts";
+import { type NodeId, nameOfNode, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { LocalProcesses } from "../monitor/local-processes.ts";
 import { Membership } from "../monitor/membership.ts";
 import type { MembershipEffect, MembershipInput, NewPeer } from "../monitor/membership-types.ts";
@@ -78,7 +78,7 @@ export class NodeMachine implements NodeMachinePort {
     this.#scopes = new ScopeSet({
       node: {
         self,
-        isAlive: (pid) => livesOn(pid, self) && this.#locals.alive.has(serialOfPid(pid)),
+        isAlive: (pid) => this.#locals.isAlive(pid),
         isSuspect: (node) => this.#membership.peer(node)?.state === "suspect",
         isGone: (node) => this.#membership.downCause(node) !== undefined,
         busConnected: () => this.#busConnected,

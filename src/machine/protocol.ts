@@ -22,6 +22,7 @@ import {
   type UnionOf,
   type Variants,
 } from "../wire/schema.ts";
+import { readClaiming, writeClaiming } from "./frequent-operations.ts";
 import { leaseMessages } from "./lease-messages.ts";
 import { operation } from "./operations.ts";
 
@@ -51,18 +52,21 @@ const tableMessages = {
 } as const satisfies Variants;
 
 /** What nodes say to each other about the state they share: the whole protocol, but for the messages of processes. */
-export const clusterMessages = defineMessages({
-  ...membershipMessages,
-  ...replicationMessages(operation),
-  ...arbiterMembershipMessages,
-  ...claimMessages,
-  ...clashMessages,
-  ...requestMessages,
-  ...tableMessages,
-  ...monitorMessages,
-  ...leaseMessages,
-  ...pieceMessages,
-});
+export const clusterMessages = defineMessages(
+  {
+    ...membershipMessages,
+    ...replicationMessages(operation),
+    ...arbiterMembershipMessages,
+    ...claimMessages,
+    ...clashMessages,
+    ...requestMessages,
+    ...tableMessages,
+    ...monitorMessages,
+    ...leaseMessages,
+    ...pieceMessages,
+  },
+  { read: readClaiming, write: writeClaiming },
+);
 
 export type ClusterMessage = MessageOf<typeof clusterMessages>;
 export type TableMessage = UnionOf<typeof tableMessages>;

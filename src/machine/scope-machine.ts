@@ -240,9 +240,9 @@ export class ScopeMachine {
 function sorted(entries: readonly Written<Operation>[]) {
   const names: Written<NamePut>[] = [];
   const members: Written<MemberPut>[] = [];
-  for (const { sequence, operation } of entries) {
-    if (operation.kind === "namePut") names.push({ sequence, operation });
-    else if (operation.kind === "memberPut") members.push({ sequence, operation });
+  for (const entry of entries) {
+    if (entry.operation.kind === "namePut") names.push(entry as Written<NamePut>);
+    else if (entry.operation.kind === "memberPut") members.push(entry as Written<MemberPut>);
   }
   return { names, members };
 }

@@ -6,7 +6,7 @@ import {
   NotLocalError,
   TimeoutError,
 } from "../kernel/errors.ts";
-import { checkNodeId, type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
+import { checkNodeId, livesOn, type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { checkText } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
 import type { NameReader, ResolverRef } from "../machine/types.ts";
@@ -41,14 +41,13 @@ export class ScopeNames implements Names {
     });
   }
 
-  async register(name: string, pid: PidLike, options?: NameRegisterOptions): Promise<Registration> {
+  register(name: string, pid: PidLike, options?: NameRegisterOptions): Promise<Registration> {
     if (options?.wait === undefined || options.wait === false)
-      return await this.#register(name, pid, options, false);
-    if (options.wait !== true) throw new InvalidArgumentError("wait", options.wait, "true or false");
+      return this.#register(name, pid, options, false);
     return this.#registerWhenFree(name, pid, options);
   }
 
-  async reregister(name: string, pid: PidLike, options?: ResolvedRegisterOptions): Promise<Registration> {
+  reregister(name: string, pid: PidLike, options?: ResolvedRegisterOptions): Promise<Registration> {
     return this.#register(name, pid, options, true);
   }
 
@@ -170,7 +169,7 @@ export class ScopeNames implements Names {
     this.#core.checkOpen();
     checkText(name, "name");
     const pid = toPid(target);
-    if (nodeOfPid(pid) === this.#core.self) this.#core.checkTakesWork();
+    if (livesOn(pid, this.#core.self)) this.#core.checkTakesWork();
     const method = takeover ? "reregister" : "register";
     const meta = this.#encodeMeta(checkOptions(options, method)?.meta);
     const wait = this.#waiting(method, name, options);
@@ -200,6 +199,7 @@ export class ScopeNames implements Names {
     target: PidLike,
     options: NameRegisterOptions,
   ): Promise<Registration> {
+    if (options.wait !== true) throw new InvalidArgumentError("wait", options.wait, "true or false");
     const { clock, processes } = this.#core;
     const wait = this.#waiting("register", name, options);
     const endsAtMs = clock.now().monotonicMs + wait.timeoutMs;

@@ -1,4 +1,5 @@
 import { NodeDownError, type RollcallError } from "../kernel/errors.ts";
+import { HashTable } from "../kernel/hash-table.ts";
 import { livesOn, type NodeId, type Pid } from "../kernel/ids.ts";
 import type { AbortListeners } from "./abort-listeners.ts";
 import type { Deadlines } from "./deadlines.ts";
@@ -49,7 +50,7 @@ export class PendingCall extends Wait<unknown> {
 /** The calls of one node that wait for an answer. */
 export class Calls {
   readonly #waits: Waits;
-  readonly #byId = new Map<number, PendingCall>();
+  readonly #byId = new HashTable<number, PendingCall>();
   #lastId = 0;
 
   constructor(deadlines: Deadlines, aborts: AbortListeners, pendingCalls: number) {

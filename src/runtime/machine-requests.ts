@@ -1,4 +1,5 @@
 import { InvariantError } from "../kernel/errors.ts";
+import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { Answer, NodeEffect, NodeInput, NodeMachinePort, RequestId } from "../machine/types.ts";
 import type { Registration } from "../resolve/types.ts";
@@ -36,7 +37,7 @@ interface RequestNeeds {
   readonly waits: Waits;
   readonly machine: NodeMachinePort;
   readonly pump: Pump<NodeInput, NodeEffect>;
-  readonly open: Map<RequestId, Request>;
+  readonly open: HashTable<RequestId, Request>;
 }
 
 /** What this node's machine has been asked for, and by whom. */
@@ -45,7 +46,7 @@ export class MachineRequests {
   #lastId: RequestId = 0;
 
   constructor(waits: Waits, machine: NodeMachinePort, pump: Pump<NodeInput, NodeEffect>) {
-    this.#needs = { waits, machine, pump, open: new Map() };
+    this.#needs = { waits, machine, pump, open: new HashTable() };
   }
 
   /**

@@ -55,8 +55,8 @@ export class Pump<Input, Effect> {
 
   feed(input: Input | Tick): void {
     if (this.#closed) return;
-    this.#inputs.push(input);
-    if (!this.#running) this.#run();
+    if (this.#running) this.#inputs.push(input);
+    else this.#run(input);
   }
 
   /** Runs something of the user's: now, or when the inputs that are in line are done with. It must not throw. */
@@ -72,8 +72,9 @@ export class Pump<Input, Effect> {
     this.#alarm.close();
   }
 
-  #run(): void {
+  #run(first: Input | Tick): void {
     this.#running = true;
+    this.#step(first);
     for (let input = this.#inputs.shift(); input !== undefined; input = this.#inputs.shift())
       this.#step(input);
     this.#running = false;

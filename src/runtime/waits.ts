@@ -1,4 +1,5 @@
 import { BusClosedError, LimitExceededError, type RollcallError, TimeoutError } from "../kernel/errors.ts";
+import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { AbortListeners } from "./abort-listeners.ts";
 import type { Deadlines, Due } from "./deadlines.ts";
@@ -20,6 +21,7 @@ export class Wait<T> implements Due {
   readonly #waits: Waits;
   readonly #options: WaitOptions;
   readonly #outcome = deferred<T>();
+  readonly #number: number;
   #settled = false;
   #abort: (() => void) | undefined;
 
@@ -36,7 +38,7 @@ export class Wait<T> implements Due {
       this.#abort = () => this.#aborted();
       waits.aborts.add(options.signal, this.#abort);
     }
-    waits.add(this, options.timeoutMs);
+    this.#number = waits.add(this, options.timeoutMs);
   }
 
   get promise(): Promise<T> {
@@ -95,7 +97,7 @@ export class Wait<T> implements Due {
     this.#settled = true;
     const { signal } = this.#options;
     if (signal !== undefined && this.#abort !== undefined) this.#waits.aborts.remove(signal, this.#abort);
-    this.#waits.remove(this);
+    this.#waits.remove(this, this.#number);
     this.forget();
     return true;
   }
@@ -115,7 +117,8 @@ export class Waits {
   readonly #deadlines: Deadlines;
   readonly #limit: string;
   readonly #allowed: number;
-  readonly #open = new Set<AnyWait>();
+  readonly #open = new HashTable<number, AnyWait>();
+  #lastNumber = 0;
   #closed: RollcallError | undefined;
 
   /** @param limit the option under `limits` that says how many may wait at once */
@@ -137,20 +140,23 @@ export class Waits {
     throw new LimitExceededError(this.#limit, this.#allowed, "Too many requests are waiting");
   }
 
-  add(wait: AnyWait, timeoutMs: number): void {
-    this.#open.add(wait);
+  /** @returns the number to remove it by */
+  add(wait: AnyWait, timeoutMs: number): number {
+    this.#lastNumber += 1;
+    this.#open.set(this.#lastNumber, wait);
     this.#deadlines.add(wait, timeoutMs);
+    return this.#lastNumber;
   }
 
-  remove(wait: AnyWait): void {
-    this.#open.delete(wait);
+  remove(wait: AnyWait, number: number): void {
+    this.#open.delete(number);
     this.#deadlines.remove(wait);
   }
 
   /** Rejects all who wait, and all who come later. */
   close(error: RollcallError = new BusClosedError()): void {
     this.#closed ??= error;
-    for (const wait of [...this.#open]) wait.reject(error);
+    for (const wait of this.#open.values()) wait.reject(error);
   }
 }
 

@@ -166,18 +166,30 @@ export interface Messages<M> {
   decodeAll(body: Uint8Array, onUnknown?: (code: number) => void): M[];
 }
 
-export function defineMessages<const V extends Variants>(table: V): Messages<UnionOf<V>> {
+/** Reads and writes some messages of a table as their shapes would, but faster. Undefined: it is another one. */
+export interface Shortcut<M> {
+  read(wire: readonly unknown[]): M | undefined;
+  write(message: M): readonly unknown[] | undefined;
+}
+
+export function defineMessages<const V extends Variants>(
+  table: V,
+  shortcut?: Shortcut<UnionOf<V>>,
+): Messages<UnionOf<V>> {
   const { byCode, byKind } = indexVariants(table);
   const writer = new TupleWriter();
   return {
-    encode: (message) => writer.pack(writeVariant(byKind, message as Tagged)),
+    encode: (message) => writer.pack(shortcut?.write(message) ?? writeVariant(byKind, message as Tagged)),
     decodeAll(body, onUnknown) {
       const messages: UnionOf<V>[] = [];
       for (const value of unpackAll(body)) {
         const code = codeOf(value);
         const layout = byCode.get(code);
         if (layout === undefined) onUnknown?.(code);
-        else messages.push(readParts(layout, value as unknown[]) as UnionOf<V>);
+        else
+          messages.push(
+            shortcut?.read(value as unknown[]) ?? (readParts(layout, value as unknown[]) as UnionOf<V>),
+          );
       }
       return messages;
     },

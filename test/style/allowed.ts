@@ -15,6 +15,7 @@ export const ALLOWED: readonly Allowance[] = [
     ["setTimeout", "setImmediate", "node:timers", "node:perf_hooks"],
     "the one real clock",
   ),
+  ...allow("src/kernel/hash-table.ts", ["randomInt"], "a secret seed for hashes, which no result depends on"),
   ...allow(
     "src/runtime/types.ts",
     ["any"],

@@ -1,10 +1,9 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { BoundedQueue } from "../../src/kernel/bounded-queue.ts";
 import { InvariantError } from "../../src/kernel/errors.ts";
+import { collectGarbage, heapUsed } from "../support/heap.ts";
 
 function queueOf(items: number): BoundedQueue<number> {
   return new BoundedQueue<number>({ name: "mailbox", items });
@@ -86,11 +85,3 @@ describe("a bounded queue", () => {
     expect(queue.length).toBe(10);
   });
 });
-
-setFlagsFromString("--expose-gc");
-const collectGarbage = runInNewContext("gc") as () => void;
-
-function heapUsed(): number {
-  collectGarbage();
-  return process.memoryUsage().heapUsed;
-}

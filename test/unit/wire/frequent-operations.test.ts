@@ -1,8 +1,11 @@
 import { describe, expect, test } from "vitest";
+import { claimMessages } from "../../../src/global/messages.ts";
 import { nameOperations } from "../../../src/global/name-ops.ts";
 import { groupOperations } from "../../../src/groups/group-ops.ts";
 import { MalformedError } from "../../../src/kernel/malformed.ts";
+import { pack } from "../../../src/kernel/msgpack.ts";
 import { operation } from "../../../src/machine/operations.ts";
+import { clusterMessages } from "../../../src/machine/protocol.ts";
 import { oneOf } from "../../../src/wire/schema.ts";
 
 const byShape = oneOf({ ...nameOperations, ...groupOperations });
@@ -25,5 +28,24 @@ describe.each([
   test("is refused if any part is something else", () => {
     for (let part = 1; part < wire.length; part += 1)
       expect(() => operation.read(wire.with(part, -1)), `part ${part}`).toThrow(MalformedError);
+  });
+});
+
+describe.each([
+  ["claim", [40, "scope", 1, "name", true, [NODE, 2], [[NODE, 3]]]],
+  ["granted", [41, "scope", 1, "name", [[NODE, 4, 1]]]],
+])("the message %s", (_, wire) => {
+  test("is read and written as its shape says", () => {
+    const shape = oneOf(claimMessages);
+    const message = shape.read(wire);
+    expect(clusterMessages.decodeAll(pack(wire)).map(Object.entries)).toEqual([Object.entries(message)]);
+    expect([...clusterMessages.encode(message)]).toEqual([...pack(shape.write(message))]);
+  });
+
+  test("is refused if any part is something else", () => {
+    for (let part = 1; part < wire.length; part += 1)
+      expect(() => clusterMessages.decodeAll(pack(wire.with(part, -1))), `part ${part}`).toThrow(
+        MalformedError,
+      );
   });
 });

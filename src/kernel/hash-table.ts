@@ -1,0 +1,225 @@
+import { randomInt } from "node:crypto";
+
+/** Whoever chooses names must not be able to choose ones that share a bucket. No result and no order depends on it. */
+const SEED = randomInt(2 ** 30);
+
+const FIRST_ROWS = 4;
+
+/** A table of up to so many rows never shrinks: one for requests is filled and emptied all the time. */
+const KEPT_ROWS = 1_024;
+
+/** So many bits of a number are not mixed: serials that follow each other then have buckets that do. */
+const NEIGHBOUR_BITS = 4;
+
+/** Keys and values stand in pages, so that growing does not move them. */
+const PAGE_BITS = 10;
+const PAGE_ROWS = 1 << PAGE_BITS;
+
+const NO_ROW = -1;
+
+// The two cells of a row, in a page and among the links.
+const KEY = 0;
+const VALUE = 1;
+const HASH = 0;
+const NEXT = 1;
+
+/**
+ * A map in the order of insertion, for two cases in which `Map` is slow (docs/benchmarks.md has the figures):
+ *
+ * - A million keys. `Map` reads the keys themselves to search and to grow, all over the heap. This keeps their hashes side by side.
+ * - Entries that come and go at once. `Map` then takes new storage again and again, and the storage that it leaves behind keeps
+ *   all values alive until a full garbage collection. This uses its rows again.
+ *
+ * @typeParam K a text, or a whole number from 0
+ */
+export class HashTable<K extends string | number, V> {
+  /** For each bucket, its first row. There is room for as many rows as there are buckets. */
+  #buckets = new Int32Array(FIRST_ROWS).fill(NO_ROW);
+  /** For each row, the hash and the next row of its bucket. */
+  #links = new Int32Array(2 * FIRST_ROWS);
+  /** For each row, key and value. No key: deleted. */
+  readonly #pages: unknown[][] = [new Array(2 * FIRST_ROWS).fill(undefined)];
+  /** Rows in use, deleted ones too. */
+  #rows = 0;
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  get(key: K): V | undefined {
+    const row = this.#size === 0 ? NO_ROW : this.#find(key, hashOf(key));
+    return row === NO_ROW ? undefined : this.#valueAt(row);
+  }
+
+  has(key: K): boolean {
+    return this.#size > 0 && this.#find(key, hashOf(key)) !== NO_ROW;
+  }
+
+  set(key: K, value: V): void {
+    const hash = hashOf(key);
+    const row = this.#find(key, hash);
+    this.#write(row === NO_ROW ? this.#addRow(hash) : row, key, value);
+  }
+
+  /** False: it was not there. */
+  delete(key: K): boolean {
+    const row = this.#size === 0 ? NO_ROW : this.#find(key, hashOf(key));
+    if (row === NO_ROW) return false;
+    this.#unlink(row);
+    this.#write(row, undefined, undefined);
+    this.#size -= 1;
+    if (this.#size === 0) this.#rows = 0;
+    const room = this.#buckets.length;
+    if (room > KEPT_ROWS && 4 * this.#size < room) this.#rebuild(room / 2);
+    return true;
+  }
+
+  /** The oldest. */
+  firstKey(): K | undefined {
+    for (let row = 0; row < this.#rows; row += 1) {
+      if (this.#keyAt(row) !== undefined) return this.#keyAt(row);
+    }
+    return undefined;
+  }
+
+  /** A copy, like `values` and `entries`: later changes do not show in it. */
+  keys(): K[] {
+    return this.#column(KEY) as K[];
+  }
+
+  values(): V[] {
+    return this.#column(VALUE) as V[];
+  }
+
+  entries(): [K, V][] {
+    const values = this.values();
+    return this.keys().map((key, index) => [key, values[index] as V]);
+  }
+
+  #column(column: number): unknown[] {
+    const items = new Array<unknown>(this.#size);
+    let count = 0;
+    for (const page of this.#pages) {
+      for (let cell = 0; cell < page.length && count < items.length; cell += 2) {
+        if (page[cell + KEY] === undefined) continue;
+        items[count] = page[cell + column];
+        count += 1;
+      }
+    }
+    return items;
+  }
+
+  #keyAt(row: number): K | undefined {
+    return (this.#pages[row >> PAGE_BITS] as unknown[])[cellOf(row) + KEY] as K | undefined;
+  }
+
+  #valueAt(row: number): V {
+    return (this.#pages[row >> PAGE_BITS] as unknown[])[cellOf(row) + VALUE] as V;
+  }
+
+  #write(row: number, key: K | undefined, value: V | undefined): void {
+    const page = this.#pages[row >> PAGE_BITS] as unknown[];
+    page[cellOf(row) + KEY] = key;
+    page[cellOf(row) + VALUE] = value;
+  }
+
+  #find(key: K, hash: number): number {
+    const links = this.#links;
+    let row = this.#buckets[hash & (this.#buckets.length - 1)] as number;
+    while (row !== NO_ROW && (links[2 * row + HASH] !== hash || this.#keyAt(row) !== key))
+      row = links[2 * row + NEXT] as number;
+    return row;
+  }
+
+  #addRow(hash: number): number {
+    const room = this.#buckets.length;
+    if (this.#rows === room) this.#rebuild(2 * this.#size > room ? 2 * room : room);
+    const row = this.#rows;
+    if (row >> PAGE_BITS === this.#pages.length) this.#pages.push(new Array(2 * PAGE_ROWS).fill(undefined));
+    this.#rows += 1;
+    this.#size += 1;
+    this.#link(row, hash);
+    return row;
+  }
+
+  #link(row: number, hash: number): void {
+    const bucket = hash & (this.#buckets.length - 1);
+    this.#links[2 * row + HASH] = hash;
+    this.#links[2 * row + NEXT] = this.#buckets[bucket] as number;
+    this.#buckets[bucket] = row;
+  }
+
+  #unlink(row: number): void {
+    const links = this.#links;
+    const bucket = (links[2 * row + HASH] as number) & (this.#buckets.length - 1);
+    const next = links[2 * row + NEXT] as number;
+    let before = this.#buckets[bucket] as number;
+    if (before === row) {
+      this.#buckets[bucket] = next;
+      return;
+    }
+    while (links[2 * before + NEXT] !== row) before = links[2 * before + NEXT] as number;
+    links[2 * before + NEXT] = next;
+  }
+
+  /** @param room a power of two */
+  #rebuild(room: number): void {
+    if (this.#rows > this.#size) this.#closeGaps();
+    const links = this.#links;
+    if (room !== this.#buckets.length) {
+      this.#buckets = new Int32Array(room);
+      this.#links = new Int32Array(2 * room);
+      this.#pages.splice(Math.ceil(room / PAGE_ROWS));
+    }
+    this.#buckets.fill(NO_ROW);
+    for (let row = 0; row < this.#rows; row += 1) this.#link(row, links[2 * row + HASH] as number);
+  }
+
+  /** Moves rows up, with their hashes. They have to be linked again. */
+  #closeGaps(): void {
+    for (let from = 0, to = 0; to < this.#size; from += 1) {
+      const key = this.#keyAt(from);
+      if (key === undefined) continue;
+      const value = this.#valueAt(from);
+      this.#write(from, undefined, undefined);
+      this.#write(to, key, value);
+      this.#links[2 * to + HASH] = this.#links[2 * from + HASH] as number;
+      to += 1;
+    }
+    this.#rows = this.#size;
+  }
+}
+
+/** Where a row begins in its page. */
+function cellOf(row: number): number {
+  return 2 * (row & (PAGE_ROWS - 1));
+}
+
+// One operation asks several tables for the same name, and each of them several times.
+let lastText = "";
+let lastHash = hashOfText(lastText);
+
+function hashOf(key: string | number): number {
+  if (typeof key === "number") return hashOfNumber(key);
+  if (key !== lastText) lastHash = hashOfText(key);
+  // Also in place of an equal one: the very same string is compared without being read.
+  lastText = key;
+  return lastHash;
+}
+
+function hashOfText(text: string): number {
+  let hash = SEED;
+  for (let index = 0; index < text.length; index += 1) hash = mix(hash ^ text.charCodeAt(index));
+  return mix(hash);
+}
+
+function hashOfNumber(number: number): number {
+  const high = number > 0xffff_ffff ? mix(SEED ^ (number / 2 ** 32)) : SEED;
+  return mix(mix(high ^ (number >>> NEIGHBOUR_BITS))) ^ number;
+}
+
+function mix(hash: number): number {
+  const spread = Math.imul(hash, 0x9e3779b1);
+  return spread ^ (spread >>> 15);
+}

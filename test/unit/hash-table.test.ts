@@ -1,0 +1,46 @@
+import { describe, expect, test } from "vitest";
+import { HashTable } from "../../src/kernel/hash-table.ts";
+import { SeededRandom } from "../../src/kernel/random.ts";
+import { heapUsed } from "../support/heap.ts";
+
+describe.each<[string, (index: number) => string | number]>([
+  ["serials", (index) => index],
+  ["numbers that differ above 32 bits", (index) => index * 2 ** 32],
+  ["texts", (index) => (index === 0 ? "" : `name-ü-${index}`)],
+])("a table of %s", (_, keyOf) => {
+  test.each([3, 100, 10_000])("is like a Map while up to %i keys come and go", (keys) => {
+    const random = new SeededRandom(`table ${keys}`);
+    const table = new HashTable<string | number, number>();
+    const map = new Map<string | number, number>();
+    for (const setsOfTen of [9, 4, 1, 0, 5, 10]) {
+      let differences = 0;
+      for (let step = 0; step < 4 * keys + 100; step += 1) {
+        const key = keyOf(random.u32() % keys);
+        if (table.get(key) !== map.get(key) || table.has(key) !== map.has(key)) differences += 1;
+        if (random.u32() % 10 < setsOfTen) for (const each of [table, map]) each.set(key, step);
+        else if (table.delete(key) !== map.delete(key)) differences += 1;
+      }
+      expect(differences).toBe(0);
+      expect(table.size).toBe(map.size);
+      expect(table.firstKey()).toBe(map.keys().next().value);
+      expect(table.entries().join(" ")).toBe([...map].join(" "));
+    }
+  });
+});
+
+test("keys of the same hash stay apart", () => {
+  // Among so many, about 30 pairs share all 32 bits.
+  const keys = 500_000;
+  const table = new HashTable<string, number>();
+  for (let index = 0; index < keys; index += 1) table.set(`${index}-${index}`, index);
+  expect(table.size).toBe(keys);
+});
+
+test("a table that was large gives its memory back", () => {
+  const table = new HashTable<number, number>();
+  for (let key = 0; key <= 500_000; key += 1) table.set(key, key);
+  const full = heapUsed();
+  for (let key = 0; key < 500_000; key += 1) table.delete(key);
+  expect(full - heapUsed()).toBeGreaterThan(500_000 * 12);
+  expect(table.keys()).toEqual([500_000]);
+});

@@ -83,6 +83,17 @@ export class HashTable<K extends string | number, V> {
     return undefined;
   }
 
+  /** How many values in a row, from the oldest on, pass the test. */
+  countOldest(passes: (value: V) => boolean): number {
+    let count = 0;
+    for (let row = 0; row < this.#rows; row += 1) {
+      if (this.#keyAt(row) === undefined) continue;
+      if (!passes(this.#valueAt(row))) break;
+      count += 1;
+    }
+    return count;
+  }
+
   /** A copy, like `values` and `entries`: later changes do not show in it. */
   keys(): K[] {
     return this.#column(KEY) as K[];

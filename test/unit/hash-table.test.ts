@@ -23,6 +23,9 @@ describe.each<[string, (index: number) => string | number]>([
       expect(differences).toBe(0);
       expect(table.size).toBe(map.size);
       expect(table.firstKey()).toBe(map.keys().next().value);
+      expect(table.countOldest((step) => step % 5 > 0)).toBe(
+        [...map.values(), 0].findIndex((step) => step % 5 === 0),
+      );
       expect(table.entries().join(" ")).toBe([...map].join(" "));
     }
   });

@@ -2,10 +2,16 @@ import type { AcquireItem, AcquireResult, SessionId } from "../requests.ts";
 import type { QuorumCore } from "./core.ts";
 import type { ServerLink } from "./server-link.ts";
 
+/** A server, and the session in which it was asked for its vote. */
+export interface Voter {
+  readonly link: ServerLink;
+  readonly session: SessionId | undefined;
+}
+
 /** A majority's votes, and in which session each was given. */
 export interface Won {
   readonly token: number;
-  readonly votes: ReadonlyMap<number, SessionId | undefined>;
+  readonly votes: readonly Voter[];
   /** One bit for each server that may still answer: see `onLate`. */
   readonly open: number;
 }
@@ -27,9 +33,7 @@ interface BallotOptions {
   onLate(link: ServerLink, session: SessionId | undefined): void;
 }
 
-interface Asked {
-  readonly link: ServerLink;
-  readonly session: SessionId | undefined;
+interface Asked extends Voter {
   /** Undefined: not answered yet. `unknown`: it will not be, and may have been carried out. */
   result: AcquireResult | { readonly kind: "unknown" } | undefined;
 }
@@ -102,7 +106,7 @@ export class Ballot {
       return;
     }
     if (granted.length >= core.needed) {
-      this.#token = Math.max(...granted.map(({ result }) => result.token));
+      this.#token = granted.reduce((highest, { result }) => Math.max(highest, result.token), 0);
       const same = granted.filter(({ result }) => result.token === this.#token);
       if (same.length >= core.needed) this.#win(same);
       else this.#confirm(granted);
@@ -140,8 +144,7 @@ export class Ballot {
     this.#state = "won";
     let open = 0;
     for (const { link, result } of this.#asked) if (result === undefined) open |= link.bit;
-    const votes = new Map(voted.map(({ link, session }) => [link.index, session]));
-    this.#options.onWon({ token: this.#token, votes, open });
+    this.#options.onWon({ token: this.#token, votes: voted, open });
   }
 
   #lose(): void {

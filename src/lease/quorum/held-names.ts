@@ -1,6 +1,8 @@
+import { HashTable } from "../../kernel/hash-table.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { ITEMS_PER_REQUEST } from "../limits.ts";
 import type { SessionId } from "../requests.ts";
+import type { Voter } from "./ballot.ts";
 import type { QuorumCore } from "./core.ts";
 import type { ServerLink } from "./server-link.ts";
 
@@ -28,7 +30,7 @@ interface Entry extends Held {
 export class HeldNames {
   readonly #core: QuorumCore;
   readonly #links: readonly ServerLink[];
-  readonly #byName = new Map<string, Entry>();
+  readonly #byName = new HashTable<string, Entry>();
   readonly #byMask = new SetsByKey<number, Entry>();
   /** For each server, the names that it has still to be asked for. */
   readonly #missing: readonly Set<Entry>[];
@@ -53,11 +55,10 @@ export class HeldNames {
   }
 
   /** The mask of those of these sessions that are still the ones that are open. */
-  maskOf(sessions: ReadonlyMap<number, SessionId | undefined>): number {
+  maskOf(voters: readonly Voter[]): number {
     let mask = 0;
-    for (const [server, session] of sessions) {
-      const link = this.#links[server];
-      if (link !== undefined && session !== undefined && link.session === session) mask |= link.bit;
+    for (const { link, session } of voters) {
+      if (session !== undefined && link.session === session) mask |= link.bit;
     }
     return mask;
   }

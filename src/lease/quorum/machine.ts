@@ -1,4 +1,5 @@
 import type { Now } from "../../kernel/clock.ts";
+import { HashTable } from "../../kernel/hash-table.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { ownerOf, type SessionId } from "../requests.ts";
 import { Acquisition } from "./acquisition.ts";
@@ -26,7 +27,7 @@ export class QuorumMachine {
   readonly #held: HeldNames;
   readonly #recovery: Recovery;
   readonly #questions: Questions;
-  readonly #commands = new Map<number, Command>();
+  readonly #commands = new HashTable<number, Command>();
   /** Those who wait for a name, by name. */
   readonly #waiting = new SetsByKey<string, Acquisition>();
   readonly #port: CommandPort;
@@ -155,7 +156,7 @@ export class QuorumMachine {
       onKept: (link) => {
         this.#recovery.kept(link);
         this.#held.kept(link);
-        for (const command of [...this.#commands.values()]) command.linksChanged();
+        for (const command of this.#commands.values()) command.linksChanged();
       },
       onSessionLost: (link) => {
         this.#held.sessionLost(link);
@@ -183,7 +184,8 @@ export class QuorumMachine {
 
   #ended(command: Command): void {
     this.#commands.delete(command.id);
-    if (command instanceof Acquisition && this.#waiting.delete(command.name, command)) this.#waiters -= 1;
+    if (command instanceof Acquisition && command.isWaiting && this.#waiting.delete(command.name, command))
+      this.#waiters -= 1;
   }
 
   /** A name that has run out is lost for good, and given back: whoever waits need not wait for the session to end. */
@@ -216,22 +218,26 @@ export class QuorumMachine {
 
   /** @param onMajority called when a majority has no vote any more */
   #free({ claim, name }: Pick<Held, "claim" | "name">, onMajority: () => void): void {
-    const turns = new Map<string, number>();
+    /** By owner, how many servers keep the name for it. Mostly nobody waits. */
+    let turns: Map<string, number> | undefined;
     const { needed } = this.#core;
     let gone = 0;
     const taken = (next: SessionId | undefined): void => {
       gone += 1;
       if (gone === needed) onMajority();
-      const owner = next === undefined ? undefined : ownerOf(next);
-      const turn = (turns.get(owner ?? "") ?? 0) + 1;
-      if (owner !== undefined) turns.set(owner, turn);
-      // Whoever a majority keeps it for will get it. Not before: it would come too early for the rest.
-      if (owner !== undefined && turn === needed) this.#passOn(owner, name);
-      if (gone < this.#links.length) return;
+      if (next !== undefined) {
+        const owner = ownerOf(next);
+        turns ??= new Map();
+        turns.set(owner, (turns.get(owner) ?? 0) + 1);
+        // Whoever a majority keeps it for will get it. Not before: it would come too early for the rest.
+        if (turns.get(owner) === needed) this.#passOn(owner, name);
+      }
+      if (gone < this.#links.length || turns === undefined) return;
       // Servers that number the waiters differently keep it for different ones. Once these have looked again they agree.
       for (const [other, times] of turns) if (times < needed) this.#passOn(other, name);
     };
-    for (const link of this.#links) link.owe({ name, claim, leave: true }, taken);
+    const item = { name, claim, leave: true };
+    for (const link of this.#links) link.owe(item, taken);
   }
 
   #passOn(owner: string, name: string): void {

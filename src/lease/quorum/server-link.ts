@@ -1,3 +1,4 @@
+import { HashTable } from "../../kernel/hash-table.ts";
 import { ITEMS_PER_REQUEST, MAX_IN_FLIGHT, MAX_OWED } from "../limits.ts";
 import {
   type AcquireItem,
@@ -64,9 +65,9 @@ export class ServerLink {
   /** Votes that are asked for in this step. */
   #acquiring: Acquiring[] = [];
   /** By claim, the oldest first. */
-  readonly #owed = new Map<number, Owed>();
+  #owed = new HashTable<number, Owed>();
   /** Those of them that no request is under way for. */
-  readonly #unsent = new Set<Owed>();
+  #unsent = new Set<Owed>();
   /** Whether something was owed in this step. What could not be paid is tried again with the next renewal, not at once. */
   #isPaymentDue = false;
   /** So much is overdue that nothing new is asked for. */
@@ -212,9 +213,9 @@ export class ServerLink {
     if (batch.length === 0) return;
     this.#acquiring = [];
     this.#askInSession("acquire", { items: batch.map(({ item }) => item) }, (reply) => {
-      for (const [index, { done }] of batch.entries()) {
+      batch.forEach(({ done }, index) => {
         done(reply?.kind === "acquired" ? reply.items[index] : undefined);
-      }
+      });
     });
   }
 
@@ -261,7 +262,7 @@ export class ServerLink {
   }
 
   get #isResponsive(): boolean {
-    const [oldest] = this.#inFlight.values();
+    const oldest = this.#inFlight.size === 0 ? undefined : this.#inFlight.values().next().value;
     if (oldest === undefined) return true;
     const sinceMs = Math.max(oldest.sentMs, this.#heardMs);
     return this.#core.now.monotonicMs - sinceMs <= this.#core.times.requestMs;
@@ -282,7 +283,8 @@ export class ServerLink {
     // Not all over again for each vote that is asked for while there is no room.
     if (this.#inFlight.size >= MAX_IN_FLIGHT) return;
     const unpaid = [...this.#unsent];
-    this.#unsent.clear();
+    // Not `clear`: the storage that a long-lived set leaves behind keeps them until a full garbage collection.
+    this.#unsent = new Set();
     for (let from = 0; from < unpaid.length; from += ITEMS_PER_REQUEST) {
       const batch = unpaid.slice(from, from + ITEMS_PER_REQUEST);
       this.#askInSession("release", { items: batch.map(({ item }) => item) }, (reply) => {
@@ -320,12 +322,7 @@ export class ServerLink {
   #boundOwed(): void {
     if (this.#owed.size <= MAX_OWED) return;
     const beforeMs = this.#core.now.monotonicMs - this.#core.times.requestMs;
-    let overdue = 0;
-    for (const { sinceMs } of this.#owed.values()) {
-      if (sinceMs >= beforeMs) break;
-      overdue += 1;
-    }
-    if (overdue <= MAX_OWED) return;
+    if (this.#owed.countOldest(({ sinceMs }) => sinceMs < beforeMs) <= MAX_OWED) return;
     if (this.leftMs <= 0 || !this.#hooks.isNeeded(this)) this.#abandon();
     else this.#isOverdrawn = true;
   }
@@ -392,7 +389,7 @@ export class ServerLink {
   /** Nothing in it counts any more, so it need not keep anyone out. */
   #abandon(): void {
     // That what was owed is gone is known once the server has said so.
-    const closing = [...this.#owed.values()].flatMap(({ done }) => (done === undefined ? [] : [done]));
+    const closing = this.#owed.values().flatMap(({ done }) => (done === undefined ? [] : [done]));
     this.#forgetAll();
     this.#closing = closing;
     this.#askInSession("close", {}, (reply) => {
@@ -407,7 +404,7 @@ export class ServerLink {
     // For the session that has ended: not sent to the next one.
     const acquiring = this.#acquiring;
     this.#acquiring = [];
-    const owed = [...this.#owed.values()];
+    const owed = this.#owed.values();
     this.#session = undefined;
     this.#deadlineMs = undefined;
     this.#lastKept = undefined;
@@ -419,7 +416,7 @@ export class ServerLink {
   }
 
   #forgetAll(): void {
-    this.#owed.clear();
+    this.#owed = new HashTable();
     this.#unsent.clear();
     this.#isOverdrawn = false;
   }

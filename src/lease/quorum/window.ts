@@ -9,8 +9,8 @@ export interface Turn {
 }
 
 interface Waiting {
-  readonly run: () => void;
-  isRunning: boolean;
+  /** Undefined: it is running. The storage that a set leaves behind would keep the whole command alive through this. */
+  run: (() => void) | undefined;
 }
 
 /**
@@ -25,7 +25,7 @@ export class BallotWindow {
 
   /** @param run called by `admit`: never at once */
   enter(run: () => void, isUrgent: boolean): Turn {
-    const waiting: Waiting = { run, isRunning: false };
+    const waiting: Waiting = { run };
     (isUrgent ? this.#urgent : this.#patient).add(waiting);
     let hasEnded = false;
     return {
@@ -37,7 +37,7 @@ export class BallotWindow {
         hasEnded = true;
         this.#urgent.delete(waiting);
         this.#patient.delete(waiting);
-        if (waiting.isRunning) this.#running -= 1;
+        if (waiting.run === undefined) this.#running -= 1;
       },
     };
   }
@@ -48,9 +48,10 @@ export class BallotWindow {
       for (const waiting of queue) {
         if (this.#running >= BALLOTS_AT_ONCE) return;
         queue.delete(waiting);
-        waiting.isRunning = true;
+        const { run } = waiting;
+        waiting.run = undefined;
         this.#running += 1;
-        waiting.run();
+        run?.();
       }
     }
   }

@@ -104,17 +104,23 @@ export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
       return { kind: "misconfigured", theirs: text(first) };
     case "acquired": {
       const asked = request.kind === "acquire" ? request.items : [];
-      return { kind: "acquired", items: asked.map((item, index) => readAcquired(list(first)[index], item)) };
+      const items = answers(first, request, 1);
+      return { kind: "acquired", items: asked.map((item, index) => readAcquired(items[index], item)) };
     }
     case "confirmed":
-      return { kind: "confirmed", items: list(first).map(readConfirmed) };
+      return { kind: "confirmed", items: answers(first, request, 1).map(readConfirmed) };
     case "released":
-      return { kind: "released", items: list(first).map(readReleased) };
+      return { kind: "released", items: answers(first, request, 0).map(readReleased) };
     case "read":
       return { kind: "read", items: list(first).map(readVote) };
     default:
       throw new MalformedError(`an answer of the lease script that begins with ${text(kind)}`);
   }
+}
+
+/** A list, or the number of items if each got the usual answer. */
+function answers(value: unknown, request: LeaseRequest, usual: number): readonly unknown[] {
+  return "items" in request && value === request.items.length ? request.items.map(() => usual) : list(value);
 }
 
 function readAcquired(item: unknown, { proposal }: AcquireItem): AcquireResult {

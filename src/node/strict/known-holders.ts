@@ -1,4 +1,5 @@
 import { forgetOldest } from "../../kernel/forget-oldest.ts";
+import { HashTable } from "../../kernel/hash-table.ts";
 import { keyOf, nameOfKey, type ScopedName } from "./key.ts";
 import { HOLDERS_KEPT } from "./limits.ts";
 import type { StrictHolder, StrictNameEvent } from "./types.ts";
@@ -16,7 +17,7 @@ export type HolderChange = Extract<StrictNameEvent, { kind: "registered" | "unre
  */
 export class KnownHolders {
   readonly #onChange: (scope: string, change: HolderChange) => void;
-  readonly #heldHere = new Map<string, Known>();
+  readonly #heldHere = new HashTable<string, Known>();
   readonly #hints = new Map<string, Known>();
 
   constructor(onChange: (scope: string, change: HolderChange) => void) {
@@ -36,7 +37,7 @@ export class KnownHolders {
       return holders;
     }
     for (const table of [this.#heldHere, this.#hints]) {
-      for (const [key, { holder }] of table) {
+      for (const [key, { holder }] of table.entries()) {
         const of = nameOfKey(key);
         if (of.scope === scope) holders.set(of.name, holder);
       }

@@ -9,6 +9,7 @@ import {
   TimeoutError,
 } from "../../kernel/errors.ts";
 import { forgetOldest } from "../../kernel/forget-oldest.ts";
+import { HashTable } from "../../kernel/hash-table.ts";
 import { isNodeId, type NodeId, type Pid } from "../../kernel/ids.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
@@ -47,12 +48,12 @@ export class Leases implements LeaseHost, CommandTable {
   readonly known: KnownHolders;
   readonly #options: LeasesOptions;
   readonly #driver: LeaseDriver;
-  readonly #registering = new Map<number, RegisterCommand>();
+  readonly #registering = new HashTable<number, RegisterCommand>();
   readonly #askedFor = new SetsByKey<Pid, RegisterCommand>();
   readonly #lookups = new Map<number, LookupCommand>();
   /** Who waits until a release is through. */
-  readonly #releasing = new Map<number, () => void>();
-  readonly #held = new Map<string, HeldLease>();
+  readonly #releasing = new HashTable<number, () => void>();
+  readonly #held = new HashTable<string, HeldLease>();
   readonly #byPid = new SetsByKey<Pid, HeldLease>();
   /** Who was asked what. */
   readonly #questions = new Map<number, NodeId>();
@@ -168,13 +169,13 @@ export class Leases implements LeaseHost, CommandTable {
 
   /** Takes no more names. */
   refuseAll(error: RollcallError): void {
-    this.#abandon([...this.#registering.values()], error);
+    this.#abandon(this.#registering.values(), error);
   }
 
   /** Gives back everything, by as few requests as possible; resolves when that is through, or after `RELEASE_MS`. */
   async releaseAll(error: RollcallError): Promise<void> {
     this.refuseAll(error);
-    const leases = [...this.#held.values()];
+    const leases = this.#held.values();
     if (leases.length === 0) return;
     await within(this.#options.core.clock, RELEASE_MS, this.#release(leases, "The node was stopped."));
   }
@@ -282,8 +283,12 @@ export class Leases implements LeaseHost, CommandTable {
     } catch (error) {
       this.#options.core.logger.warn({ error }, "Cannot close the connections to the lease servers.");
     }
-    for (const done of this.#releasing.values()) done();
-    this.#releasing.clear();
+    for (const command of this.#releasing.keys()) this.#released(command);
+  }
+
+  #released(command: number): void {
+    this.#releasing.get(command)?.();
+    this.#releasing.delete(command);
   }
 
   #carryOut(effect: TellingEffect): void {
@@ -301,8 +306,7 @@ export class Leases implements LeaseHost, CommandTable {
         this.#leaseLost(effect.name, effect.claim);
         return;
       case "released":
-        this.#releasing.get(effect.command)?.();
-        this.#releasing.delete(effect.command);
+        this.#released(effect.command);
         return;
       case "ask":
         this.#ask(effect);

@@ -4,6 +4,7 @@ import { MAX_TOKEN } from "../../limits.ts";
  * Last part: the requests. From `ARGV[6]` on: `recover` takes guard, floor, whether it is the first, and the configuration in
  * full; those of a session take it and the connection, then all items in one argument; `read` takes names. The usual answers
  * are numbers, which are cheapest to read: 1 for a vote with the token that was proposed, 0 for a name that is kept for nobody.
+ * If all of a request's answers are these, only their count is sent.
  */
 export const REQUESTS = `
 local function recover()
@@ -18,7 +19,8 @@ local function recover()
 end
 
 local function acquire(session, name, claim, proposal, value, ticket)
-  local vote = voteOf(name)
+  -- Most names have no vote, which one field tells sooner than three.
+  local vote = redis.call('HGET', prefix .. 'vote:' .. name, 'session') and voteOf(name)
   local isLive = vote and isAlive(vote.session)
   local isOwn = isLive and vote.session == session and vote.claim == claim
   if ticket >= 0 and not isOwn and not full then enter(name, session, claim, ticket) end
@@ -79,15 +81,18 @@ local function read(name)
 end
 
 -- Each item is a name and a claim, and then what the format says. Behind them struct.unpack gives where the next one begins.
-local function each(session, format, carryOut)
-  local items, results, at = ARGV[8], {}, 1
+local function each(session, format, carryOut, usual)
+  local items, results, at, isUsual = ARGV[8], {}, 1, true
   format = '<I4c0Bc0' .. format
   while at <= #items do
-    local item = { struct.unpack(format, items, at) }
-    at = item[#item]
-    results[#results + 1] = carryOut(session, unpack(item))
+    local name, claim, first, second, third, fourth = struct.unpack(format, items, at)
+    at = fourth or third or second
+    local result = carryOut(session, name, claim, first, second, third)
+    results[#results + 1] = result
+    isUsual = isUsual and result == usual
   end
-  return results
+  if #changed > 0 then redis.call(kind == 'release' and 'SREM' or 'SADD', prefix .. 'names:' .. session, unpack(changed)) end
+  return isUsual and #results or results
 end
 
 local function inSession()
@@ -104,13 +109,13 @@ local function inSession()
     redis.call('SET', key, connection, 'KEEPTTL')
   end
   if kind == 'acquire' then
-    return { 'acquired', each(session, 'dI4c0d', acquire) }
+    return { 'acquired', each(session, 'dI4c0d', acquire, 1) }
   elseif kind == 'confirm' then
-    return { 'confirmed', each(session, 'dI4c0', confirm) }
+    return { 'confirmed', each(session, 'dI4c0', confirm, 1) }
   elseif kind == 'attach' then
-    return { 'confirmed', each(session, 'dI4c0', attach) }
+    return { 'confirmed', each(session, 'dI4c0', attach, 1) }
   elseif kind == 'release' then
-    return { 'released', each(session, 'B', release) }
+    return { 'released', each(session, 'B', release, 0) }
   elseif kind == 'close' then
     redis.call('DEL', key)
     redis.call('ZADD', prefix .. 'sessions', '0', session)

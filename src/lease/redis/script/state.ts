@@ -12,8 +12,11 @@ local kind, digest, ttl, guardMs, nonce = ARGV[1], ARGV[2], tonumber(ARGV[3]), t
 
 -- As integers where these have 64 bits: that spares the formatting of floats.
 local wholeFormat = string.format('%d', 2 ^ 40) == '1099511627776' and '%d' or '%.0f'
+-- The names of one request mostly have the same token.
+local lastNumber, lastText
 local function whole(number)
-  return string.format(wholeFormat, number)
+  if number ~= lastNumber then lastNumber, lastText = number, string.format(wholeFormat, number) end
+  return lastText
 end
 
 local time = redis.call('TIME')

@@ -57,18 +57,21 @@ local function boundOf(vote)
   return math.max(floor, vote and vote.token or 0)
 end
 
+-- The votes that this request has set, or else deleted: all go into the names of its session, or out of them, by one command.
+local changed = {}
+
 -- In place of the one there is, whose token goes into the floor if it is the higher one: the bound never goes down.
 local function setVote(name, former, session, claim, token, value)
   local bound = boundOf(former)
   if bound > token then raiseFloor(bound) end
   raiseMax(token)
   redis.call('HSET', prefix .. 'vote:' .. name, 'session', session, 'claim', claim, 'token', whole(token), 'value', value)
-  redis.call('SADD', prefix .. 'names:' .. session, 'v' .. name)
+  changed[#changed + 1] = 'v' .. name
 end
 
 local function deleteVote(name, vote)
   raiseFloor(vote.token)
   redis.call('DEL', prefix .. 'vote:' .. name)
-  redis.call('SREM', prefix .. 'names:' .. vote.session, 'v' .. name)
+  changed[#changed + 1] = 'v' .. name
 end
 `;

@@ -77,6 +77,11 @@ export interface BusConnection {
    * connection is closed meanwhile; while it is down, waits. Missing where a bus refuses nothing.
    */
   confirm?(...subjects: readonly string[]): Promise<void>;
+  /**
+   * Reads no more from its socket in this turn of the event loop: what has come was a lot of work. What was read already is still
+   * told. Missing, or without effect, where the socket is not its own.
+   */
+  readLater?(): void;
   /** Sends what is pending, then closes. Idempotent. Nothing is called back afterwards. */
   close(): Promise<void>;
 }

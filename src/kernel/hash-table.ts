@@ -15,6 +15,9 @@ const NEIGHBOUR_BITS = 4;
 const PAGE_BITS = 10;
 const PAGE_ROWS = 1 << PAGE_BITS;
 
+/** With each new key, so many rows move to a new index. A million at once would hold the event loop up. */
+const MOVED_AT_ONCE = 128;
+
 const NO_ROW = -1;
 
 // The two cells of a row, in a page and among the links.
@@ -24,7 +27,7 @@ const HASH = 0;
 const NEXT = 1;
 
 /**
- * A map in the order of insertion, for two cases in which `Map` is slow (docs/benchmarks.md has the figures):
+ * A map in the order of insertion, for two cases in which `Map` is slow:
  *
  * - A million keys. `Map` reads the keys themselves to search and to grow, all over the heap. This keeps their hashes side by side.
  * - Entries that come and go at once. `Map` then takes new storage again and again, and the storage that it leaves behind keeps
@@ -33,10 +36,10 @@ const NEXT = 1;
  * @typeParam K a text, or a whole number from 0
  */
 export class HashTable<K extends string | number, V> {
-  /** For each bucket, its first row. There is room for as many rows as there are buckets. */
-  #buckets = new Int32Array(FIRST_ROWS).fill(NO_ROW);
-  /** For each row, the hash and the next row of its bucket. */
-  #links = new Int32Array(2 * FIRST_ROWS);
+  #index = new RowIndex(FIRST_ROWS);
+  /** While the table grows: the former index. The first `#unmoved` rows are only in that one. */
+  #former: RowIndex | undefined;
+  #unmoved = 0;
   /** For each row, key and value. No key: deleted. */
   readonly #pages: unknown[][] = [new Array(2 * FIRST_ROWS).fill(undefined)];
   /** Rows in use, deleted ones too. */
@@ -66,11 +69,11 @@ export class HashTable<K extends string | number, V> {
   delete(key: K): boolean {
     const row = this.#size === 0 ? NO_ROW : this.#find(key, hashOf(key));
     if (row === NO_ROW) return false;
-    this.#unlink(row);
+    this.#indexOf(row).unlink(row);
     this.#write(row, undefined, undefined);
     this.#size -= 1;
-    if (this.#size === 0) this.#rows = 0;
-    const room = this.#buckets.length;
+    if (this.#size === 0 && this.#former === undefined) this.#rows = 0;
+    const { room } = this.#index;
     if (room > KEPT_ROWS && 4 * this.#size < room) this.#rebuild(room / 2);
     return true;
   }
@@ -135,71 +138,135 @@ export class HashTable<K extends string | number, V> {
     page[cellOf(row) + VALUE] = value;
   }
 
+  #indexOf(row: number): RowIndex {
+    return row < this.#unmoved ? (this.#former as RowIndex) : this.#index;
+  }
+
   #find(key: K, hash: number): number {
-    const links = this.#links;
-    let row = this.#buckets[hash & (this.#buckets.length - 1)] as number;
-    while (row !== NO_ROW && (links[2 * row + HASH] !== hash || this.#keyAt(row) !== key))
-      row = links[2 * row + NEXT] as number;
+    const row = this.#findIn(this.#index, key, hash);
+    return row !== NO_ROW || this.#former === undefined ? row : this.#findIn(this.#former, key, hash);
+  }
+
+  #findIn(index: RowIndex, key: K, hash: number): number {
+    let row = index.mayHave(hash) ? index.first(hash) : NO_ROW;
+    while (row !== NO_ROW && (index.hashAt(row) !== hash || this.#keyAt(row) !== key)) row = index.next(row);
     return row;
   }
 
   #addRow(hash: number): number {
-    const room = this.#buckets.length;
-    if (this.#rows === room) this.#rebuild(2 * this.#size > room ? 2 * room : room);
+    if (this.#rows === this.#index.room) this.#makeRoom();
+    if (this.#former !== undefined) this.#moveSome(this.#former);
     const row = this.#rows;
     if (row >> PAGE_BITS === this.#pages.length) this.#pages.push(new Array(2 * PAGE_ROWS).fill(undefined));
     this.#rows += 1;
     this.#size += 1;
-    this.#link(row, hash);
+    this.#index.link(row, hash);
     return row;
   }
 
-  #link(row: number, hash: number): void {
-    const bucket = hash & (this.#buckets.length - 1);
-    this.#links[2 * row + HASH] = hash;
-    this.#links[2 * row + NEXT] = this.#buckets[bucket] as number;
-    this.#buckets[bucket] = row;
-  }
-
-  #unlink(row: number): void {
-    const links = this.#links;
-    const bucket = (links[2 * row + HASH] as number) & (this.#buckets.length - 1);
-    const next = links[2 * row + NEXT] as number;
-    let before = this.#buckets[bucket] as number;
-    if (before === row) {
-      this.#buckets[bucket] = next;
+  #makeRoom(): void {
+    const { room } = this.#index;
+    if (2 * this.#size <= room) {
+      this.#rebuild(room);
       return;
     }
-    while (links[2 * before + NEXT] !== row) before = links[2 * before + NEXT] as number;
-    links[2 * before + NEXT] = next;
+    this.#former = this.#index;
+    this.#unmoved = room;
+    this.#index = new RowIndex(2 * room);
   }
 
-  /** @param room a power of two */
-  #rebuild(room: number): void {
-    if (this.#rows > this.#size) this.#closeGaps();
-    const links = this.#links;
-    if (room !== this.#buckets.length) {
-      this.#buckets = new Int32Array(room);
-      this.#links = new Int32Array(2 * room);
-      this.#pages.splice(Math.ceil(room / PAGE_ROWS));
+  #moveSome(former: RowIndex): void {
+    const left = Math.max(0, this.#unmoved - MOVED_AT_ONCE);
+    const hasGaps = this.#rows > this.#size;
+    for (let row = left; row < this.#unmoved; row += 1) {
+      if (!hasGaps || this.#keyAt(row) !== undefined) this.#index.link(row, former.hashAt(row));
     }
-    this.#buckets.fill(NO_ROW);
-    for (let row = 0; row < this.#rows; row += 1) this.#link(row, links[2 * row + HASH] as number);
+    this.#unmoved = left;
+    if (left === 0) this.#former = undefined;
   }
 
-  /** Moves rows up, with their hashes. They have to be linked again. */
-  #closeGaps(): void {
+  /** Closes the gaps that deleted rows have left. */
+  #rebuild(room: number): void {
+    const index = room === this.#index.room ? this.#index.unlinkAll() : new RowIndex(room);
     for (let from = 0, to = 0; to < this.#size; from += 1) {
       const key = this.#keyAt(from);
       if (key === undefined) continue;
       const value = this.#valueAt(from);
       this.#write(from, undefined, undefined);
       this.#write(to, key, value);
-      this.#links[2 * to + HASH] = this.#links[2 * from + HASH] as number;
+      index.link(to, this.#indexOf(from).hashAt(from));
       to += 1;
     }
+    this.#index = index;
+    this.#former = undefined;
+    this.#unmoved = 0;
     this.#rows = this.#size;
+    this.#pages.splice(Math.ceil(room / PAGE_ROWS));
   }
+}
+
+/** Finds the rows of a hash. */
+class RowIndex {
+  /** For each bucket, its first row. */
+  readonly #buckets: Int32Array;
+  /** For each bucket, a Bloom filter of its hashes. A new key is mostly known as such from these, which fit into a cache. */
+  readonly #filters: Uint8Array;
+  /** For each row, its hash and the next row of its bucket. */
+  readonly #links: Int32Array;
+
+  /** @param room how many rows it takes, and how many buckets it has: a power of two */
+  constructor(readonly room: number) {
+    this.#buckets = new Int32Array(room).fill(NO_ROW);
+    this.#filters = new Uint8Array(room);
+    this.#links = new Int32Array(2 * room);
+  }
+
+  mayHave(hash: number): boolean {
+    return ((this.#filters[hash & (this.room - 1)] as number) & bitOf(hash)) !== 0;
+  }
+
+  first(hash: number): number {
+    return this.#buckets[hash & (this.room - 1)] as number;
+  }
+
+  next(row: number): number {
+    return this.#links[2 * row + NEXT] as number;
+  }
+
+  hashAt(row: number): number {
+    return this.#links[2 * row + HASH] as number;
+  }
+
+  link(row: number, hash: number): void {
+    this.#links[2 * row + HASH] = hash;
+    this.#links[2 * row + NEXT] = this.first(hash);
+    const bucket = hash & (this.room - 1);
+    this.#buckets[bucket] = row;
+    this.#filters[bucket] = (this.#filters[bucket] as number) | bitOf(hash);
+  }
+
+  unlink(row: number): void {
+    const hash = this.hashAt(row);
+    let before = this.first(hash);
+    if (before === row) {
+      this.#buckets[hash & (this.room - 1)] = this.next(row);
+      return;
+    }
+    while (this.next(before) !== row) before = this.next(before);
+    this.#links[2 * before + NEXT] = this.next(row);
+  }
+
+  /** Their hashes can still be read. */
+  unlinkAll(): this {
+    this.#buckets.fill(NO_ROW);
+    this.#filters.fill(0);
+    return this;
+  }
+}
+
+/** By its highest three bits, which do not choose the bucket. */
+function bitOf(hash: number): number {
+  return 1 << (hash >>> 29);
 }
 
 /** Where a row begins in its page. */

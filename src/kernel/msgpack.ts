@@ -25,14 +25,12 @@ export function pack(tree: unknown): Uint8Array {
  */
 export function unpack(bytes: Uint8Array): unknown {
   if (skipOne(bytes, 0) !== bytes.length) throw new MalformedError("bytes after the end of a value");
-  return unpackChecked(bytes)[0];
-}
-
-/** Decodes trees that stand one after another and fill `bytes`. Otherwise like `unpack`. */
-export function unpackAll(bytes: Uint8Array): unknown[] {
-  if (bytes.length === 0) return [];
-  for (let start = 0; start < bytes.length; ) start = skipOne(bytes, start);
-  return unpackChecked(bytes);
+  try {
+    return unpackr.unpack(plainView(bytes));
+  } catch (error) {
+    // Nesting deeper than the stack is what is left to fail.
+    throw new MalformedError("a value that cannot be decoded", { cause: error });
+  }
 }
 
 /** Not the caller's object, on which the library would leave a property, and not a Buffer, of which the views would be Buffers. */
@@ -40,21 +38,12 @@ function plainView(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
-function unpackChecked(bytes: Uint8Array): unknown[] {
-  try {
-    return unpackr.unpackMultiple(plainView(bytes));
-  } catch (error) {
-    // Nesting deeper than the stack is what is left to fail.
-    throw new MalformedError("a value that cannot be decoded", { cause: error });
-  }
-}
-
 /**
  * Where the tree that starts at `start` ends. It goes over the bytes before the library does, and lets through only what
  * `pack` writes, because the library trusts its input: it compiles functions from the keys of a record, follows offsets, and
  * allocates by the length in a header.
  */
-function skipOne(bytes: Uint8Array, start: number): number {
+export function skipOne(bytes: Uint8Array, start: number): number {
   const end = bytes.length;
   let position = start;
   let pending = 1;
@@ -84,7 +73,8 @@ function skipOne(bytes: Uint8Array, start: number): number {
   return position;
 }
 
-function readLength(bytes: Uint8Array, head: number, size: number): number {
+/** A whole number of 1, 2 or 4 bytes. */
+export function readLength(bytes: Uint8Array, head: number, size: number): number {
   const first = bytes[head] as number;
   if (size === 1) return first;
   const second = first * 0x100 + (bytes[head + 1] as number);
@@ -92,7 +82,7 @@ function readLength(bytes: Uint8Array, head: number, size: number): number {
   return second * 0x1_0000 + (bytes[head + 2] as number) * 0x100 + (bytes[head + 3] as number);
 }
 
-function cutShort(): MalformedError {
+export function cutShort(): MalformedError {
   return new MalformedError("a value cut short");
 }
 

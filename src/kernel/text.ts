@@ -18,7 +18,7 @@ export function isText(value: unknown, maxBytes = NAME_BYTES): value is string {
   return typeof value === "string" && value !== "" && isShortEnough(value, maxBytes) && value.isWellFormed();
 }
 
-/** A text that was read from a frame may be a slice, which keeps the text of the whole frame in memory. This one does not. */
+/** A text may be a slice, which keeps all of a longer one in memory, such as a request. This one does not. */
 export function ownCopy(text: string): string {
   // `join` writes its parts into a new string, where `+` would only refer to them.
   return text.length < SHORTEST_SLICE ? text : [text.slice(0, 1), text.slice(1)].join("");

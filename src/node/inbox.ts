@@ -1,3 +1,5 @@
+import type { BusConnection } from "../bus/port.ts";
+import { HashTable } from "../kernel/hash-table.ts";
 import { livesOn, type NodeId, type Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import type { ClusterMessage } from "../machine/protocol.ts";
@@ -22,6 +24,7 @@ import { keyOf, type ScopedName } from "./strict/key.ts";
 
 interface InboxOptions {
   readonly core: NodeCore;
+  readonly connection: BusConnection;
   readonly scopes: Scopes;
   readonly clusterMessages: Messages<ClusterMessage>;
   readonly early: EarlyMessages;
@@ -34,12 +37,17 @@ const OF_SCOPES: ReadonlySet<ClusterMessage["kind"]> = new Set(["hello", "scopes
 /** A call this late may have been taken back in a message right behind it. Less is what a busy machine does to any message. */
 const LATE_MS = 100;
 
+/** After so many entries of snapshots, some milliseconds of work, the event loop goes round: all other nodes send theirs at once. */
+const ENTRIES_PER_TURN = 2_000;
+
 /** What arrives, once the gate has let it in: what machines say goes to the machine, what processes say into mailboxes. */
 export class Inbox {
   readonly #options: InboxOptions;
   readonly #clocks = new PeerClocks();
   /** Calls that have no answer, by the node that made them and the number that it gave them. */
-  readonly #waiting = new Map<NodeId, Map<number, RemoteReply>>();
+  readonly #waiting = new Map<NodeId, HashTable<number, RemoteReply>>();
+  /** Since the event loop was last let go. The very first take as long as that many later ones, until the engine has compiled the code. */
+  #snapshotEntries = ENTRIES_PER_TURN;
 
   constructor(options: InboxOptions) {
     this.#options = options;
@@ -81,8 +89,17 @@ export class Inbox {
     const messages = this.#decode(clusterMessages, segment.content);
     if (messages.some(({ kind }) => OF_SCOPES.has(kind))) scopes.membershipChanged();
     core.pump.feed({ kind: "frame", from: frame.from, stamp: frame.stamp, messages });
-    for (const message of messages)
+    for (const message of messages) {
       if (message.kind === "beat") this.#heardClock(frame.from, message.clockMs);
+      else if (message.kind === "snapshot") this.#tookEntries(message.entries.length);
+    }
+  }
+
+  #tookEntries(entries: number): void {
+    this.#snapshotEntries += entries;
+    if (this.#snapshotEntries < ENTRIES_PER_TURN) return;
+    this.#snapshotEntries = 0;
+    this.#options.connection.readLater?.();
   }
 
   #heardClock(node: NodeId, clockMs: number | undefined): void {
@@ -187,10 +204,10 @@ export class Inbox {
     processes.deliver(to, { message: decoded, from, reply, strictKey, chain, isLate });
   }
 
-  #waitingOf(node: NodeId): Map<number, RemoteReply> {
+  #waitingOf(node: NodeId): HashTable<number, RemoteReply> {
     const known = this.#waiting.get(node);
     if (known !== undefined) return known;
-    const waiting = new Map<number, RemoteReply>();
+    const waiting = new HashTable<number, RemoteReply>();
     this.#waiting.set(node, waiting);
     return waiting;
   }

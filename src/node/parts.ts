@@ -111,7 +111,7 @@ export function assembleNode(makings: NodeMakings, hooks: NodeHooks): NodeParts 
     snapshot: (kind) => ({ kind, nodes: core.machine.nodes() }),
     onInterest: () => {},
   });
-  const inbox = makeInbox(core, scopes, deadlines, log);
+  const inbox = makeInbox(core, connection, scopes, deadlines, log);
   const { onDown, onFatal, onReady } = hooks;
   const effects = new Effects({
     core,
@@ -241,7 +241,13 @@ function makeLeases(
   return store === undefined ? undefined : new Leases({ core, store, deadlines, log, onChange });
 }
 
-function makeInbox(core: NodeCore, scopes: Scopes, deadlines: Deadlines, log: LogLimiter): Inbox {
+function makeInbox(
+  core: NodeCore,
+  connection: BusConnection,
+  scopes: Scopes,
+  deadlines: Deadlines,
+  log: LogLimiter,
+): Inbox {
   const { counts, message, outbox } = core;
   const early = new EarlyMessages({
     deadlines,
@@ -253,7 +259,14 @@ function makeInbox(core: NodeCore, scopes: Scopes, deadlines: Deadlines, log: Lo
     counts.messages.repliesDropped += 1;
     log.warn({ error }, "An answer to a call was dropped.");
   };
-  return new Inbox({ core, scopes, clusterMessages, early, replies: { outbox, message, onReplyDropped } });
+  return new Inbox({
+    core,
+    connection,
+    scopes,
+    clusterMessages,
+    early,
+    replies: { outbox, message, onReplyDropped },
+  });
 }
 
 const OTHER_SECRET =

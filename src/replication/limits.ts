@@ -34,9 +34,6 @@ export const SNAPSHOTS_SERVED = 16;
 /** The messages sent in answer to one question: bounds what waits in the outbound queue, and how long an answer takes to make. */
 export const MESSAGES_PER_ANSWER = 6;
 
-/** The first answers of a snapshot have two messages, and one more each time that so many were sent. */
-export const SLOW_START_CHUNKS = 16;
-
 /** How long an unanswered question waits before it is asked again. */
 export const RETRY_MS = 300;
 

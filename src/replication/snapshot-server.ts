@@ -1,11 +1,5 @@
 import type { NodeId } from "../kernel/ids.ts";
-import {
-  BYTES_PER_MESSAGE,
-  MESSAGES_PER_ANSWER,
-  SLOW_START_CHUNKS,
-  SNAPSHOT_IDLE_MS,
-  SNAPSHOTS_SERVED,
-} from "./limits.ts";
+import { BYTES_PER_MESSAGE, MESSAGES_PER_ANSWER, SNAPSHOT_IDLE_MS, SNAPSHOTS_SERVED } from "./limits.ts";
 import type { Written } from "./messages.ts";
 import type { ReplicationPort } from "./replication.ts";
 
@@ -108,9 +102,7 @@ export class SnapshotServer<Op> {
 
   #chunksFrom({ entries, starts }: Served<Op>, first: number): readonly (readonly Written<Op>[])[] {
     const chunks: (readonly Written<Op>[])[] = [];
-    // A node that has just started reads slowly, until the engine has compiled its code.
-    const most = Math.min(2 + Math.floor(first / SLOW_START_CHUNKS), MESSAGES_PER_ANSWER);
-    for (let index = first; chunks.length < most; index += 1) {
+    for (let index = first; chunks.length < MESSAGES_PER_ANSWER; index += 1) {
       const start = starts[index];
       if (start === undefined) break;
       const chunk = this.#take(entries, start);

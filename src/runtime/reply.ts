@@ -5,6 +5,7 @@ import {
   NoSuchProcessError,
   type RollcallError,
 } from "../kernel/errors.ts";
+import type { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import { Value } from "../kernel/value.ts";
 import type { ByteLimit } from "../kernel/value-walk.ts";
@@ -98,10 +99,10 @@ export class RemoteReply implements ReplyTo {
   readonly #channel: ReplyChannel;
   readonly #call: ArrivedCall;
   /** The calls of that node which have no answer. */
-  readonly #waiting: Map<number, RemoteReply>;
+  readonly #waiting: HashTable<number, RemoteReply>;
   #isOver = false;
 
-  constructor(channel: ReplyChannel, call: ArrivedCall, waiting: Map<number, RemoteReply>) {
+  constructor(channel: ReplyChannel, call: ArrivedCall, waiting: HashTable<number, RemoteReply>) {
     this.#channel = channel;
     this.#call = call;
     this.#waiting = waiting;

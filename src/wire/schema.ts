@@ -2,10 +2,10 @@ import { invariant, RollcallError } from "../kernel/errors.ts";
 import { isStamp, type Stamp } from "../kernel/hlc.ts";
 import { isNodeId, isPid, type NodeId, type Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
-import { unpackAll } from "../kernel/msgpack.ts";
 import { quote } from "../kernel/quote.ts";
 import { isText, NAME_BYTES } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
+import { readTuples } from "./tuple-reader.ts";
 import { TupleWriter } from "./tuple-writer.ts";
 
 /** How one part of a message looks on the wire, both ways. */
@@ -182,7 +182,7 @@ export function defineMessages<const V extends Variants>(
     encode: (message) => writer.pack(shortcut?.write(message) ?? writeVariant(byKind, message as Tagged)),
     decodeAll(body, onUnknown) {
       const messages: UnionOf<V>[] = [];
-      for (const value of unpackAll(body)) {
+      for (const value of readTuples(body)) {
         const code = codeOf(value);
         const layout = byCode.get(code);
         if (layout === undefined) onUnknown?.(code);

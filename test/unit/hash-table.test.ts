@@ -31,6 +31,18 @@ describe.each<[string, (index: number) => string | number]>([
   });
 });
 
+test.each([256, 2_048])("a table that is emptied while it grows past %i rows is like a Map", (rows) => {
+  for (const isOldestFirst of [true, false]) {
+    const table = new HashTable<number, number>();
+    const keys = Array.from({ length: rows + 1 }, (_, key) => key);
+    for (const key of keys) table.set(key, key);
+    expect((isOldestFirst ? keys : keys.toReversed()).filter((key) => !table.delete(key))).toEqual([]);
+    for (const key of keys) table.set(key, key + 1);
+    expect(keys.map((key) => table.get(key))).toEqual(keys.map((key) => key + 1));
+    expect(table.keys()).toEqual(keys);
+  }
+});
+
 test("keys of the same hash stay apart", () => {
   // Among so many, about 30 pairs share all 32 bits.
   const keys = 500_000;

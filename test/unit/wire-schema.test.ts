@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { InvariantError } from "../../src/kernel/errors.ts";
 import { makeNodeId, makePid } from "../../src/kernel/ids.ts";
 import { MalformedError } from "../../src/kernel/malformed.ts";
-import { pack, unpack, unpackAll } from "../../src/kernel/msgpack.ts";
+import { pack, unpack } from "../../src/kernel/msgpack.ts";
 import {
   bytes,
   defineMessages,
@@ -21,6 +21,7 @@ import {
   text,
   tuple,
 } from "../../src/wire/schema.ts";
+import { readTuples } from "../../src/wire/tuple-reader.ts";
 
 const node = makeNodeId("web-1", "0abcdefgh12345678");
 const entry = tuple({ serial: nat, name: text, meta: optional(bytes) });
@@ -233,7 +234,7 @@ describe("hostile frames", () => {
     ["bytes longer than the frame", [0xc5, 0x00, 0x02, 0x00]],
     ["a number cut short", [0xcb, 0x00]],
   ])("%s is refused before it is decoded", (_what, body) => {
-    expect(() => unpackAll(Uint8Array.from(body))).toThrow(/^malformed: a value cut short$/);
+    expect(() => readTuples(Uint8Array.from(body))).toThrow(/^malformed: a value cut short$/);
   });
 
   test.each([
@@ -249,7 +250,7 @@ describe("hostile frames", () => {
     ["a longer extension", [0xc9, 0x00, 0x00, 0x00, 0x01, 0x74, 0x01]],
     ["the byte that is never used", [0xc1]],
   ])("%s is refused before it is decoded", (_what, body) => {
-    expect(() => unpackAll(Uint8Array.from(body))).toThrow(
+    expect(() => readTuples(Uint8Array.from(body))).toThrow(
       /^malformed: a value of a type that is not used here/,
     );
   });
@@ -269,6 +270,6 @@ describe("hostile frames", () => {
       view.setUint8(level * 5, 0xdd);
       view.setUint32(level * 5 + 1, body.length - (level + 1) * 5);
     }
-    expect(() => unpackAll(body)).toThrow(MalformedError);
+    expect(() => readTuples(body)).toThrow(MalformedError);
   });
 });

@@ -61,6 +61,10 @@ export class EmbeddedConnection implements BusConnection {
     return this.#inner.confirm(...subjects);
   }
 
+  readLater(): void {
+    this.#inner.readLater();
+  }
+
   close(): Promise<void> {
     this.#closing ??= this.#shut();
     return this.#closing;

@@ -41,7 +41,7 @@ export interface NatsLinkSettings {
   readonly onUp?: ((info: NatsServerInfo) => void) | undefined;
 }
 
-type BusClient = Omit<NatsClient, "status">;
+type BusClient = Omit<NatsClient, "status"> & { readLater?(): void };
 
 /**
  * One node's connection to NATS. What is delicate here is when the link counts as up:
@@ -124,6 +124,10 @@ export class NatsBusConnection implements BusConnection {
   publish(subject: string, data: Uint8Array): boolean {
     if (!this.#isUp() || data.length > this.#info.max_payload) return false;
     return this.#tryPublish(subject, data);
+  }
+
+  readLater(): void {
+    this.#client.readLater?.();
   }
 
   probe(subject: string): boolean {

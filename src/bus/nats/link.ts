@@ -131,6 +131,12 @@ export class Link implements ServerSink {
     });
   }
 
+  /** Else a socket that has enough is read 32 times in a row. */
+  readLater(): void {
+    this.#socket.pause();
+    this.#plan.clock.endOfTurn(() => this.#socket.resume());
+  }
+
   /** At once: what is pending is lost. */
   destroy(): void {
     this.#end(new Error("the connection was closed"));

@@ -104,6 +104,10 @@ export class OwnClient implements Omit<NatsClient, "status"> {
     this.#link?.command(`PUB ${subject}${reply} ${data.length}\r\n`, data);
   }
 
+  readLater(): void {
+    this.#link?.readLater();
+  }
+
   subscribe(subject: string, { callback }: { callback: NatsCallback }): NatsSubscription {
     this.#lastSid += 1;
     const sid = String(this.#lastSid);

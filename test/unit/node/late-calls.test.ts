@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { Clock } from "../../../src/kernel/clock.ts";
 import { NodeDownError } from "../../../src/kernel/errors.ts";
+import { HashTable } from "../../../src/kernel/hash-table.ts";
 import type { ClusterNode } from "../../../src/node/types.ts";
 import { RemoteReply } from "../../../src/runtime/reply.ts";
 import type { Process } from "../../../src/runtime/types.ts";
@@ -132,7 +133,7 @@ describe("a call that its caller gave up", () => {
     const [a, b] = [await shells.start("a"), await shells.startShell("b")];
     const { message, outbox } = b.parts.core;
     const onReplyDropped = (error: unknown): never => expect.fail(String(error));
-    const waiting = new Map<number, RemoteReply>();
+    const waiting = new HashTable<number, RemoteReply>();
     const call = { from: a.id, id: 1, timeoutMs: 1_000, atMs: 0, lateMs: 0 };
     const reply = new RemoteReply({ message, outbox, onReplyDropped }, call, waiting);
     expect(waiting.size).toBe(1);

@@ -179,22 +179,6 @@ describe("a replicated log", () => {
     expect(pieces).toBeGreaterThan(40);
   });
 
-  test("the answers of a snapshot begin with two parts, and grow to the limit", () => {
-    for (let key = 0; key < 80 * OPERATIONS_PER_MESSAGE; key += 1)
-      owner.replication.write({ key: `large${key}`, value: key });
-    owner.replication.flush();
-    owner.sent.length = 0;
-    beat();
-    const answers = [0];
-    exchange(({ kind }) => {
-      answers.push(kind === "snapshot" ? (answers.pop() ?? 0) + 1 : 0);
-      return false;
-    });
-    same();
-    expect(answers.find((parts) => parts > 0)).toBe(2);
-    expect(Math.max(...answers)).toBe(MESSAGES_PER_ANSWER);
-  });
-
   test("a newcomer applies each part of a large snapshot as it comes, and is sent each part once", () => {
     const parts = 3 * MESSAGES_PER_ANSWER;
     for (let key = 0; key < parts * OPERATIONS_PER_MESSAGE; key += 1)

@@ -44,43 +44,46 @@ function ours(published: Uint8Array | string): Contestant {
   };
 }
 
+/** @param copies whether each member gets bytes of its own, as in Rollcall */
+function plain(copies: boolean): Contestant {
+  const subject = `${SUBJECT}.${copies ? "copied" : "shared"}`;
+  return {
+    name: copies ? "plain publish, with copies" : "plain publish",
+    does: `one message for each, which every process hands to a third of ${MEMBERS} functions${copies ? ", a copy to each" : ""}; a flush() every ${WINDOW} messages, two at most under way`,
+    async open({ index, connection }: Place): Promise<Part> {
+      const arrivals = new Arrivals();
+      const members = Array.from({ length: shareOf(index) }, () => (data: Uint8Array): void => {
+        if (data.length === MESSAGE_BYTES) arrivals.add();
+      });
+      connection.subscribe(subject, {
+        callback: (_error, { data }) => {
+          for (const receive of members) receive(copies ? new Uint8Array(data) : data);
+        },
+      });
+      await connection.flush();
+      const send = (): void => connection.publish(subject, message);
+      return {
+        async prepare({ items }) {
+          arrivals.expect(items * members.length);
+        },
+        send: ({ items }) => sendInWindows(items, WINDOW, send, () => connection.flush()),
+        arrived: () => arrivals.completion,
+        async clear() {},
+      };
+    },
+  };
+}
+
 export const crowd: Benchmark = {
   name: "crowd",
   what: `a Uint8Array of ${MESSAGE_BYTES} bytes, published by one node to a group of ${MEMBERS} members on three nodes, until the last has it`,
   unit: "deliveries a second",
   better: "more",
   wanted: { figure: 3_000_000 },
-  items: { full: 3_000, quick: 50 },
+  items: { full: 2_000, quick: 50 },
   unitsPerItem: MEMBERS,
   ours: ours(message),
-  references: [
-    {
-      name: "plain publish",
-      does: `one message for each, which every process hands to a third of ${MEMBERS} functions; a flush() every ${WINDOW} messages, two at most under way`,
-      async open({ index, connection }: Place): Promise<Part> {
-        const arrivals = new Arrivals();
-        const members = Array.from({ length: shareOf(index) }, () => (data: Uint8Array): void => {
-          if (data.length === MESSAGE_BYTES) arrivals.add();
-        });
-        connection.subscribe(SUBJECT, {
-          callback: (_error, { data }) => {
-            for (const receive of members) receive(data);
-          },
-        });
-        await connection.flush();
-        const send = (): void => connection.publish(SUBJECT, message);
-        return {
-          async prepare({ items }) {
-            arrivals.expect(items * members.length);
-          },
-          send: ({ items }) => sendInWindows(items, WINDOW, send, () => connection.flush()),
-          arrived: () => arrivals.completion,
-          async clear() {},
-        };
-      },
-    },
-    ...erlangCrowd(MEMBERS, MESSAGE_BYTES),
-  ],
+  references: [plain(false), plain(true), ...erlangCrowd(MEMBERS, MESSAGE_BYTES)],
 };
 
 /** Members share a text, as they share frozen objects and arrays. Of bytes each needs a copy. */
@@ -89,5 +92,5 @@ export const textCrowd: Benchmark = {
   name: "text-crowd",
   what: `a string of ${MESSAGE_BYTES} ASCII characters, published by one node to a group of ${MEMBERS} members on three nodes, until the last has it`,
   ours: ours("a".repeat(MESSAGE_BYTES)),
-  references: crowd.references.slice(0, 1),
+  references: [plain(false)],
 };

@@ -5,8 +5,12 @@ import { type LoopWatch, watchLoop } from "../event-loop.ts";
 import { fillNames } from "../filling.ts";
 import { sendInWindows } from "../sending.ts";
 
-const NAMES = 500_000;
-const MEMBERS = 600_000;
+/** What the cluster has. */
+interface Tables {
+  readonly names: number;
+  readonly members: number;
+}
+
 const GROUPS = 1_000;
 
 /** What the cluster has in a quick run, of each. */
@@ -27,12 +31,12 @@ const WINDOW = 64;
 /** What the joining node was last sent, which the plain client moves too. Only the process that joins knows it. */
 let receivedBytes = 0;
 
-async function holderOf({ index, url, quick, keep }: Place): Promise<ClusterNode> {
+async function holderOf({ index, url, quick, keep }: Place, tables: Tables): Promise<ClusterNode> {
   const node = keep(
     await startNode({ cluster: "join", name: `holder-${index}`, bus: natsBus({ servers: url }) }),
   );
   await until(() => node.nodes().length === HOLDERS);
-  const [names, members] = quick ? [FEW, FEW] : [NAMES, MEMBERS];
+  const [names, members] = quick ? [FEW, FEW] : [tables.names, tables.members];
   const holder = node.spawn();
   await fillNames(
     node,
@@ -55,8 +59,8 @@ function countMembers({ groups }: ClusterNode): number {
   return groups.list().reduce((sum, group) => sum + groups.count(group), 0);
 }
 
-const holding = async (place: Place): Promise<Part> => {
-  await holderOf(place);
+const holding = async (place: Place, tables: Tables): Promise<Part> => {
+  await holderOf(place, tables);
   const joined = new Arrivals();
   place.connection.subscribe(JOINED, { callback: () => joined.add() });
   await place.connection.flush();
@@ -75,8 +79,8 @@ const holding = async (place: Place): Promise<Part> => {
   };
 };
 
-const joining = async ({ connection, url, quick }: Place): Promise<Part> => {
-  const expected = quick ? FEW : NAMES;
+const joining = async ({ connection, url, quick }: Place, tables: Tables): Promise<Part> => {
+  const expected = quick ? FEW : tables.names;
   let node: ClusterNode | undefined;
   return {
     async prepare() {
@@ -133,17 +137,22 @@ const transfer: Contestant = {
   },
 };
 
-export const join: Benchmark = {
-  name: "join",
-  what: `a node joins a cluster of two nodes with ${NAMES} names and ${MEMBERS} members`,
-  unit: "ms",
-  better: "less",
-  wanted: { figure: 3_000, extras: { [HOLD_UP]: 50 } },
-  items: { full: NAMES + MEMBERS, quick: 2 * FEW },
-  ours: {
-    name: "rollcall",
-    does: "startNode(), until it resolves: the node has all names and members then",
-    open: (place) => (place.index === 0 ? joining(place) : holding(place)),
-  },
-  references: [transfer],
-};
+function joinOf(name: string, tables: Tables): Benchmark {
+  return {
+    name,
+    what: `a node joins a cluster of two nodes with ${tables.names} names and ${tables.members} members`,
+    unit: "ms",
+    better: "less",
+    wanted: { figure: 3_000, extras: { [HOLD_UP]: 50 } },
+    items: { full: tables.names + tables.members, quick: 2 * FEW },
+    ours: {
+      name: "rollcall",
+      does: "startNode(), until it resolves: the node has all names and members then",
+      open: (place) => (place.index === 0 ? joining(place, tables) : holding(place, tables)),
+    },
+    references: [transfer],
+  };
+}
+
+export const join = joinOf("join", { names: 1_100_000, members: 0 });
+export const joinMixed = joinOf("join-mixed", { names: 500_000, members: 600_000 });

@@ -32,6 +32,8 @@ const common = {
   unit: "µs (p50)",
   better: "less",
   items: { full: 2_000, quick: 50 },
+  // One at a time, it takes some thousands until the engine has compiled all that they need.
+  rounds: 9,
   references: [plainRequest],
 } as const;
 

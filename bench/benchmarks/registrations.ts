@@ -141,6 +141,7 @@ export const registrations: Benchmark = {
   better: "more",
   what: "names registered by one node, until all three nodes show them",
   items: { full: 40_000, quick: 2_000 },
+  rounds: 9,
   wanted: { ratio: 0.35 },
   ours,
   references: [publish, askThenTell],

@@ -153,7 +153,7 @@ export const strictThroughput: Benchmark = {
   unit: "pairs a second",
   better: "more",
   wanted: { ratio: 2 },
-  items: { full: 5_000, quick: 200 },
+  items: { full: 15_000, quick: 200 },
   ours: manyOurs,
   references: [manyRedlock, manyRaw],
 };

@@ -131,7 +131,8 @@ function markOf(
 function notesOf({ name, what, items, rounds, itemBytes, ours, references }: Row): readonly string[] {
   const { toAll, toOne } = itemBytes;
   const bytes = toOne === 0 ? `${toAll} bytes` : `${toAll} bytes to all nodes and ${toOne} to single ones`;
-  const sent = toAll + toOne === 0 ? "" : `. Rollcall sends ${bytes} for an item`;
+  // A byte or so is what heartbeats come to.
+  const sent = toAll + toOne <= 1 ? "" : `. Rollcall sends ${bytes} for an item`;
   const count = `${grouped(items)} ${items === 1 ? "item" : "items"} a round, ${rounds} ${rounds === 1 ? "round" : "rounds"}`;
   return [
     `- **${name}:** ${what}. ${count}${sent}`,

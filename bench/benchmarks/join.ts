@@ -36,7 +36,7 @@ async function holderOf({ index, url, quick, keep }: Place, tables: Tables): Pro
     await startNode({ cluster: "join", name: `holder-${index}`, bus: natsBus({ servers: url }) }),
   );
   await until(() => node.nodes().length === HOLDERS);
-  const [names, members] = quick ? [FEW, FEW] : [tables.names, tables.members];
+  const [names, members] = quick ? [FEW, Math.min(FEW, tables.members)] : [tables.names, tables.members];
   const holder = node.spawn();
   await fillNames(
     node,

@@ -9,9 +9,6 @@ import { counterOf, startObjectNode, TTL_MS } from "../object-host-setup.ts";
 import { sendInLanes } from "../sending.ts";
 import { percentile } from "../statistics.ts";
 
-/** Else each of them says that this Redis server writes no log. */
-const QUIET = "--no-warnings";
-
 const PROGRAM = fileURLToPath(new URL("../object-host.js", import.meta.url));
 const CALLERS = 16;
 const IN_FLIGHT = 256;
@@ -43,7 +40,7 @@ function moving(cluster: string, strict: boolean, does: string, end: End): Conte
           const Counter = counterOf(setup, round.number);
           if (index === 1) heir = node.host(Counter, { store });
           else {
-            leaver = fork(PROGRAM, [JSON.stringify(setup), String(round.number)], { execArgv: [QUIET] });
+            leaver = fork(PROGRAM, [JSON.stringify(setup), String(round.number)], { execArgv: [] });
             await until(() => node.groups.count(`objects:${Counter.name}`) === 2);
             await sendInLanes(round.items, IN_FLIGHT, adder(round));
           }

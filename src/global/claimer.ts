@@ -54,7 +54,7 @@ export class Claimer<T> {
   readonly #membership: ArbiterMembership;
   readonly #arbiter: Arbiter;
   readonly #ended: (subject: T, end: ClaimEnd) => boolean;
-  /** By the numbers they have on the wire now. */
+  /** By the numbers they have on the wire now, in the order of their views. */
   readonly #open = new HashTable<number, OpenClaim<T>>();
   readonly #unmet = new Map<string, UnmetHolder>();
   #last = 0;
@@ -81,10 +81,9 @@ export class Claimer<T> {
     return this.#open.has(claim);
   }
 
+  /** Asked after every message while a node joins or leaves. */
   oldestView(): number {
-    let oldest = Number.POSITIVE_INFINITY;
-    for (const open of this.#open.values()) oldest = Math.min(oldest, open.view);
-    return oldest;
+    return this.#open.get(this.#open.firstKey() ?? 0)?.view ?? Number.POSITIVE_INFINITY;
   }
 
   /** Begins a claim. It may end before this returns. */
@@ -170,7 +169,11 @@ export class Claimer<T> {
     for (const name of this.#unmet.keys()) if (!this.#isHeldByUnmet(name, nowMs)) this.#unmet.delete(name);
     if (this.#open.size === 0) return;
     for (const open of this.#open.values()) {
-      if (open.arbiters.length === 0) this.#start(open, nowMs);
+      if (open.arbiters.length === 0 && this.#open.delete(open.claim)) {
+        // Behind all others, as it gets the latest view.
+        this.#open.set(open.claim, open);
+        this.#start(open, nowMs);
+      }
       const asked = open.arbiters[open.granted];
       if (asked === undefined || asked === this.#context.node.self) continue;
       if (nowMs - open.heardAtMs >= this.#context.limits.arbiterTimeoutMs) {

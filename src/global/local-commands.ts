@@ -8,6 +8,7 @@ import {
 import { HashTable } from "../kernel/hash-table.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { quote } from "../kernel/quote.ts";
+import { SetsByKey } from "../kernel/sets-by-key.ts";
 import type { Value } from "../kernel/value.ts";
 import type { NameContext } from "./context.ts";
 import type { Command, Outcome } from "./messages.ts";
@@ -74,6 +75,8 @@ export class LocalCommands {
   readonly #pending = new HashTable<number, Pending>();
   /** Those that have their outcome, and wait for it to show here. */
   readonly #waiting = new HashTable<number, Pending>();
+  /** By name, requests that wait for another holder to go. Thousands of takeovers do, so they are not looked at in every step. */
+  readonly #parked = new SetsByKey<string, number>();
 
   constructor(context: NameContext, owner: Owner, remoteCommands: RemoteCommands) {
     this.#context = context;
@@ -153,6 +156,19 @@ export class LocalCommands {
     // It is written, and its caller has waited in vain for an older contender to go: it must not stand for nobody.
     if (owner === this.#context.node.self && command.kind === "register" && outcome?.kind === "registered")
       this.#owner.giveBack(command.name, outcome.id);
+  }
+
+  /** What waits for a change of this name is looked at in the next `review`. */
+  wake(name: string): void {
+    for (const request of this.#parked.take(name)) {
+      const pending = this.#pending.get(request);
+      if (pending !== undefined) this.#waiting.set(request, pending);
+    }
+  }
+
+  /** Time has passed, or a node went. */
+  wakeAll(): void {
+    for (const name of this.#parked.keys()) this.wake(name);
   }
 
   /** A log went further, a name changed, or a node went: some answers may be due. */
@@ -283,17 +299,11 @@ export class LocalCommands {
     const { name } = pending.command;
     const entry = this.#context.table.entryOf(owner, name);
     const stands = entry !== undefined && entry.id === id && entry.serial !== 0;
-    const holder = this.#context.table.holder(name);
-    if (
-      stands &&
-      holder !== entry &&
-      this.#context.table.superseder(entry, name) === undefined &&
-      this.#context.table.visible(name).length > 1
-    ) {
-      // An older holder shows still: the news of its end is on the way, or this is a clash, which is decided soon.
+    if (stands && (this.#isBehindOlder(entry) || this.#isNewsToFormer(pending, entry))) {
+      this.#waiting.delete(request);
+      this.#parked.add(name, request);
       return;
     }
-    if (stands && this.#isNewsToFormer(pending, entry)) return;
     const command = pending.command;
     const pid =
       command.kind === "transfer"
@@ -310,6 +320,17 @@ export class LocalCommands {
         registration: { name, pid, meta, node: owner, revision: `${owner}:${position}` },
       });
     }
+  }
+
+  /** An older holder shows still: the news of its end is on the way, or this is a clash, which is decided soon. */
+  #isBehindOlder(entry: NameEntry): boolean {
+    const { table } = this.#context;
+    const { name } = entry;
+    return (
+      table.holder(name) !== entry &&
+      table.superseder(entry, name) === undefined &&
+      table.visible(name).length > 1
+    );
   }
 
   /**

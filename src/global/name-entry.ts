@@ -1,3 +1,4 @@
+import { invariant } from "../kernel/errors.ts";
 import { flattened } from "../kernel/flattened.ts";
 import { hashNumber } from "../kernel/hash.ts";
 import { HashTable } from "../kernel/hash-table.ts";
@@ -19,7 +20,7 @@ interface EntryContent extends Successor {
 const NOTHING: readonly Superseded[] = [];
 
 /**
- * One node's entry for one name, as every node holds it. Never changed: a write puts another in its place. There may be a
+ * One node's entry for one name, as every node holds it. What it says never changes: a write puts another in its place. There may be a
  * million of them, so this has no room for what only an `EntryWithHistory` needs.
  */
 export class NameEntry {
@@ -33,6 +34,8 @@ export class NameEntry {
   readonly claim: number;
   readonly high: number;
   readonly low: number;
+  /** Where it stands among the entries of its process. That belongs to `Several`. */
+  place = 0;
 
   protected constructor(content: EntryContent) {
     const { high, low } = packStamp(content.stamp);
@@ -242,34 +245,43 @@ export class OwnEntries {
 
 /** The entries of one process, oldest first. Not a `Set`, which holds the event loop up each time that a large one grows. */
 class Several {
-  #entries: NameEntry[];
-  /** Those of them that were removed. They are sorted out when they are a quarter. */
-  #removed: Set<NameEntry> | undefined;
+  /** With gaps where entries were removed. These are closed when they are more than half. */
+  #entries: (NameEntry | undefined)[] = [];
+  #gaps = 0;
 
   constructor(entries: NameEntry[]) {
-    this.#entries = entries;
+    this.#keep(entries);
   }
 
   list(): NameEntry[] {
-    const removed = this.#removed;
-    return removed === undefined
-      ? this.#entries.slice()
-      : this.#entries.filter((entry) => !removed.has(entry));
+    const list = new Array<NameEntry>(this.#entries.length - this.#gaps);
+    for (let from = 0, to = 0; to < list.length; from += 1) {
+      const entry = this.#entries[from];
+      if (entry === undefined) continue;
+      list[to] = entry;
+      to += 1;
+    }
+    return list;
   }
 
   add(entry: NameEntry): void {
-    this.#entries.push(entry);
+    entry.place = this.#entries.push(entry) - 1;
   }
 
   /** @returns how many are left */
   remove(entry: NameEntry): number {
-    this.#removed ??= new Set();
-    this.#removed.add(entry);
-    const left = this.#entries.length - this.#removed.size;
-    if (4 * this.#removed.size >= this.#entries.length) {
-      this.#entries = this.list();
-      this.#removed = undefined;
-    }
-    return left;
+    invariant(this.#entries[entry.place] === entry, "an entry is removed from its own process, once");
+    this.#entries[entry.place] = undefined;
+    this.#gaps += 1;
+    if (2 * this.#gaps > this.#entries.length) this.#keep(this.list());
+    return this.#entries.length - this.#gaps;
+  }
+
+  #keep(entries: NameEntry[]): void {
+    entries.forEach((entry, place) => {
+      entry.place = place;
+    });
+    this.#entries = entries;
+    this.#gaps = 0;
   }
 }

@@ -241,6 +241,7 @@ export class NameMachine {
     this.#localCommands.written.delete(node);
     this.#owner.sweep();
     this.#coordinator.sweep();
+    this.#localCommands.wakeAll();
     this.#finish();
   }
 
@@ -270,6 +271,7 @@ export class NameMachine {
     // Not at every step of a log: each time it looks at all there are.
     this.#owner.sweep();
     this.#coordinator.tick(nowMs);
+    this.#localCommands.wakeAll();
     this.#finish();
   }
 
@@ -305,6 +307,7 @@ export class NameMachine {
   #look(name: string): void {
     const { nowMs } = this.#context;
     this.#owner.nameTouched(name);
+    this.#localCommands.wake(name);
     if (!this.#verdicts.isEmpty) this.#verdicts.review(name, this.#owner.entry(name));
     if (!this.#hasClashed) this.#hasClashed = this.table.visible(name).length > 1;
     if (this.#hasClashed) this.#participant.nameTouched(name);

@@ -326,7 +326,7 @@ export class Owner {
     const { self } = this.#context.node;
     // They counted on the former registration.
     this.#reasked.delete(name);
-    const kept = former === undefined ? this.#tombstoneOf(name) : former.supersedes;
+    const kept = this.#context.table.entryOf(self, name)?.supersedes ?? [];
     const over = superseded.length === 0 ? kept : unitedWith(kept, superseded, self);
     if (this.#tombstones.size > 0) this.#tombstones.delete(name);
     const { supersedes, ended } = superseding(this.#context, name, over);
@@ -355,10 +355,6 @@ export class Owner {
   #isFullFor(name: string): boolean {
     const { limits, node, table } = this.#context;
     return this.#namesHere() >= limits.namesPerNode && table.entryOf(node.self, name) === undefined;
-  }
-
-  #tombstoneOf(name: string): readonly Superseded[] {
-    return this.#context.table.entryOf(this.#context.node.self, name)?.supersedes ?? [];
   }
 
   /** Other metadata, same registration. Equal metadata is no write at all. */

@@ -102,6 +102,7 @@ export class Owner {
 
   remove(entry: Entry): void {
     const held = this.#bySerial.get(entry.serial);
+    // A last entry stands alone, which `entries` counts on.
     if (held instanceof Map && held.size > 2) held.delete(entry.group.name);
     else
       this.#keep(

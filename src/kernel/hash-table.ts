@@ -44,6 +44,8 @@ export class HashTable<K extends string | number, V> {
   readonly #pages: unknown[][] = [new Array(2 * FIRST_ROWS).fill(undefined)];
   /** Rows in use, deleted ones too. */
   #rows = 0;
+  /** So many rows at the front are known to be deleted. */
+  #skipped = 0;
   #size = 0;
 
   get size(): number {
@@ -72,7 +74,10 @@ export class HashTable<K extends string | number, V> {
     this.#indexOf(row).unlink(row);
     this.#write(row, undefined, undefined);
     this.#size -= 1;
-    if (this.#size === 0 && this.#former === undefined) this.#rows = 0;
+    if (this.#size === 0 && this.#former === undefined) {
+      this.#rows = 0;
+      this.#skipped = 0;
+    }
     const { room } = this.#index;
     if (room > KEPT_ROWS && 4 * this.#size < room) this.#rebuild(room / 2);
     return true;
@@ -80,16 +85,13 @@ export class HashTable<K extends string | number, V> {
 
   /** The oldest. */
   firstKey(): K | undefined {
-    for (let row = 0; row < this.#rows; row += 1) {
-      if (this.#keyAt(row) !== undefined) return this.#keyAt(row);
-    }
-    return undefined;
+    return this.#size === 0 ? undefined : this.#keyAt(this.#firstRow());
   }
 
   /** How many values in a row, from the oldest on, pass the test. */
   countOldest(passes: (value: V) => boolean): number {
     let count = 0;
-    for (let row = 0; row < this.#rows; row += 1) {
+    for (let row = this.#firstRow(); row < this.#rows; row += 1) {
       if (this.#keyAt(row) === undefined) continue;
       if (!passes(this.#valueAt(row))) break;
       count += 1;
@@ -109,6 +111,11 @@ export class HashTable<K extends string | number, V> {
   entries(): [K, V][] {
     const values = this.values();
     return this.keys().map((key, index) => [key, values[index] as V]);
+  }
+
+  #firstRow(): number {
+    while (this.#skipped < this.#rows && this.#keyAt(this.#skipped) === undefined) this.#skipped += 1;
+    return this.#skipped;
   }
 
   #column(column: number): unknown[] {
@@ -201,6 +208,7 @@ export class HashTable<K extends string | number, V> {
     this.#former = undefined;
     this.#unmoved = 0;
     this.#rows = this.#size;
+    this.#skipped = 0;
     this.#pages.splice(Math.ceil(room / PAGE_ROWS));
   }
 }
@@ -274,7 +282,8 @@ function cellOf(row: number): number {
   return 2 * (row & (PAGE_ROWS - 1));
 }
 
-// One operation asks several tables for the same name, and each of them several times.
+// One operation asks several tables for the same name, and each of them several times. Nodes of one process share
+// this, which they cannot notice: it only remembers a pure function.
 let lastText = "";
 let lastHash = hashOfText(lastText);
 

@@ -2,6 +2,8 @@ import { expect, test } from "vitest";
 import { type Bus, natsBus, startNode } from "../../src/index.ts";
 import { NatsServer } from "../support/nats-server.ts";
 
+const GROUP = "a group with a name of some length";
+
 test("a node that joins lets its event loop go round, however many others send their tables at once", async () => {
   await using server = await NatsServer.start();
   const bus = natsBus({ servers: server.url });
@@ -11,7 +13,7 @@ test("a node that joins lets its event loop go round, however many others send t
   };
   for (const node of holders)
     node.groups.join(
-      "a group with a name of some length",
+      GROUP,
       Array.from({ length: 5_000 }, () => node.spawn()),
     );
   await Promise.all(holders.map((node) => node.settled()));
@@ -36,6 +38,7 @@ test("a node that joins lets its event loop go round, however many others send t
   };
   await using joiner = await startNode({ cluster: "large", bus: counting });
   expect(joiner.stats().frames.bytesReceived).toBeGreaterThan(1_300_000);
+  expect(joiner.groups.count(GROUP)).toBe(30_000);
   // 2,000 entries, the rest of their frame, and one more read.
   expect(Math.max(...bytesByTurn)).toBeLessThan(300_000);
 });

@@ -17,6 +17,7 @@ describe.each<[string, (index: number) => string | number]>([
       for (let step = 0; step < 4 * keys + 100; step += 1) {
         const key = keyOf(random.u32() % keys);
         if (table.get(key) !== map.get(key) || table.has(key) !== map.has(key)) differences += 1;
+        if (step % 7 === 0 && table.firstKey() !== map.keys().next().value) differences += 1;
         if (random.u32() % 10 < setsOfTen) for (const each of [table, map]) each.set(key, step);
         else if (table.delete(key) !== map.delete(key)) differences += 1;
       }

@@ -131,7 +131,7 @@ export class Link implements ServerSink {
     });
   }
 
-  /** Else a socket that has enough is read 32 times in a row. */
+  /** Else libuv reads a socket that has enough 32 times in a row. */
   readLater(): void {
     this.#socket.pause();
     this.#plan.clock.endOfTurn(() => this.#socket.resume());

@@ -26,6 +26,16 @@ describe("joining and leaving", () => {
     expect(table.list()).toStrictEqual([]);
   });
 
+  test("a snapshot has all memberships of a process while it leaves many groups", () => {
+    const { table, join, leave } = own();
+    const groups = Array.from({ length: 20 }, (_, index) => `g${index}`);
+    for (const group of groups) join(group, [p1]);
+    for (let group = groups.pop(); group !== undefined; group = groups.pop()) {
+      leave(group, [p1]);
+      expect(table.entriesOf(here).map(({ operation }) => operation.group)).toEqual(groups.toReversed());
+    }
+  });
+
   test("joined three times, twice of them in one call, it is listed once and must leave three times", () => {
     const { table, join, leave } = own();
     join("g", [p1]);

@@ -65,6 +65,7 @@ local function release(session, name, claim, leaves)
   local vote = voteOf(name)
   if vote and vote.session == session and vote.claim == claim then
     deleteVote(name, vote)
+    changed[#changed + 1] = 'v' .. name
     vote = nil
   end
   if redis.call('ZCARD', prefix .. 'queue:' .. name) == 0 then return 0 end
@@ -86,7 +87,7 @@ local function each(session, format, carryOut, usual)
   format = '<I4c0Bc0' .. format
   while at <= #items do
     local name, claim, first, second, third, fourth = struct.unpack(format, items, at)
-    at = fourth or third or second
+    at = fourth or third or second -- the last that it gave
     local result = carryOut(session, name, claim, first, second, third)
     results[#results + 1] = result
     isUsual = isUsual and result == usual

@@ -58,6 +58,7 @@ local function boundOf(vote)
 end
 
 -- The votes that this request has set, or else deleted: all go into the names of its session, or out of them, by one command.
+-- Should the script fail before that, a vote still dies with its session, and its key stays until the name is taken again.
 local changed = {}
 
 -- In place of the one there is, whose token goes into the floor if it is the higher one: the bound never goes down.
@@ -72,6 +73,5 @@ end
 local function deleteVote(name, vote)
   raiseFloor(vote.token)
   redis.call('DEL', prefix .. 'vote:' .. name)
-  changed[#changed + 1] = 'v' .. name
 end
 `;

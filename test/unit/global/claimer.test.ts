@@ -1,0 +1,43 @@
+import { expect, test } from "vitest";
+import { Arbiter } from "../../../src/global/arbiter.ts";
+import type { ArbiterMembership } from "../../../src/global/arbiter-membership.ts";
+import { Claimer } from "../../../src/global/claimer.ts";
+import { Alone } from "./alone.ts";
+import { nodeNamed } from "./entries.ts";
+
+function claiming() {
+  const alone = new Alone(nodeNamed("s"));
+  const membership = { view: 1, arbitersOf: () => [nodeNamed("a")] };
+  const claimer = new Claimer(
+    alone,
+    membership as unknown as ArbiterMembership,
+    new Arbiter(alone, () => true),
+    () => true,
+  );
+  return { membership, claimer, begin: (name: string) => claimer.begin(name, name, false, undefined, 0) };
+}
+
+test("the oldest view is found without a look at every open claim", () => {
+  const { claimer, begin } = claiming();
+  let looks = 0;
+  const get = () => {
+    looks += 1;
+    return 1;
+  };
+  for (let index = 0; index < 100; index += 1) Object.defineProperty(begin(`n${index}`), "view", { get });
+  expect(claimer.oldestView()).toBe(1);
+  expect(looks).toBe(1);
+});
+
+test("a claim that has waited, and starts under a later view, does not hide an older one", () => {
+  const { membership, claimer, begin } = claiming();
+  claimer.heldBy("waits", { owner: nodeNamed("unmet"), id: 5 }, 0);
+  const [waits, asks] = [begin("waits"), begin("asks")];
+  membership.view = 2;
+  claimer.tick(1);
+  expect(claimer.oldestView()).toBe(1);
+  claimer.withdraw(asks, 1);
+  expect(claimer.oldestView()).toBe(2);
+  claimer.withdraw(waits, 1);
+  expect(claimer.oldestView()).toBe(Number.POSITIVE_INFINITY);
+});

@@ -1,0 +1,34 @@
+import { expect, test } from "vitest";
+import { NameEntry, OwnEntries } from "../../../src/global/name-entry.ts";
+import type { Stamp } from "../../../src/kernel/hlc.ts";
+import type { NodeId } from "../../../src/kernel/ids.ts";
+import { SeededRandom } from "../../../src/kernel/random.ts";
+import { Value } from "../../../src/kernel/value.ts";
+
+const COMMON = {
+  name: "x",
+  owner: "a" as NodeId,
+  meta: Value.undefined,
+  stamp: "0".repeat(13) as Stamp,
+  claim: 0,
+  supersedes: [],
+  was: 0,
+  provisional: false,
+};
+const numbers = (entries: readonly NameEntry[]) => entries.map(({ sequence }) => sequence);
+
+test("the entries of each process stay in the order of writing, whichever are removed", () => {
+  const random = new SeededRandom("own entries");
+  const own = new OwnEntries();
+  const standing: NameEntry[] = [];
+  for (let sequence = 1; sequence <= 1_000; sequence += 1) {
+    const addsOfFour = sequence % 200 < 80 ? 3 : 1;
+    if (standing.length === 0 || random.u32() % 4 < addsOfFour) {
+      const entry = NameEntry.of({ ...COMMON, id: sequence, sequence, serial: 1 + (random.u32() % 3) });
+      standing.push(entry);
+      own.add(entry);
+    } else for (const entry of standing.splice(random.u32() % standing.length, 1)) own.remove(entry);
+    expect(numbers(own.of(1))).toEqual(numbers(standing.filter(({ serial }) => serial === 1)));
+    expect(numbers(own.all()).sort((left, right) => left - right)).toEqual(numbers(standing));
+  }
+});

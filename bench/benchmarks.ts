@@ -3,7 +3,7 @@ import { crowd, textCrowd } from "./benchmarks/crowd.ts";
 import { death } from "./benchmarks/death.ts";
 import { deliveries, textDeliveries } from "./benchmarks/deliveries.ts";
 import { idleCluster } from "./benchmarks/idle.ts";
-import { join, joinMixed } from "./benchmarks/join.ts";
+import { join } from "./benchmarks/join.ts";
 import { joins } from "./benchmarks/joins.ts";
 import { callLatency, registerLatencies } from "./benchmarks/latencies.ts";
 import { memberMemory, nameMemory } from "./benchmarks/memory.ts";
@@ -31,7 +31,6 @@ export const BENCHMARKS: readonly Benchmark[] = [
   nameMemory,
   memberMemory,
   join,
-  joinMixed,
   death,
   idleCluster,
   // Last, when their servers have run for long enough to give out leases at once.

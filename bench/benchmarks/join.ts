@@ -5,15 +5,10 @@ import { type LoopWatch, watchLoop } from "../event-loop.ts";
 import { fillNames } from "../filling.ts";
 import { sendInWindows } from "../sending.ts";
 
-/** What the cluster has. */
-interface Tables {
-  readonly names: number;
-  readonly members: number;
-}
+/** Members of groups take less time than names. */
+const NAMES = 1_100_000;
 
-const GROUPS = 1_000;
-
-/** What the cluster has in a quick run, of each. */
+/** What the cluster has in a quick run. */
 const FEW = 1_000;
 
 /** Those that have the entries. The first place joins. */
@@ -31,12 +26,12 @@ const WINDOW = 64;
 /** What the joining node was last sent, which the plain client moves too. Only the process that joins knows it. */
 let receivedBytes = 0;
 
-async function holderOf({ index, url, quick, keep }: Place, tables: Tables): Promise<ClusterNode> {
+async function holderOf({ index, url, quick, keep }: Place): Promise<ClusterNode> {
   const node = keep(
     await startNode({ cluster: "join", name: `holder-${index}`, bus: natsBus({ servers: url }) }),
   );
   await until(() => node.nodes().length === HOLDERS);
-  const [names, members] = quick ? [FEW, Math.min(FEW, tables.members)] : [tables.names, tables.members];
+  const names = quick ? FEW : NAMES;
   const holder = node.spawn();
   await fillNames(
     node,
@@ -44,23 +39,13 @@ async function holderOf({ index, url, quick, keep }: Place, tables: Tables): Pro
     (item) => `${index}-${item}`,
     () => holder,
   );
-  await sendInWindows(
-    members / HOLDERS,
-    4_096,
-    (item) => node.groups.join(`group-${item % GROUPS}`, node.spawn()),
-    () => node.flushed(),
-  );
   // Whoever still reads what the other has written would keep the newcomer waiting, or not hear it at all.
-  await until(() => node.names.count() === names && countMembers(node) === members, 100);
+  await until(() => node.names.count() === names, 100);
   return node;
 }
 
-function countMembers({ groups }: ClusterNode): number {
-  return groups.list().reduce((sum, group) => sum + groups.count(group), 0);
-}
-
-const holding = async (place: Place, tables: Tables): Promise<Part> => {
-  await holderOf(place, tables);
+const holding = async (place: Place): Promise<Part> => {
+  await holderOf(place);
   const joined = new Arrivals();
   place.connection.subscribe(JOINED, { callback: () => joined.add() });
   await place.connection.flush();
@@ -79,8 +64,8 @@ const holding = async (place: Place, tables: Tables): Promise<Part> => {
   };
 };
 
-const joining = async ({ connection, url, quick }: Place, tables: Tables): Promise<Part> => {
-  const expected = quick ? FEW : tables.names;
+const joining = async ({ connection, url, quick }: Place): Promise<Part> => {
+  const expected = quick ? FEW : NAMES;
   let node: ClusterNode | undefined;
   return {
     async prepare() {
@@ -137,22 +122,17 @@ const transfer: Contestant = {
   },
 };
 
-function joinOf(name: string, tables: Tables): Benchmark {
-  return {
-    name,
-    what: `a node joins a cluster of two nodes with ${tables.names} names and ${tables.members} members`,
-    unit: "ms",
-    better: "less",
-    wanted: { figure: 3_000, extras: { [HOLD_UP]: 50 } },
-    items: { full: tables.names + tables.members, quick: 2 * FEW },
-    ours: {
-      name: "rollcall",
-      does: "startNode(), until it resolves: the node has all names and members then",
-      open: (place) => (place.index === 0 ? joining(place, tables) : holding(place, tables)),
-    },
-    references: [transfer],
-  };
-}
-
-export const join = joinOf("join", { names: 1_100_000, members: 0 });
-export const joinMixed = joinOf("join-mixed", { names: 500_000, members: 600_000 });
+export const join: Benchmark = {
+  name: "join",
+  what: `a node joins a cluster of two nodes with ${NAMES} names`,
+  unit: "ms",
+  better: "less",
+  wanted: { figure: 3_000, extras: { [HOLD_UP]: 50 } },
+  items: { full: NAMES, quick: FEW },
+  ours: {
+    name: "rollcall",
+    does: "startNode(), until it resolves: the node has all names then",
+    open: (place) => (place.index === 0 ? joining(place) : holding(place)),
+  },
+  references: [transfer],
+};

@@ -98,6 +98,7 @@ const common = {
   unit: "ms",
   better: "less",
   places: 2,
+  rounds: 3,
   servers: { redis: 3 },
   references: [],
 } as const;

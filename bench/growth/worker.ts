@@ -70,7 +70,8 @@ async function measure(here: ClusterNode, items: Items, most: number): Promise<r
   }
   // The rounds that also measure memory come last: after a full garbage collection, code runs slower for a while.
   const points: Point[] = [];
-  for (const size of SIZES.map(({ share }) => most / share)) {
+  // The smallest twice: the first time frees what the larger rounds have left, more than its own items take.
+  for (const size of [...SIZES.slice(0, 1), ...SIZES].map(({ share }) => most / share)) {
     const beforeBytes = await heapBytes();
     await take("add", size);
     const bytes = ((await heapBytes()) - beforeBytes) / size;
@@ -80,7 +81,7 @@ async function measure(here: ClusterNode, items: Items, most: number): Promise<r
       summarize(laps.filter((lap) => lap.step === step && lap.size === size).map(({ us }) => us)).median;
     points.push({ size, addUs: median("add"), useUs: median("use"), removeUs: median("remove"), bytes });
   }
-  return points;
+  return points.slice(1);
 }
 
 /** Collects until nothing more goes: some garbage is let go only by finalizers, in a later turn. */

@@ -20,8 +20,8 @@ interface EntryContent extends Successor {
 const NOTHING: readonly Superseded[] = [];
 
 /**
- * One node's entry for one name, as every node holds it. What it says never changes: a write puts another in its place. There may be a
- * million of them, so this has no room for what only an `EntryWithHistory` needs.
+ * One node's entry for one name, as every node holds it. What it says never changes: a write puts another in its place.
+ * There may be a million of them, so this has no room for what only an `EntryWithHistory` needs.
  */
 export class NameEntry {
   readonly name: string;

@@ -46,7 +46,7 @@ export class Inbox {
   readonly #clocks = new PeerClocks();
   /** Calls that have no answer, by the node that made them and the number that it gave them. */
   readonly #waiting = new Map<NodeId, HashTable<number, RemoteReply>>();
-  /** Since the event loop was last let go. The very first take as long as that many later ones, until the engine has compiled the code. */
+  /** Since the last pause. Full at first: code that has not been compiled yet takes as long for one part. */
   #snapshotEntries = ENTRIES_PER_TURN;
 
   constructor(options: InboxOptions) {

@@ -117,7 +117,7 @@ export class ScopeNames implements Names {
 
   whereis<Meta>(name: string): Registration<Meta> | undefined {
     this.#core.checkOpen();
-    const found = this.#reader.whereis(name);
+    const found = typeof name === "string" ? this.#reader.whereis(name) : undefined;
     // What has a holder is a name: that need not be checked.
     if (found === undefined) checkText(name, "name");
     return found as Registration<Meta> | undefined;

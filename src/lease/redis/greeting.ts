@@ -42,14 +42,15 @@ export async function greet(
   // Only for people who look at the server. Managed ones may forbid it.
   const named = outcome(connection.command("CLIENT", "SETNAME", clientName));
   const told = look(connection);
-  const loaded = outcome(connection.command("SCRIPT", "LOAD", SCRIPT));
   const asked = outcome(connection.command("EVAL", MAY_ASK, 0));
-  const [login, seen, loadError, mayAsk] = [await loggingIn, await told, (await loaded).error, await asked];
+  const [login, seen, mayAsk] = [await loggingIn, await told, await asked];
   await named;
   if (login.userError !== undefined) return { kind: "refused", message: login.userError };
   if (seen.kind === "refused") return seen;
   if (login.databaseError !== undefined) return { kind: "refused", message: login.databaseError };
-  const scriptError = loadError ?? mayAsk.error;
+  // Not before: Redis hangs up on whoever sends more than 16 KiB without being logged in, and the reason would be lost.
+  const loaded = await outcome(connection.command("SCRIPT", "LOAD", SCRIPT));
+  const scriptError = loaded.error ?? mayAsk.error;
   if (scriptError !== undefined) return refusedFor(scriptError);
   if (mayAsk.answer !== 1) {
     return refused(

@@ -59,7 +59,8 @@ describe("servers that are not fit for leases are refused, with the remedy", () 
   });
 
   test("a member of a Redis cluster is refused, with the remedy", async () => {
-    const server = await stage.server({ config: "cluster-enabled yes" });
+    // By default its second port is 10,000 higher, where any connection of this machine may be.
+    const server = await stage.server({ config: `cluster-enabled yes\ncluster-port ${await freePort()}` });
     expect(await stage.warningOf(server.url)).toContain("`cluster-enabled no`");
   });
 

@@ -1,3 +1,4 @@
+import { getHeapStatistics } from "node:v8";
 import { z } from "zod";
 import type { Bus } from "../bus/port.ts";
 import { LONGEST_MS } from "../kernel/clock.ts";
@@ -71,6 +72,9 @@ const whole = (least: number, most: number, unit: string) => {
   return z.number({ error }).int({ error }).min(least, { error }).max(most, { error });
 };
 const ms = (least: number) => whole(least, DAY_MS, "milliseconds");
+/** A byte limit whose default is the heap limit of this process divided by `parts`. */
+const heapShare = (parts: number) =>
+  whole(KIB, 1024 * GIB, "bytes").default(() => Math.floor(getHeapStatistics().heap_size_limit / parts));
 const like = <T>(holds: (value: unknown) => boolean, error: string) => z.custom<T>(holds, { error });
 const SECRET = `a string of at least ${LEAST_SECRET_CHARS} characters, or an array of such strings with the current secret first`;
 const secret = like<string>(
@@ -96,6 +100,9 @@ const limits = strictObject({
   leases: whole(0, 1_000_000, "names").default(100_000),
   leaseWaiters: whole(0, MAX_COMMANDS, "waiters").default(10_000),
   mailbox: whole(1, 10_000_000, "messages").default(10_000),
+  mailboxBytes: heapShare(8),
+  inboundBytes: heapShare(4),
+  pendingBytes: heapShare(4),
   outboundBytes: whole(KIB, 16 * GIB, "bytes").default(64 * MIB),
   watchQueue: whole(1, 10_000_000, "events").default(10_000),
   callMs: ms(1).default(5_000),
@@ -250,6 +257,12 @@ export interface Limits {
   readonly leaseWaiters: number;
   /** Messages that wait for one process. */
   readonly mailbox: number;
+  /** Memory of the messages that wait for one process or object. Default: 1/8 of the heap limit. */
+  readonly mailboxBytes: number;
+  /** Memory of the messages that wait or are being handled, in all processes and objects of the node. Default: 1/4 of the heap limit. */
+  readonly inboundBytes: number;
+  /** Memory of the calls and requests that this node has made and still waits for. Default: 1/4 of the heap limit. */
+  readonly pendingBytes: number;
   /** Bytes that the bus has not taken yet. */
   readonly outboundBytes: number;
   /** Events that wait for one reader of a watch, before it gets a `resync` in their place. */

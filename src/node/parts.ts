@@ -1,4 +1,5 @@
 import type { BusConnection } from "../bus/port.ts";
+import { ByteBudget } from "../kernel/byte-budget.ts";
 import type { Clock } from "../kernel/clock.ts";
 import type { RollcallError } from "../kernel/errors.ts";
 import { type NodeId, nameOfNode, type Pid } from "../kernel/ids.ts";
@@ -193,12 +194,13 @@ function makeCore(
   const metadata = { name: "metadataBytes", bytes: limits.metadataBytes };
   const message = { name: "messageBytes", bytes: limits.messageBytes };
   const aborts = new AbortListeners();
-  const waits = new Waits(deadlines, aborts, "pendingRequests", limits.pendingRequests);
+  const pending = new ByteBudget("pendingBytes", limits.pendingBytes);
+  const waits = new Waits(deadlines, aborts, "pendingRequests", limits.pendingRequests, pending);
   const core: NodeCore = {
     ...{ self: id, cluster: settings.cluster, clock, random, limits, metadata, message, logger, counts },
     ...{ machine, pump, outbox, subjects, processes, callbacks },
     drainDeadline: new DrainDeadline(clock, deadlines),
-    calls: new Calls(deadlines, aborts, limits.pendingCalls),
+    calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
     ...{ waits, requests: new MachineRequests(waits, machine, pump) },
     resolvers: new ResolverTable({ callbacks, metadata, counts, logger, resolverMs: limits.resolverMs }),
     watchQuota: new WatchQuota(aborts, limits.watches),

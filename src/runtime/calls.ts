@@ -1,3 +1,4 @@
+import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { NodeDownError, type RollcallError } from "../kernel/errors.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { livesOn, type NodeId, type Pid } from "../kernel/ids.ts";
@@ -59,8 +60,8 @@ export class Calls {
   readonly #byId = new HashTable<number, PendingCall>();
   #lastId = 0;
 
-  constructor(deadlines: Deadlines, aborts: AbortListeners, pendingCalls: number) {
-    this.#waits = new Waits(deadlines, aborts, "pendingCalls", pendingCalls);
+  constructor(deadlines: Deadlines, aborts: AbortListeners, pendingCalls: number, budget: ByteBudget) {
+    this.#waits = new Waits(deadlines, aborts, "pendingCalls", pendingCalls, budget);
   }
 
   get size(): number {

@@ -1,3 +1,4 @@
+import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { BusClosedError, LimitExceededError, type RollcallError, TimeoutError } from "../kernel/errors.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
@@ -14,6 +15,9 @@ export interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** The memory of one wait, with its promise and its table entries. */
+const WAIT_BYTES = 512;
+
 /** A promise with an end: an answer, its deadline, its caller's signal, or the stop of the node. */
 export class Wait<T> implements Due {
   dueAtMs = 0;
@@ -22,16 +26,21 @@ export class Wait<T> implements Due {
   readonly #options: WaitOptions;
   readonly #outcome = deferred<T>();
   readonly #number: number;
+  /** What it counts against `limits.pendingBytes`. */
+  readonly #bytes: number;
   #settled = false;
   #abort: (() => void) | undefined;
 
   /**
+   * @param bytes the memory that is held until it ends, besides the wait itself
    * @throws the signal's reason when it has aborted already
    * @throws LimitExceededError when too many wait already
    * @throws BusClosedError after the stop
    */
-  constructor(waits: Waits, options: WaitOptions) {
-    waits.checkRoom(options);
+  constructor(waits: Waits, options: WaitOptions, bytes = 0) {
+    this.#bytes = WAIT_BYTES + bytes;
+    waits.checkRoom(options, this.#bytes);
+    waits.budget.take(this.#bytes);
     this.#waits = waits;
     this.#options = options;
     if (options.signal !== undefined) {
@@ -109,6 +118,7 @@ export class Wait<T> implements Due {
     const { signal } = this.#options;
     if (signal !== undefined && this.#abort !== undefined) this.#waits.aborts.remove(signal, this.#abort);
     this.#waits.remove(this, this.#number);
+    this.#waits.budget.release(this.#bytes);
     this.forget();
     return true;
   }
@@ -125,6 +135,7 @@ type AnyWait = Pick<Wait<never>, "reject"> & Due;
 /** Those who wait for something of this node: bounded, and none is left waiting when the node stops. */
 export class Waits {
   readonly aborts: AbortListeners;
+  readonly budget: ByteBudget;
   readonly #deadlines: Deadlines;
   readonly #limit: string;
   readonly #allowed: number;
@@ -133,8 +144,15 @@ export class Waits {
   #closed: RollcallError | undefined;
 
   /** @param limit the option under `limits` that says how many may wait at once */
-  constructor(deadlines: Deadlines, aborts: AbortListeners, limit: string, allowed: number) {
+  constructor(
+    deadlines: Deadlines,
+    aborts: AbortListeners,
+    limit: string,
+    allowed: number,
+    budget: ByteBudget,
+  ) {
     this.aborts = aborts;
+    this.budget = budget;
     this.#deadlines = deadlines;
     this.#limit = limit;
     this.#allowed = allowed;
@@ -144,11 +162,12 @@ export class Waits {
     return this.#open.size;
   }
 
-  checkRoom(options: WaitOptions): void {
+  checkRoom(options: WaitOptions, bytes = WAIT_BYTES): void {
     if (this.#closed !== undefined) throw this.#closed;
     options.signal?.throwIfAborted();
-    if (this.#open.size < this.#allowed) return;
-    throw new LimitExceededError(this.#limit, this.#allowed, "Too many requests are waiting");
+    if (this.#open.size >= this.#allowed)
+      throw new LimitExceededError(this.#limit, this.#allowed, "Too many requests are waiting");
+    if (!this.budget.hasRoom(bytes)) throw this.budget.error("Waiting requests take too much memory");
   }
 
   /** @returns the number to remove it by */

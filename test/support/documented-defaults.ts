@@ -1,3 +1,5 @@
+import { getHeapStatistics } from "node:v8";
+
 const UNITS: ReadonlyMap<string, number> = new Map([
   ["", 1],
   [" KiB", 1024],
@@ -7,10 +9,15 @@ const UNITS: ReadonlyMap<string, number> = new Map([
 /** The settings of a table of the docs whose rows begin with a name and a number. */
 export function defaultsIn(text: string): Record<string, number> {
   const rows = text.matchAll(/^\| `(\w+)` \| ([\d,]+)( \w+)? \|/gm);
-  return Object.fromEntries(
-    [...rows].map(([, name = "", digits = "", unit = ""]) => [
+  const shares = text.matchAll(/^\| `(\w+)` \| 1\/(\d+) of the heap \|/gm);
+  return Object.fromEntries([
+    ...[...rows].map(([, name = "", digits = "", unit = ""]) => [
       name,
       Number(digits.replaceAll(",", "")) * (UNITS.get(unit) ?? Number.NaN),
     ]),
-  );
+    ...[...shares].map(([, name, parts]) => [
+      name,
+      Math.floor(getHeapStatistics().heap_size_limit / Number(parts)),
+    ]),
+  ]);
 }

@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import {
   BusClosedError,
   LimitExceededError,
@@ -130,7 +131,16 @@ describe("calls", () => {
   const setUp = (pendingCalls = 10) => {
     const clock = new VirtualClock();
     const deadlines = new Deadlines(clock);
-    return { clock, deadlines, calls: new Calls(deadlines, new AbortListeners(), pendingCalls) };
+    return {
+      clock,
+      deadlines,
+      calls: new Calls(
+        deadlines,
+        new AbortListeners(),
+        pendingCalls,
+        new ByteBudget("pendingBytes", 2 ** 30),
+      ),
+    };
   };
   const wait = { operation: "call", timeoutMs: 100 };
 

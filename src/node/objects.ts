@@ -26,6 +26,7 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
     message,
     callMs: limits.callMs,
     mailbox: limits.mailbox,
+    answerBytes: limits.answerBytes,
     callbacks: core.callbacks,
     drainDeadline: core.drainDeadline,
     spawn: (handler, options) =>

@@ -7,6 +7,7 @@ import type { BlockedCall, CallbackSite } from "../runtime/callbacks.ts";
 import type { Process } from "../runtime/types.ts";
 import type { ActivationHost } from "./activation-host.ts";
 import { Alarm, type AlarmOwner } from "./alarm.ts";
+import { BEGUN, droppedAnswerError } from "./answers.ts";
 import { CircleWatch, type Waiting } from "./circles.ts";
 import type { ObjectCounts } from "./counts.ts";
 import type { LoadedState } from "./load-state.ts";
@@ -24,9 +25,6 @@ export const FINISH_MS = 10_000;
 const ABORTED_MS = 1_000;
 /** How long the last changes may take to be saved. */
 const LAST_SAVE_MS = 10_000;
-
-/** In place of an answer: the call has saved something by hand, and nobody knows whether it came to its end. */
-const BEGUN = new Uint8Array(0);
 
 const DAMAGED =
   "The schema refuses the stored state of an object. Only calls that repair or delete the state succeed.";
@@ -84,7 +82,7 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
     this.id = id;
     this.token = token;
     this.saver = new Saver(this, claimed);
-    this.state = new ObjectState(host.definition, this.saver, loaded);
+    this.state = new ObjectState(host, this.saver, loaded);
     this.alarm = new Alarm(this, claimed.record?.alarmMs);
   }
 
@@ -102,6 +100,10 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
 
   get store(): ObjectStore | undefined {
     return this.#host.store;
+  }
+
+  onSaved(): void {
+    this.state.onSaved();
   }
 
   onSuperseded(): void {
@@ -258,7 +260,7 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
     const running = this.#running;
     const id = running?.turn.id;
     // A call with an `id` is marked as begun: it would change the state again if it ran again.
-    const begun = id === undefined ? undefined : { id, bytes: BEGUN };
+    const begun = id === undefined ? undefined : ([id, BEGUN] as const);
     if (this.state.commit(this.alarm.pendingMs, begun, false) && running !== undefined)
       running.hasSaved = true;
     this.state.keep();
@@ -316,8 +318,10 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
   #take(turn: Turn): void {
     const known = turn.id === undefined ? undefined : this.state.answerTo(turn.id);
     if (known !== undefined) {
-      if (known.length === 0) turn.lose("unknown", true);
-      else this.#answer(turn, Value.fromBytes(known));
+      const [, bytes, isDropped] = known;
+      if (isDropped === true) turn.fail(droppedAnswerError(this.#host.cluster.answerBytes), true);
+      else if (bytes.length === 0) turn.lose("unknown", true);
+      else this.#answer(turn, Value.fromBytes(bytes));
       return;
     }
     this.#touch();
@@ -361,7 +365,7 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
     try {
       // Before anything is saved: an answer that cannot be sent fails the call. The result of a hook is not used.
       answer = Value.encode(caller === undefined ? undefined : result, this.#host.answer, "answer");
-      const answered = id === undefined ? undefined : { id, bytes: answer.bytes };
+      const answered = id === undefined ? undefined : ([id, answer.bytes] as const);
       if (this.#ending?.forget === true) this.state.forget();
       else this.state.commit(this.alarm.atMs, answered, answered !== undefined);
     } catch (error) {
@@ -377,7 +381,7 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
       this.saver.whenSaved(
         () =>
           runCaught(
-            () => this.runBeside("after", () => effect(saved.get() as never)),
+            () => this.runBeside("after", () => effect(saved.readOnly() as never)),
             (error) => this.#warn("What an object does after a save (self.after) threw an error.", error),
           ),
         () => undefined,

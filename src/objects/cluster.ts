@@ -51,6 +51,7 @@ export interface Cluster {
   readonly message: ByteLimit;
   readonly callMs: number;
   readonly mailbox: number;
+  readonly answerBytes: number;
   readonly callbacks: Callbacks;
   readonly drainDeadline: DrainDeadline;
   spawn(handler: Handler, options: SpawnOptions): Process;

@@ -5,6 +5,7 @@ import { HAND, type Question } from "./messages.ts";
 import type { HandedRecords, ObjectTable } from "./object-table.ts";
 import type { Ownership } from "./ownership.ts";
 import type { Placement } from "./placement.ts";
+import { ownCopy } from "./record.ts";
 import { keyOfText } from "./shards.ts";
 import type { ObjectRecord, ObjectStore } from "./store.ts";
 import type { AnyDefinition } from "./types.ts";
@@ -65,7 +66,7 @@ export class Handover {
       onTaken(shard);
       for (const [text, record] of records) {
         const id = { type: settings.type, key: keyOfText(text), shard };
-        table.take(id, { ...record, state: new Uint8Array(record.state) });
+        table.take(id, ownCopy(record));
         if (record.alarmMs !== undefined) table.wake(id);
       }
     };

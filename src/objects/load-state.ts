@@ -1,12 +1,14 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
-import type { Value } from "../kernel/value.ts";
+import { Value } from "../kernel/value.ts";
 import { judgeOf, partOf, pathTo } from "../pubsub/schema.ts";
-import { type Answers, encodeState, isSameState, NO_ANSWERS, unpackState } from "./record.ts";
+import type { Answers } from "./answers.ts";
+import { encodeState, isSameState, unpackState } from "./record.ts";
 import type { Key, ObjectRecord } from "./store.ts";
 import type { AnyDefinition } from "./types.ts";
 
 export interface LoadedState {
-  readonly state: Value;
+  /** A view of the record, or bytes of its own. */
+  readonly state: Uint8Array;
   readonly answers: Answers;
   /** `state()`, `upgrade` or a default of the schema made it, so the next load could give another one. */
   readonly isUnsaved: boolean;
@@ -29,25 +31,26 @@ export async function loadState(
   run: RunHook,
 ): Promise<LoadedState> {
   const { version = 1 } = definition;
-  const found = record && unpackState(record.state);
-  const answers = found?.answers ?? NO_ANSWERS;
+  const parts = record && unpackState(record.state);
+  const answers = parts?.answers;
+  const found = parts && Value.fromBytes(parts.state);
+  const bytesOf = (value: Value): Uint8Array => (value === found ? value : value.kept()).bytes;
   let state: Value;
   if (record === undefined || found === undefined)
     state = encodeState(await run("state", () => definition.state(key)));
-  else
-    state = record.version === version ? found.state : await upgraded(definition, found.state, record, run);
+  else state = record.version === version ? found : await upgraded(definition, found, record, run);
   try {
     const parsed = applySchema(definition, state);
     // Fields that the schema drops are no reason to save: a newer program may need them.
     const hasDefaults = parsed !== state && hasMoreFields(parsed.get(), state.get());
     return {
-      state: parsed,
+      state: bytesOf(parsed),
       answers,
-      isUnsaved: state !== found?.state || hasDefaults,
+      isUnsaved: state !== found || hasDefaults,
       schemaError: undefined,
     };
   } catch (error) {
-    return { state, answers, isUnsaved: false, schemaError: error as Error };
+    return { state: bytesOf(state), answers, isUnsaved: false, schemaError: error as Error };
   }
 }
 

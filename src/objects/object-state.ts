@@ -1,55 +1,61 @@
 import { inEmptyContext } from "../kernel/user-code.ts";
 import type { Value } from "../kernel/value.ts";
+import { type Answers, findAnswer, type RememberedCall, withAnswer } from "./answers.ts";
 import { applySchema, type LoadedState } from "./load-state.ts";
-import { type Answers, encodeState, isSameState, packState, unpackState, withAnswer } from "./record.ts";
+import { encodeState, isSameState, packState, unpackState } from "./record.ts";
 import type { Saver } from "./saver.ts";
+import { Snapshot } from "./snapshot.ts";
 import type { Key, ObjectRecord } from "./store.ts";
 import type { AnyDefinition } from "./types.ts";
 
 const NOT_DECODED: unique symbol = Symbol("not decoded");
 
-/** What is kept of a call with an `id`. */
-export interface Answered {
-  readonly id: string;
-  readonly bytes: Uint8Array;
+interface StateHost {
+  readonly definition: AnyDefinition;
+  readonly cluster: { readonly answerBytes: number };
+}
+
+/** What reads get while `record` is the saved one. */
+interface Shown {
+  readonly record: ObjectRecord | undefined;
+  readonly snapshot: Snapshot;
+  readonly error?: Error | undefined;
+  /** It is not what the record contains, so a read has to wait for a save. */
+  readonly isUnsaved?: boolean;
 }
 
 /**
  * The state of one activation. Between calls it exists only in encoded form, and each call that uses it decodes its own copy. So a
- * call sees exactly what it would see after a reload: nothing frozen, no `Buffer`, no reference to anything outside.
+ * call sees exactly what it would see after a reload: nothing frozen, no `Buffer`, no reference to anything outside. The encoded
+ * state and the remembered answers are views of the latest record.
  */
 export class ObjectState {
-  readonly #definition: AnyDefinition;
+  /** The store had no state when the activation began. */
+  readonly isNew: boolean;
+  readonly #host: StateHost;
   readonly #saver: Saver;
-  /** The record that the activation started with, and whether reads may answer from it at once. */
-  readonly #loaded: { readonly record: ObjectRecord | undefined; readonly isUnsaved: boolean };
   /** The running call's copy. */
   #value: unknown = NOT_DECODED;
   /** As of the last commit. */
-  #committed: Value;
+  #committed: Snapshot;
   #answers: Answers;
   #isUnsaved: boolean;
   #schemaError: Error | undefined;
-  /** What reads get, and the saved record that it is from. */
-  #shown: {
-    readonly record: ObjectRecord | undefined;
-    readonly value: Value;
-    readonly error?: Error | undefined;
-  };
+  #shown: Shown | undefined;
   /** The result of `state()`, if it was saved for a read and no call has used it. */
   #savedForRead: ObjectRecord | undefined;
   #isForgotten = false;
 
-  constructor(definition: AnyDefinition, saver: Saver, loaded: LoadedState) {
+  constructor(host: StateHost, saver: Saver, loaded: LoadedState) {
     const { answers, isUnsaved, schemaError, state } = loaded;
-    this.#definition = definition;
+    this.isNew = saver.saved === undefined;
+    this.#host = host;
     this.#saver = saver;
-    this.#loaded = { record: saver.saved, isUnsaved };
-    this.#committed = state;
+    this.#committed = new Snapshot(state);
     this.#answers = answers;
     this.#isUnsaved = isUnsaved;
     this.#schemaError = schemaError;
-    this.#shown = { record: saver.saved, value: state, error: this.damage };
+    this.#shown = { record: saver.saved, snapshot: this.#committed, error: this.damage, isUnsaved };
   }
 
   get value(): unknown {
@@ -62,7 +68,7 @@ export class ObjectState {
   }
 
   /** As the last commit left it. */
-  get committed(): Value {
+  get committed(): Snapshot {
     return this.#committed;
   }
 
@@ -86,8 +92,8 @@ export class ObjectState {
     this.#value = NOT_DECODED;
   }
 
-  answerTo(id: string): Uint8Array | undefined {
-    return this.#answers.get(id);
+  answerTo(id: string): RememberedCall | undefined {
+    return findAnswer(this.#answers, id);
   }
 
   /**
@@ -98,13 +104,15 @@ export class ObjectState {
    * @returns whether it saves anything
    * @throws InvalidArgumentError, LimitExceededError for a state that cannot be saved; then nothing has changed
    */
-  commit(alarmMs: number | undefined, answer: Answered | undefined, mustSave: boolean): boolean {
+  commit(alarmMs: number | undefined, answer: RememberedCall | undefined, mustSave: boolean): boolean {
     if (this.#isForgotten) return false;
-    const hasChanged = this.#encode();
-    const saves = hasChanged || mustSave || alarmMs !== this.#saver.latest?.alarmMs;
+    const encoded = this.#encode();
+    const changed = encoded === undefined || isSameState(encoded, this.#committed) ? undefined : encoded;
+    const saves = changed !== undefined || mustSave || alarmMs !== this.#saver.latest?.alarmMs;
     const error = saves ? this.#schemaError : this.damage;
-    if (error !== undefined) throw error;
-    if (saves) this.#save(alarmMs, answer);
+    if (encoded === undefined && error !== undefined) throw error;
+    if (saves) this.#save(alarmMs, answer, changed);
+    if (encoded !== undefined) this.#schemaError = undefined;
     return saves;
   }
 
@@ -116,7 +124,7 @@ export class ObjectState {
 
   /** Deletes the state, also one that the schema refuses. @throws if what the call left, which `after` gets, is not a value */
   forget(): void {
-    if (this.isInUse) this.#committed = encodeState(this.#value);
+    if (this.isInUse) this.#committed = new Snapshot(encodeState(this.#value).bytes);
     if (this.#isForgotten) return;
     this.#isForgotten = true;
     this.#saver.change(undefined);
@@ -125,22 +133,22 @@ export class ObjectState {
   /** The last saved state, read-only. @throws InvalidArgumentError if the schema refuses it */
   forReads(): unknown {
     const { latest, saved } = this.#saver;
-    if (saved !== undefined && this.#shown.record !== saved) {
-      const value = saved === latest ? this.#committed : unpackState(saved.state).state;
-      this.#shown = { record: saved, value };
+    if (this.#shown === undefined || this.#shown.record !== saved) {
+      if (saved === latest || saved === undefined) return this.#committed.readOnly();
+      this.#shown = { record: saved, snapshot: new Snapshot(unpackState(saved.state).state) };
     }
     if (this.#shown.error !== undefined) throw this.#shown.error;
-    return this.#shown.value.get();
+    return this.#shown.snapshot.readOnly();
   }
 
   /** Whether `forReads` now gives a state that is not in the store. */
   get showsUnsaved(): boolean {
-    return this.#loaded.isUnsaved && this.#saver.saved === this.#loaded.record;
+    return this.#shown?.isUnsaved === true && this.#shown.record === this.#saver.saved;
   }
 
-  /** The store had no state when the activation began. */
-  get isNew(): boolean {
-    return this.#loaded.record === undefined;
+  /** A save is through. Releases the record before it. */
+  onSaved(): void {
+    if (this.#shown?.record !== this.#saver.saved) this.#shown = undefined;
   }
 
   /** As `keep`, for a read or a failed call: `tidy` may take it back. */
@@ -156,8 +164,8 @@ export class ObjectState {
     const isOnlyRead = (): boolean =>
       this.#savedForRead !== undefined && this.#savedForRead === this.#saver.latest;
     const compare = async (): Promise<void> => {
-      const again = await inEmptyContext(() => this.#definition.state(key));
-      const stored = applySchema(this.#definition, encodeState(again));
+      const again = await inEmptyContext(() => this.#host.definition.state(key));
+      const stored = applySchema(this.#host.definition, encodeState(again));
       if (isSameState(stored, this.#committed) && isOnlyRead() && !this.#saver.isOver)
         this.#saver.change(undefined);
     };
@@ -165,21 +173,23 @@ export class ObjectState {
     return isOnlyRead() ? compare().catch(() => undefined) : undefined;
   }
 
-  /** @returns whether the running call has changed the state since the last commit */
-  #encode(): boolean {
-    if (!this.isInUse) return false;
+  /** What the running call has made of the state, after the schema. Undefined: it has not changed it since the last commit. */
+  #encode(): Value | undefined {
+    if (!this.isInUse) return undefined;
     const encoded = encodeState(this.#value);
-    if (isSameState(encoded, this.#committed)) return false;
-    const before = this.#committed;
-    this.#committed = applySchema(this.#definition, encoded);
-    this.#schemaError = undefined;
-    return !isSameState(this.#committed, before);
+    return isSameState(encoded, this.#committed) ? undefined : applySchema(this.#host.definition, encoded);
   }
 
-  #save(alarmMs: number | undefined, answer: Answered | undefined): void {
-    if (answer !== undefined) this.#answers = withAnswer(this.#answers, answer.id, answer.bytes);
-    const { version = 1 } = this.#definition;
+  #save(alarmMs: number | undefined, answer: RememberedCall | undefined, changed?: Value): void {
+    const { cluster, definition } = this.#host;
+    const { answers, bytes, state } = packState(
+      (changed ?? this.#committed).bytes,
+      withAnswer(this.#answers, answer, cluster.answerBytes),
+    );
+    if (changed === undefined) this.#committed.bytes = state;
+    else this.#committed = new Snapshot(state);
+    this.#answers = answers;
     this.#isUnsaved = false;
-    this.#saver.change({ version, alarmMs, state: packState(this.#committed, this.#answers) });
+    this.#saver.change({ version: definition.version ?? 1, alarmMs, state: bytes });
   }
 }

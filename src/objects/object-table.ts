@@ -1,6 +1,7 @@
 import type { Cancel } from "../kernel/clock.ts";
 import { messageOf } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
+import { Value } from "../kernel/value.ts";
 import { Activation } from "./activation.ts";
 import type { ActivationHost } from "./activation-host.ts";
 import { isNear } from "./alarm.ts";
@@ -12,6 +13,7 @@ import type { FailingObject } from "./host-report.ts";
 import { checkReturned, loadState, type RunHook } from "./load-state.ts";
 import { Loader } from "./loader.ts";
 import { type Answer, FULL, type Link, NOT_MINE, NOT_STARTED } from "./messages.ts";
+import { ownCopy } from "./record.ts";
 import { hasRoom } from "./room.ts";
 import { SHARDS, textOfKey } from "./shards.ts";
 import { type Errand, Starting } from "./starting.ts";
@@ -147,7 +149,11 @@ export class ObjectTable {
       const theirs = await loadState(definition, key, record, (_name, hook) => hook());
       if (theirs.schemaError !== undefined) throw theirs.schemaError;
       const mine = self.state;
-      self.state = checkReturned("merge", await merge(mine, theirs.state.mutableCopy()), mine);
+      self.state = checkReturned(
+        "merge",
+        await merge(mine, Value.fromBytes(theirs.state).mutableCopy()),
+        mine,
+      );
     };
     const fail = (error: unknown): void =>
       cluster.logger.warn({ object: type, key, error: messageOf(error) }, NOT_MERGED);
@@ -373,14 +379,18 @@ export class ObjectTable {
     token: bigint | undefined,
     starting: Starting,
   ): Promise<Claimed | undefined> {
-    if (this.#loader !== undefined)
-      return this.#loader.load(id, token, {
+    if (this.#loader !== undefined) {
+      const claimed = await this.#loader.load(id, token, {
         isAwaited: () => starting.turns.some((errand) => errand.isAwaited()),
         onFailed: (error) => {
           starting.failure = error;
           this.#failures.failed(text, error, false);
         },
       });
+      return claimed?.record === undefined
+        ? claimed
+        : { turn: claimed.turn, record: ownCopy(claimed.record) };
+    }
     // Where a call has waited for the shard, the state that comes with the shard is right behind it.
     await Promise.resolve();
     return { turn: 0n, record: this.#handed.get(id.shard)?.get(text)?.records[0] };

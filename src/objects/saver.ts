@@ -19,6 +19,8 @@ export interface SaverOwner {
   readonly counts: ObjectCounts;
   /** Undefined: what is changed is saved at once, in memory. */
   readonly store: ObjectStore | undefined;
+  /** A save is through, and what waited for it has gone on. */
+  onSaved(): void;
   /** A later owner has the object: nothing can be saved any more. */
   onSuperseded(): void;
   /** A try has failed, and there will be another. */
@@ -75,7 +77,7 @@ export class Saver {
     const { store } = this.#owner;
     if (store === undefined) {
       this.#line.begin();
-      this.#line.confirm();
+      this.#confirm();
     } else if (!this.#isSaving) {
       this.#isSaving = true;
       void this.#saveAll(store);
@@ -106,6 +108,11 @@ export class Saver {
     this.#line.abandon(false);
   }
 
+  #confirm(): void {
+    this.#line.confirm();
+    this.#owner.onSaved();
+  }
+
   /** Never rejects. */
   async #saveAll(store: ObjectStore): Promise<void> {
     const { counts } = this.#owner;
@@ -115,7 +122,7 @@ export class Saver {
       if (result === "saved") counts.saves += 1;
       else if (result === "superseded") counts.failedSaves += 1;
       if (this.#isOver) break;
-      if (result === "saved") this.#line.confirm();
+      if (result === "saved") this.#confirm();
       else {
         this.#line.abandon(true);
         this.#owner.onSuperseded();

@@ -91,7 +91,7 @@ export const OBJECTS: readonly Mutant[] = [
     "only the last answer to a named call is kept",
     [ONCE],
     600,
-    "record.ts",
+    "answers.ts",
     "const ANSWERS = 64;",
     "const ANSWERS = 1;",
   ),

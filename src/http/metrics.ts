@@ -190,6 +190,8 @@ function addObjects({ node }: ServiceParts, gauge: Add, counter: Add): void {
   gauge("object_types", "Object types that this node hosts", () => node.stats().objects.types);
   gauge("object_shards", "Shards of object types that this node owns", () => node.stats().objects.shards);
   gauge("objects", "Objects that run on this node", () => node.stats().objects.active);
+  gauge("object_bytes", "Memory that objects count against their limit", () => node.stats().objects.bytes);
+  counter("object_evictions", "Idle objects stopped to free memory", () => node.stats().objects.evictions);
   counter("object_starts", "Objects started on this node", () => node.stats().objects.starts);
   counter("object_ends", "Objects ended on this node", () => node.stats().objects.ends);
   counter(

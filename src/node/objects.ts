@@ -4,6 +4,7 @@ import { Envelope } from "../kernel/value.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
 import type { Cluster } from "../objects/cluster.ts";
 import { ObjectCounts } from "../objects/counts.ts";
+import { ObjectMemory } from "../objects/memory.ts";
 import { Objects } from "../objects/objects.ts";
 import { checkSpawnOptions } from "./arguments.ts";
 import { spawnProcess } from "./core.ts";
@@ -15,6 +16,7 @@ const SETTLED_MS = 2_000;
 
 export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts): Objects {
   const { clock, limits, machine, message, outbox, random } = core;
+  const counts = new ObjectCounts();
   const cluster: Cluster = {
     id: node.id,
     name: node.name,
@@ -22,7 +24,8 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
     random,
     // A store that is away would have a line for each object and try.
     logger: log,
-    counts: new ObjectCounts(),
+    counts,
+    memory: new ObjectMemory(limits.objectBytes, clock, counts),
     message,
     callMs: limits.callMs,
     mailbox: limits.mailbox,

@@ -103,6 +103,7 @@ const limits = strictObject({
   mailboxBytes: heapShare(8),
   inboundBytes: heapShare(4),
   pendingBytes: heapShare(4),
+  objectBytes: heapShare(3),
   answerBytes: whole(0, 32 * MIB, "bytes").default(512 * KIB),
   outboundBytes: whole(KIB, 16 * GIB, "bytes").default(64 * MIB),
   watchQueue: whole(1, 10_000_000, "events").default(10_000),
@@ -264,6 +265,8 @@ export interface Limits {
   readonly inboundBytes: number;
   /** Memory of the calls and requests that this node has made and still waits for. Default: 1/4 of the heap limit. */
   readonly pendingBytes: number;
+  /** Memory of all objects that run on the node. Idle ones with a store are evicted to stay below it. Default: 1/3 of the heap limit. */
+  readonly objectBytes: number;
   /** Answers that one object remembers for repeats of calls with an `id`. The newest is kept whatever its size. */
   readonly answerBytes: number;
   /** Bytes that the bus has not taken yet. */

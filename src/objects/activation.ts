@@ -1,16 +1,18 @@
 import type { Clock } from "../kernel/clock.ts";
 import { messageOf } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
-import { abortInEmptyContext, runCaught } from "../kernel/user-code.ts";
+import { abortInEmptyContext } from "../kernel/user-code.ts";
 import { Value } from "../kernel/value.ts";
 import type { BlockedCall, CallbackSite } from "../runtime/callbacks.ts";
 import type { Process } from "../runtime/types.ts";
 import type { ActivationHost } from "./activation-host.ts";
+import { answerWhenSaved, runWhenSaved } from "./after-save.ts";
 import { Alarm, type AlarmOwner } from "./alarm.ts";
 import { BEGUN, droppedAnswerError } from "./answers.ts";
 import { CircleWatch, type Waiting } from "./circles.ts";
 import type { ObjectCounts } from "./counts.ts";
 import type { LoadedState } from "./load-state.ts";
+import { type AccountOwner, MemoryAccount } from "./memory-account.ts";
 import type { Link } from "./messages.ts";
 import { ObjectState } from "./object-state.ts";
 import { NotSavedError, Saver, type SaverOwner } from "./saver.ts";
@@ -44,13 +46,14 @@ interface Running extends CallbackSite {
 }
 
 /** One object, for as long as this node runs it: one turn at a time, and answers leave when all that they tell of is saved. */
-export class Activation implements SaverOwner, AlarmOwner, Waiting {
+export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting {
   readonly id: ObjectId;
   readonly token: bigint | undefined;
   /** Queued calls and hooks, oldest first. */
   readonly turns: Turn[] = [];
   /** On the monotonic clock. */
   usedAtMs = 0;
+  readonly account: MemoryAccount;
   readonly alarm: Alarm;
   readonly saver: Saver;
   readonly state: ObjectState;
@@ -82,7 +85,8 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
     this.id = id;
     this.token = token;
     this.saver = new Saver(this, claimed);
-    this.state = new ObjectState(host, this.saver, loaded);
+    this.account = new MemoryAccount(host.cluster.memory, this, id.key, host.store !== undefined);
+    this.state = new ObjectState(host, this.saver, this.account, loaded);
     this.alarm = new Alarm(this, claimed.record?.alarmMs);
   }
 
@@ -104,6 +108,17 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
 
   onSaved(): void {
     this.state.onSaved();
+    this.account.onSaved();
+  }
+
+  evict(): boolean {
+    if (!this.isIdle || (this.hasOnAlarm && this.alarm.isImminent)) return false;
+    this.#host.leave(this, "idle");
+    return true;
+  }
+
+  resume(): void {
+    this.#next();
   }
 
   onSuperseded(): void {
@@ -111,7 +126,7 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
   }
 
   onSaveFailed(error: unknown): void {
-    this.#warn("An object could not be saved. It is tried again.", error);
+    this.warn("An object could not be saved. It is tried again.", error);
   }
 
   get pid(): Pid {
@@ -162,12 +177,12 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
     const { onStart } = this.#host.definition;
     const { damage } = this.state;
     this.#hasStarted = onStart === undefined && damage === undefined;
-    if (damage !== undefined) this.#warn(DAMAGED, damage);
+    if (damage !== undefined) this.warn(DAMAGED, damage);
     else if (onStart !== undefined) await this.#alone("onStart", onStart);
     if (this.#phase !== "starting") return;
     this.#phase = "running";
     if (this.hasOnAlarm) this.alarm.set(this.alarm.atMs);
-    else if (this.alarm.atMs !== undefined) this.#warn(NO_ON_ALARM, "onAlarm is missing");
+    else if (this.alarm.atMs !== undefined) this.warn(NO_ON_ALARM, "onAlarm is missing");
     this.#next();
   }
 
@@ -213,6 +228,7 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
     this.#running?.self.close();
     this.#running?.turn.lose("unknown");
     this.saver.end();
+    this.account.close();
     this.abort();
     this.#process?.exit();
     this.#onQuiet?.();
@@ -240,12 +256,12 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
     const { onStop } = this.#host.definition;
     if (onStop !== undefined && this.#hasStarted && this.#running === undefined) {
       const stopped = this.#alone("onStop", (self) => onStop(self, why)).catch((error: unknown) =>
-        this.#warn("onStop of an object threw an error.", error),
+        this.warn("onStop of an object threw an error.", error),
       );
       await drainDeadline.wait(isStored ? "storedStop" : "stopCallbacks", FINISH_MS, stopped);
     }
     if (this.#isOver) return;
-    if (this.#running !== undefined) this.#warn(ABANDONED, `${this.#running.turn.name} has not finished`);
+    if (this.#running !== undefined) this.warn(ABANDONED, `${this.#running.turn.name} has not finished`);
     else if (isStored) {
       const tidied = this.state.tidy(this.id.key);
       if (tidied !== undefined) await drainDeadline.wait("storedStop", ABORTED_MS, tidied);
@@ -309,6 +325,7 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
         this.#host.leave(this, this.#ending === undefined ? "moved" : "ended");
         return;
       }
+      if (!this.account.mayRun()) return;
       const turn = mustStart ? this.#lateStart() : this.turns.shift();
       if (turn?.isAwaited() === true) this.#take(turn);
     }
@@ -321,7 +338,7 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
       const [, bytes, isDropped] = known;
       if (isDropped === true) turn.fail(droppedAnswerError(this.#host.cluster.answerBytes), true);
       else if (bytes.length === 0) turn.lose("unknown", true);
-      else this.#answer(turn, Value.fromBytes(bytes));
+      else answerWhenSaved(this, turn, Value.fromBytes(bytes));
       return;
     }
     this.#touch();
@@ -376,17 +393,8 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
     if (effects.length > 0 || (caller !== undefined && this.state.isInUse)) this.state.keep();
     // Without a store nothing is waited for, and effects run at once. They can use no more of the object than with one.
     this.#running?.self.close();
-    const saved = this.state.committed;
-    for (const effect of effects)
-      this.saver.whenSaved(
-        () =>
-          runCaught(
-            () => this.runBeside("after", () => effect(saved.readOnly() as never)),
-            (error) => this.#warn("What an object does after a save (self.after) threw an error.", error),
-          ),
-        () => undefined,
-      );
-    this.#answer(turn, answer);
+    if (effects.length > 0) runWhenSaved(this, effects, this.state.committed);
+    answerWhenSaved(this, turn, answer);
     this.#over();
   }
 
@@ -419,13 +427,6 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
     onQuiet?.();
   }
 
-  #answer(turn: Turn, answer: Value): void {
-    this.saver.whenSaved(
-      () => turn.answer(answer),
-      (outcome) => turn.lose(outcome),
-    );
-  }
-
   /** Outside the queue: before its first turn, and after its last one. */
   #alone(name: string, run: Turn["run"]): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -438,7 +439,7 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
   #lateStart(): Turn {
     const { onStart } = this.#host.definition;
     const fail = (error: unknown): void => {
-      this.#warn("onStart of an object threw an error.", error);
+      this.warn("onStart of an object threw an error.", error);
       this.end(false);
     };
     return hookTurn("onStart", { run: (self) => onStart?.(self), fail });
@@ -453,11 +454,11 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
     };
     // The next activation has a timer of its own.
     const isAwaited = (): boolean => this.#phase === "running";
-    this.add(this.alarm.turn(run, isAwaited, (message, error) => this.#warn(message, error)));
+    this.add(this.alarm.turn(run, isAwaited, (message, error) => this.warn(message, error)));
   }
 
   #turnOver(): Promise<void> {
-    if (this.#running === undefined) return Promise.resolve();
+    if (this.#running === undefined && !this.account.isPaused) return Promise.resolve();
     return new Promise((resolve) => {
       const before = this.#onQuiet;
       this.#onQuiet = () => {
@@ -469,6 +470,7 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
 
   #touch(): void {
     this.usedAtMs = this.#host.cluster.clock.now().monotonicMs;
+    this.account.markUsed();
   }
 
   /** Tells what runs to stop. */
@@ -479,7 +481,7 @@ export class Activation implements SaverOwner, AlarmOwner, Waiting {
       abortInEmptyContext(this.#controller, new DOMException("The object has to stop.", "AbortError"));
   }
 
-  #warn(message: string, error: unknown): void {
+  warn(message: string, error: unknown): void {
     const { key, type } = this.id;
     this.#host.cluster.logger.warn({ object: type, key, error: messageOf(error) }, message);
   }

@@ -1,5 +1,7 @@
+import type { Cancel } from "../kernel/clock.ts";
 import { messageOf } from "../kernel/errors.ts";
 import { doubled } from "../kernel/random.ts";
+import { WAKE_AHEAD_MS } from "./alarm.ts";
 import type { Cluster } from "./cluster.ts";
 import { type Answer, FULL, NOT_STARTED } from "./messages.ts";
 import { textOfKey } from "./shards.ts";
@@ -10,6 +12,11 @@ import type { ObjectId } from "./store.ts";
 const RETRY_MS = { first: 500, last: 30_000 } as const;
 /** How many objects can wait for a retry. The next search for alarms finds the others. */
 const MOST_RETRIES = 10_000;
+/** How many objects are loaded for their alarms at once, and how many can wait for that. The next search finds the others. */
+const MOST_LOADING = 256;
+const MOST_QUEUED = 250_000;
+/** The memory of the timer that starts an evicted object. */
+const TIMER_BYTES = 512;
 
 const FAILED =
   "An object could not be started for its alarm. The alarm is late, and the start is tried again.";
@@ -17,6 +24,8 @@ const FAILED =
 interface AlarmStartsOwner {
   /** Whether objects of the shard may start on this node. */
   mayStart(shard: number): boolean;
+  /** Whether the object runs, or is being started. */
+  has(id: ObjectId): boolean;
   bring(id: ObjectId, errand: Errand): void;
 }
 
@@ -26,6 +35,13 @@ export class AlarmStarts {
   readonly #owner: AlarmStartsOwner;
   /** What cancels each retry, by the text of the key. */
   readonly #retries = new Map<string, () => void>();
+  /** The timers of evicted objects, by shard and the text of the key. */
+  readonly #timers = new Map<number, Map<string, { readonly id: ObjectId; readonly cancel: Cancel }>>();
+  readonly #loading = new Set<string>();
+  readonly #queued = new Map<string, ObjectId>();
+  /** Kept between reads: a new iterator would have to skip all deleted entries. */
+  #queue: Iterator<[string, ObjectId]> | undefined;
+  #isDequeuing = false;
 
   constructor(cluster: Cluster, owner: AlarmStartsOwner) {
     this.#cluster = cluster;
@@ -34,18 +50,74 @@ export class AlarmStarts {
 
   start(id: ObjectId, failures = 0): void {
     const isAwaited = (): boolean => this.#owner.mayStart(id.shard);
-    if (!isAwaited()) return;
+    const text = textOfKey(id.key);
+    if (!isAwaited() || this.#timers.get(id.shard)?.has(text) === true) return;
+    if (!this.#owner.has(id)) {
+      if (this.#loading.size >= MOST_LOADING) {
+        if (this.#queued.size < MOST_QUEUED) this.#queued.set(text, id);
+        return;
+      }
+      this.#loading.add(text);
+    }
     this.#owner.bring(id, {
       chain: [],
       isAwaited,
       perform: () => undefined,
-      refuse: (answer) => this.#refused(id, answer, failures),
+      refuse: (answer) => {
+        this.#refused(id, answer, failures);
+        this.loaded(text);
+      },
     });
+  }
+
+  /** The load of an object has ended or failed. If it was for an alarm, the next one may begin. */
+  loaded(text: string): void {
+    if (!this.#loading.delete(text) || this.#isDequeuing) return;
+    this.#isDequeuing = true;
+    while (this.#queued.size > 0 && this.#loading.size < MOST_LOADING) {
+      this.#queue ??= this.#queued.entries();
+      const [next, id] = this.#queue.next().value as [string, ObjectId];
+      this.#queued.delete(next);
+      this.start(id);
+    }
+    if (this.#queued.size === 0) this.#queue = undefined;
+    this.#isDequeuing = false;
+  }
+
+  /** Starts an evicted object shortly before its alarm. Until then, a search that finds the alarm does not start it. */
+  startBefore(id: ObjectId, alarmMs: number): void {
+    const { clock, memory } = this.#cluster;
+    const cancel = clock.after(Math.max(0, alarmMs - WAKE_AHEAD_MS - clock.now().wallMs), () => {
+      this.cancelTimer(id);
+      this.start(id);
+    });
+    const timers = this.#timers.get(id.shard) ?? new Map();
+    this.#timers.set(id.shard, timers.set(textOfKey(id.key), { id, cancel }));
+    memory.add(TIMER_BYTES);
+  }
+
+  cancelTimer({ key, shard }: ObjectId): void {
+    const timers = this.#timers.get(shard);
+    const timer = timers?.get(textOfKey(key));
+    if (timers === undefined || timer === undefined) return;
+    timer.cancel();
+    timers.delete(textOfKey(key));
+    if (timers.size === 0) this.#timers.delete(shard);
+    this.#cluster.memory.add(-TIMER_BYTES);
+  }
+
+  /** Another node may change the alarms of the shard, or may have. @returns the objects that had timers */
+  cancelTimers(shard: number): readonly ObjectId[] {
+    const ids = [...(this.#timers.get(shard)?.values() ?? [])].map(({ id }) => id);
+    for (const id of ids) this.cancelTimer(id);
+    return ids;
   }
 
   close(): void {
     for (const cancel of this.#retries.values()) cancel();
     this.#retries.clear();
+    this.#queued.clear();
+    for (const shard of this.#timers.keys()) this.cancelTimers(shard);
   }
 
   #refused(id: ObjectId, answer: Answer, failures: number): void {

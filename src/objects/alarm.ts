@@ -5,8 +5,11 @@ import { hookTurn, type Turn } from "./turn.ts";
 /** How long until an alarm whose handler threw goes off again. */
 const AGAIN_MS = { first: 2_000, last: 3_600_000 } as const;
 
-/** An object whose alarm is due so soon is not put away, and one that is put away is started: the timer is with it. */
+/** An object whose alarm is due so soon is not put away after `idleMs`, and one that is put away is started: the timer is with it. */
 export const NEAR_MS = 40_000;
+
+/** An object that was evicted with a near alarm is started this long before it. One with less than twice that is not evicted. */
+export const WAKE_AHEAD_MS = 1_000;
 
 const FAILED = "onAlarm of an object threw an error.";
 
@@ -36,6 +39,11 @@ export class Alarm {
 
   get isNear(): boolean {
     return isNear(this.#owner.clock, this.atMs);
+  }
+
+  /** Also true while a failed `onAlarm` waits for its next try, which a new activation would make at once. */
+  get isImminent(): boolean {
+    return this.atMs !== undefined && this.atMs - this.#owner.clock.now().wallMs < 2 * WAKE_AHEAD_MS;
   }
 
   /** What a save in the middle of a call stores: an alarm that is ringing stays due until `onAlarm` has returned. */

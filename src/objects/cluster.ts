@@ -8,6 +8,7 @@ import type { DrainDeadline } from "../runtime/drain-deadline.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { Handler, Process, SpawnOptions, WaitingOptions } from "../runtime/types.ts";
 import type { ObjectCounts } from "./counts.ts";
+import type { ObjectMemory } from "./memory.ts";
 
 /** A node that runs objects of a type, as it tells the others. */
 export interface HostView {
@@ -48,6 +49,7 @@ export interface Cluster {
   readonly random: Random;
   readonly logger: Pick<Logger, "warn">;
   readonly counts: ObjectCounts;
+  readonly memory: ObjectMemory;
   readonly message: ByteLimit;
   readonly callMs: number;
   readonly mailbox: number;

@@ -8,8 +8,10 @@ export class ObjectCounts {
   failedSaves = 0;
   /** Calls of this node that had to be sent on, because the object was no longer where they were sent. */
   sentOn = 0;
-  /** Starts that failed, or were refused because the last one had, or because of `maxObjects`. */
+  /** Starts that failed, or were refused because the last one had, or because of `maxObjects` or `limits.objectBytes`. */
   refusedStarts = 0;
+  /** Idle objects that were stopped before their `idleMs`, because of `limits.objectBytes`. */
+  evictions = 0;
 }
 
 /** The objects of one node, in `NodeStats`: sizes now, and counts since the start. */
@@ -20,4 +22,6 @@ export interface ObjectStats extends Readonly<ObjectCounts> {
   readonly shards: number;
   /** Objects that run here. */
   readonly active: number;
+  /** The memory that they count against `limits.objectBytes`. */
+  readonly bytes: number;
 }

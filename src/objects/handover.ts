@@ -1,8 +1,9 @@
 import { messageOf } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import type { Cluster } from "./cluster.ts";
+import type { HandedRecords } from "./handed-states.ts";
 import { HAND, type Question } from "./messages.ts";
-import type { HandedRecords, ObjectTable } from "./object-table.ts";
+import type { ObjectTable } from "./object-table.ts";
 import type { Ownership } from "./ownership.ts";
 import type { Placement } from "./placement.ts";
 import { ownCopy } from "./record.ts";
@@ -11,6 +12,9 @@ import type { ObjectRecord, ObjectStore } from "./store.ts";
 import type { AnyDefinition } from "./types.ts";
 
 const LOST = "Objects in memory may not have reached the next node. If not, they begin anew.";
+
+const NO_ROOM =
+  "States of objects without a store were handed to this node, but exceed its limits.objectBytes. These objects begin anew.";
 
 interface HandoverOptions {
   readonly cluster: Cluster;
@@ -55,7 +59,7 @@ export class Handover {
 
   /** With the states comes the shard: else whoever gets that would begin anew. */
   take(shard: number, records: HandedRecords): void {
-    const { onTaken, ownership, settings, table } = this.#options;
+    const { cluster, onTaken, ownership, settings, table } = this.#options;
     const tell = (isOwned: boolean): void => {
       if (!isOwned) {
         void this.#passOn(shard, records);
@@ -64,11 +68,17 @@ export class Handover {
       // Another node has changed them in their store meanwhile: the next call reads them anew.
       if (settings.store !== undefined) table.reload(shard);
       onTaken(shard);
+      let dropped = 0;
       for (const [text, record] of records) {
+        if (!cluster.memory.fitsStoreless("handover", record.state.length)) {
+          dropped += 1;
+          continue;
+        }
         const id = { type: settings.type, key: keyOfText(text), shard };
         table.take(id, ownCopy(record));
         if (record.alarmMs !== undefined) table.wake(id);
       }
+      if (dropped > 0) cluster.logger.warn({ object: settings.type, objects: dropped }, NO_ROOM);
     };
     if (!ownership.want(shard, { isAwaited: () => true, tell })) tell(false);
   }

@@ -2,6 +2,7 @@ import { inEmptyContext } from "../kernel/user-code.ts";
 import type { Value } from "../kernel/value.ts";
 import { type Answers, findAnswer, type RememberedCall, withAnswer } from "./answers.ts";
 import { applySchema, type LoadedState } from "./load-state.ts";
+import type { MemoryAccount } from "./memory-account.ts";
 import { encodeState, isSameState, packState, unpackState } from "./record.ts";
 import type { Saver } from "./saver.ts";
 import { Snapshot } from "./snapshot.ts";
@@ -34,10 +35,13 @@ export class ObjectState {
   readonly isNew: boolean;
   readonly #host: StateHost;
   readonly #saver: Saver;
+  readonly #account: MemoryAccount;
   /** The running call's copy. */
   #value: unknown = NOT_DECODED;
   /** As of the last commit. */
   #committed: Snapshot;
+  /** Its size, while it is not a view of the latest record. */
+  #extraBytes: number;
   #answers: Answers;
   #isUnsaved: boolean;
   #schemaError: Error | undefined;
@@ -46,16 +50,19 @@ export class ObjectState {
   #savedForRead: ObjectRecord | undefined;
   #isForgotten = false;
 
-  constructor(host: StateHost, saver: Saver, loaded: LoadedState) {
+  constructor(host: StateHost, saver: Saver, account: MemoryAccount, loaded: LoadedState) {
     const { answers, isUnsaved, schemaError, state } = loaded;
     this.isNew = saver.saved === undefined;
     this.#host = host;
     this.#saver = saver;
     this.#committed = new Snapshot(state);
+    this.#account = account;
+    this.#extraBytes = this.isNew || state.buffer !== saver.saved?.state.buffer ? state.length : 0;
     this.#answers = answers;
     this.#isUnsaved = isUnsaved;
     this.#schemaError = schemaError;
     this.#shown = { record: saver.saved, snapshot: this.#committed, error: this.damage, isUnsaved };
+    this.#count();
   }
 
   get value(): unknown {
@@ -149,6 +156,7 @@ export class ObjectState {
   /** A save is through. Releases the record before it. */
   onSaved(): void {
     if (this.#shown?.record !== this.#saver.saved) this.#shown = undefined;
+    this.#count();
   }
 
   /** As `keep`, for a read or a failed call: `tidy` may take it back. */
@@ -186,10 +194,24 @@ export class ObjectState {
       (changed ?? this.#committed).bytes,
       withAnswer(this.#answers, answer, cluster.answerBytes),
     );
+    // Saving the state as it is cannot fail.
+    if (changed !== undefined || answer !== undefined) this.#account.checkGrowth(bytes.length - this.#bytes);
+    this.#extraBytes = 0;
     if (changed === undefined) this.#committed.bytes = state;
     else this.#committed = new Snapshot(state);
     this.#answers = answers;
     this.#isUnsaved = false;
     this.#saver.change({ version: definition.version ?? 1, alarmMs, state: bytes });
+    this.#count();
+  }
+
+  get #bytes(): number {
+    return (this.#saver.latest?.state.length ?? 0) + this.#extraBytes;
+  }
+
+  #count(): void {
+    const { isSaved, saved } = this.#saver;
+    // Besides the latest record there are the saved one, and the one on its way to the store.
+    this.#account.resize(this.#bytes, isSaved ? 0 : (saved?.state.length ?? 0) + this.#bytes);
   }
 }

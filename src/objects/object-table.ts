@@ -9,9 +9,12 @@ import { AlarmStarts } from "./alarm-starts.ts";
 import { ArrivedCall } from "./arrived-call.ts";
 import { STORE_MS } from "./ask-store.ts";
 import { FailedStarts } from "./failed-starts.ts";
+import { type HandedRecords, HandedStates } from "./handed-states.ts";
 import type { FailingObject } from "./host-report.ts";
-import { checkReturned, loadState, type RunHook } from "./load-state.ts";
+import { checkReturned, type LoadedState, loadState, type RunHook } from "./load-state.ts";
+import { LoadWindow } from "./load-window.ts";
 import { Loader } from "./loader.ts";
+import { OBJECT_BYTES } from "./memory-account.ts";
 import { type Answer, FULL, type Link, NOT_MINE, NOT_STARTED } from "./messages.ts";
 import { ownCopy } from "./record.ts";
 import { hasRoom } from "./room.ts";
@@ -26,17 +29,8 @@ const SWEEPS = 32;
 
 const NOT_MERGED = "merge of an object failed. The object keeps its own state, and the other one is dropped.";
 
-interface Handed {
-  /** Several after a network split, if they can be merged. */
-  readonly records: readonly ObjectRecord[];
-  readonly atMs: number;
-}
-
 /** An object that runs or is being started. */
 export type Slot = Activation | Starting;
-
-/** States that are in no store, by the texts of their keys. */
-export type HandedRecords = readonly (readonly [string, ObjectRecord])[];
 
 export interface ObjectTableHost extends ActivationHost<Activation> {
   ownsShard(shard: number): boolean;
@@ -54,10 +48,10 @@ export class ObjectTable {
   readonly #shards: (Map<string, Slot> | undefined)[] = new Array(SHARDS).fill(undefined);
   readonly #failures: FailedStarts;
   readonly #alarmStarts: AlarmStarts;
-  /** By shard and key, what a node that left gave to this one, until somebody calls. Without a store only. */
-  readonly #handed = new Map<number, Map<string, Handed>>();
+  readonly #handed: HandedStates;
   /** Undefined: there is no store. */
   readonly #loader: Loader | undefined;
+  readonly #loads: LoadWindow;
   #size = 0;
   #active = 0;
   #cancelSweep: Cancel | undefined;
@@ -68,8 +62,11 @@ export class ObjectTable {
     this.#failures = new FailedStarts(host.cluster.clock);
     this.#alarmStarts = new AlarmStarts(host.cluster, {
       mayStart: (shard) => host.ownsShard(shard) && host.accepts(shard, []),
+      has: (id) => this.slotOf(id) !== undefined,
       bring: (id, errand) => this.bring(id, errand),
     });
+    this.#handed = new HandedStates(host.cluster.memory);
+    this.#loads = new LoadWindow(host.cluster.memory.share("loads"));
     this.#loader = host.store && new Loader(host.cluster, host.store);
   }
 
@@ -132,10 +129,8 @@ export class ObjectTable {
       this.#merge(found, record);
       return;
     }
-    const handed = this.#handed.get(id.shard) ?? new Map<string, Handed>();
-    const before = (this.#host.definition.merge && handed.get(text)?.records) ?? [];
-    handed.set(text, { records: [...before, record], atMs: this.#host.cluster.clock.now().monotonicMs });
-    this.#handed.set(id.shard, handed);
+    const before = this.#host.definition.merge === undefined ? [] : this.#handed.get(id.shard, text);
+    this.#handed.set(id.shard, text, [...before, record], this.#host.cluster.clock.now().monotonicMs);
     this.#sweepLater();
   }
 
@@ -186,8 +181,12 @@ export class ObjectTable {
         turn.refuse([NOT_MINE, id.shard]);
       else if (turn.isAwaited() && !this.#host.isWithdrawn(id.shard)) this.bring(id, errandOf(turn));
     }
-    // It ended by its own wish, or because its last save came too late: the alarm is still to ring.
-    if (activation.hasOnAlarm && isNear(this.#host.cluster.clock, kept?.alarmMs)) this.wake(id);
+    // It was evicted, ended by its own wish, or its last save came too late: the alarm is still to ring.
+    this.#alarmStarts.cancelTimer(id);
+    const alarmMs = activation.hasOnAlarm ? kept?.alarmMs : undefined;
+    if (alarmMs === undefined || !isNear(this.#host.cluster.clock, alarmMs)) return;
+    if (why === "idle" && !this.#host.isClosing(id.shard)) this.#alarmStarts.startBefore(id, alarmMs);
+    else this.wake(id);
   }
 
   /** As `end`, also for an object that is being started. */
@@ -221,10 +220,9 @@ export class ObjectTable {
     // An object that was being started may be running after the first round.
     while (this.#shards[shard] !== undefined)
       await Promise.all(this.slotsOf(shard).map((slot) => this.stop(slot, why, 0)));
-    const handed = this.#handed.get(shard) ?? [];
-    this.#handed.delete(shard);
-    if (this.#host.store !== undefined) return [];
-    return [...handed].flatMap(([text, { records }]) => records.map((record) => [text, record] as const));
+    this.#alarmStarts.cancelTimers(shard);
+    const handed = this.#handed.takeShard(shard);
+    return this.#host.store === undefined ? handed : [];
   }
 
   /** @returns whether it was there */
@@ -242,6 +240,7 @@ export class ObjectTable {
   /** Ends all of a shard, so that the next call of each begins with what its store has. */
   reload(shard: number): void {
     for (const activation of this.#in(shard)) void this.end(activation, "moved");
+    for (const id of this.#alarmStarts.cancelTimers(shard)) this.wake(id);
   }
 
   /** Tells the calls that run in a shard to stop. */
@@ -305,8 +304,12 @@ export class ObjectTable {
       const token = this.#host.tokenOf(id.shard);
       const claimed = await this.#claim(id, text, token, starting);
       const isWanted = (): boolean => this.#shards[id.shard]?.get(text) === starting;
-      const loaded = claimed && isWanted() && (await this.#load(starting, claimed.record));
-      if (claimed === undefined || !loaded || !isWanted()) refusal = [NOT_MINE, id.shard];
+      const loaded =
+        claimed && claimed !== "full" && isWanted() && (await this.#load(starting, claimed.record));
+      if (claimed === "full" || (claimed && loaded && !this.#fits(claimed, loaded))) {
+        refusal = this.#host.cluster.memory.refusal;
+        this.#host.cluster.counts.refusedStarts += 1;
+      } else if (claimed === undefined || !loaded || !isWanted()) refusal = [NOT_MINE, id.shard];
       else {
         included.push(claimed.record);
         activation = new Activation(this.#host, id, token, claimed, loaded);
@@ -346,7 +349,7 @@ export class ObjectTable {
       this.#host.cluster.counts.starts += 1;
       // Kept until here, for a start may fail. Another may have come meanwhile.
       this.#mergeHanded(activation, text, included);
-      this.#handed.get(id.shard)?.delete(text);
+      this.#handed.delete(id.shard, text);
     }
     for (const errand of starting.turns.splice(0)) {
       if (activation !== undefined) errand.perform(activation);
@@ -356,20 +359,27 @@ export class ObjectTable {
 
   /** Queues a merge for each handed state that is not yet `included`. @returns whether there was one */
   #mergeHanded(activation: Activation, text: string, included: (ObjectRecord | undefined)[]): boolean {
-    const handed = this.#handed.get(activation.id.shard)?.get(text)?.records ?? [];
+    const handed = this.#handed.get(activation.id.shard, text);
     const others = handed.filter((record) => !included.includes(record));
     for (const record of others) this.#merge(activation, record);
     included.push(...others);
     return others.length > 0;
   }
 
-  #load(starting: Starting, record: ObjectRecord | undefined): ReturnType<typeof loadState> {
+  async #load(starting: Starting, record: ObjectRecord | undefined): Promise<LoadedState> {
     const { cluster, definition } = this.#host;
     const run: RunHook = (name, hook) => {
       starting.enter(name);
       return cluster.callbacks.run({ describe: () => callbackName(starting.id, name) }, hook);
     };
-    return loadState(definition, starting.id.key, record, run);
+    // `upgrade` may take long.
+    const bytes = record?.state.length ?? 0;
+    cluster.memory.add(bytes);
+    try {
+      return await loadState(definition, starting.id.key, record, run);
+    } finally {
+      cluster.memory.add(-bytes);
+    }
   }
 
   /** Undefined: the object is another node's by now, or nobody waits for it any more. */
@@ -378,22 +388,46 @@ export class ObjectTable {
     text: string,
     token: bigint | undefined,
     starting: Starting,
-  ): Promise<Claimed | undefined> {
-    if (this.#loader !== undefined) {
+  ): Promise<Claimed | "full" | undefined> {
+    if (this.#loader === undefined) {
+      // Where a call has waited for the shard, the state that comes with the shard is right behind it.
+      await Promise.resolve();
+      this.#alarmStarts.loaded(text);
+      return { turn: 0n, record: this.#handed.get(id.shard, text)[0] };
+    }
+    const { memory } = this.#host.cluster;
+    const entering = this.#loads.enter();
+    if (entering !== undefined) await entering;
+    let isInWindow = true;
+    // Also after a failed try: keys that the store cannot load must not block the others.
+    const leave = (bytes?: number): void => {
+      if (isInWindow) this.#loads.leave(bytes);
+      isInWindow = false;
+      this.#alarmStarts.loaded(text);
+    };
+    try {
+      if (memory.isFull && !(await memory.untilRoom())) return "full";
       const claimed = await this.#loader.load(id, token, {
         isAwaited: () => starting.turns.some((errand) => errand.isAwaited()),
         onFailed: (error) => {
           starting.failure = error;
           this.#failures.failed(text, error, false);
+          leave();
         },
       });
+      leave(claimed && (claimed.record?.state.length ?? 0));
       return claimed?.record === undefined
         ? claimed
         : { turn: claimed.turn, record: ownCopy(claimed.record) };
+    } finally {
+      if (isInWindow) leave();
     }
-    // Where a call has waited for the shard, the state that comes with the shard is right behind it.
-    await Promise.resolve();
-    return { turn: 0n, record: this.#handed.get(id.shard)?.get(text)?.records[0] };
+  }
+
+  /** An object without a store that was handed over is counted already, and is never refused. */
+  #fits(claimed: Claimed, loaded: LoadedState): boolean {
+    if (this.#host.store !== undefined || claimed.record !== undefined) return true;
+    return this.#host.cluster.memory.fitsStoreless("storelessStart", OBJECT_BYTES + loaded.state.length);
   }
 
   #sweepLater(): void {
@@ -403,7 +437,7 @@ export class ObjectTable {
     this.#cancelSweep = this.#host.cluster.clock.after(Math.max(10, everyMs), () => {
       this.#cancelSweep = undefined;
       this.#sweep(idleMs);
-      if (this.#size > 0 || this.#handed.size > 0) this.#sweepLater();
+      if (this.#size > 0 || !this.#handed.isEmpty) this.#sweepLater();
     });
   }
 
@@ -418,11 +452,7 @@ export class ObjectTable {
           void this.end(activation, "idle");
       }
     this.#swept = (this.#swept + 1) % SWEEPS;
-    for (const [shard, handed] of this.#handed) {
-      if (this.#host.isClosing(shard)) continue;
-      for (const [text, { atMs }] of handed) if (atMs <= beforeMs) handed.delete(text);
-      if (handed.size === 0) this.#handed.delete(shard);
-    }
+    this.#handed.expire(beforeMs, (shard) => this.#host.isClosing(shard));
   }
 }
 

@@ -170,6 +170,7 @@ export class Objects {
       types: hosts.length,
       shards: hosts.reduce((sum, { owned }) => sum + owned.length, 0),
       active: hosts.reduce((sum, { table }) => sum + table.active, 0),
+      bytes: this.#cluster.memory.used,
       ...this.#cluster.counts,
     };
   }

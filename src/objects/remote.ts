@@ -233,6 +233,7 @@ export class ObjectCall implements RoutedCall {
 
 const FULL_OF: Readonly<Record<string, string>> = {
   mailbox: "Too many calls wait for the object or its owner",
+  objectBytes: "Objects take too much memory on their node, and none can be evicted",
   maxObjects: "Too many objects are active on their node",
 };
 

@@ -2,8 +2,9 @@ import { LONGEST_MS, pause } from "../kernel/clock.ts";
 import { doubled } from "../kernel/random.ts";
 import { FINISH_MS } from "./activation.ts";
 import type { Cluster } from "./cluster.ts";
+import type { HandedRecords } from "./handed-states.ts";
 import type { Link } from "./messages.ts";
-import type { HandedRecords, ObjectTable, Slot } from "./object-table.ts";
+import type { ObjectTable, Slot } from "./object-table.ts";
 import type { StopReason } from "./types.ts";
 
 /** How long a whole shard pauses for its running calls. It grows with each try, so that overlapping calls cannot keep it for ever. */

@@ -43,9 +43,9 @@ export const OBJECTS: readonly Mutant[] = [
     "an answer leaves before the state is saved",
     [KEPT],
     600,
-    "activation.ts",
-    "    this.saver.whenSaved(\n      () => turn.answer(answer),",
-    "    turn.answer(answer);\n    this.saver.whenSaved(\n      () => undefined,",
+    "after-save.ts",
+    "  if (saver.isSaved) {",
+    "  if (saver !== undefined) {",
   ),
   planted(
     "a save that is repeated counts as the first try",
@@ -157,7 +157,7 @@ export const OBJECTS: readonly Mutant[] = [
     600,
     "object-table.ts",
     "    this.refuseQueued(shard);\n",
-    "    this.refuseQueued(shard);\n    this.#handed.delete(shard);\n",
+    "    this.refuseQueued(shard);\n    this.#handed.takeShard(shard);\n",
   ),
   planted(
     "a strict node goes on when its lease is over",
@@ -196,8 +196,8 @@ export const OBJECTS: readonly Mutant[] = [
     [ON_TIME, RINGS],
     1_200,
     "object-table.ts",
-    "if (activation.hasOnAlarm && isNear(",
-    "if (!activation.hasOnAlarm && isNear(",
+    "const alarmMs = activation.hasOnAlarm ?",
+    "const alarmMs = !activation.hasOnAlarm ?",
   ),
   planted(
     "an alarm in line rings in place of the next one",

@@ -20,7 +20,14 @@ test("stats tell what a node hosts, and what became of its objects", async () =>
   const shells = new Shells("object stats");
   const [a] = await shells.startAll("a");
   const nothing = { types: 0, shards: 0, active: 0, starts: 0, ends: 0, saves: 0 };
-  expect(a.stats().objects).toEqual({ ...nothing, failedSaves: 0, sentOn: 0, refusedStarts: 0 });
+  expect(a.stats().objects).toEqual({
+    ...nothing,
+    failedSaves: 0,
+    sentOn: 0,
+    refusedStarts: 0,
+    evictions: 0,
+    bytes: 0,
+  });
   const kept = memoryObjects();
   let failures = 2;
   const store: ObjectStore = {
@@ -35,7 +42,13 @@ test("stats tell what a node hosts, and what became of its objects", async () =>
   a.host(Counter, { store, maxObjects: 2 });
   for (const key of ["one", "two"]) await shells.until(a.object(Counter, key).add(1));
   const here = { types: 1, shards: 2, active: 2, starts: 2, ends: 0, saves: 2, failedSaves: 2 };
-  expect(a.stats().objects).toEqual({ ...here, sentOn: 0, refusedStarts: 0 });
+  expect(a.stats().objects).toEqual({
+    ...here,
+    sentOn: 0,
+    refusedStarts: 0,
+    evictions: 0,
+    bytes: expect.any(Number),
+  });
   await expect(shells.until(a.object(Counter, "three").add(1))).rejects.toThrow("maxObjects");
   expect(a.stats().objects).toMatchObject({ active: 2, refusedStarts: 1 });
   await shells.run(25_000);

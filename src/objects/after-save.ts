@@ -1,0 +1,63 @@
+import { runCaught } from "../kernel/user-code.ts";
+import type { Value } from "../kernel/value.ts";
+import type { MemoryAccount } from "./memory-account.ts";
+import type { Saver } from "./saver.ts";
+import type { Snapshot } from "./snapshot.ts";
+import type { Turn } from "./turn.ts";
+
+/** The memory of one waiting answer or effect, without the answer's bytes or the effect's state. */
+const WAITING_BYTES = 256;
+
+const THREW = "What an object does after a save (self.after) threw an error.";
+/** An arrow function without parameters. Unlike other functions of length 0, it has no way to see an argument. */
+const IGNORES_ARGUMENTS = /^(?:async\s*)?\(\s*\)\s*=>/;
+
+type Effect = (state: never) => unknown;
+
+interface Owner {
+  readonly saver: Saver;
+  readonly account: MemoryAccount;
+  runBeside(name: string, callback: () => unknown): unknown;
+  warn(message: string, error: unknown): void;
+}
+
+/** Answers the turn when all changes until now are saved. */
+export function answerWhenSaved({ account, saver }: Owner, turn: Turn, answer: Value): void {
+  if (saver.isSaved) {
+    turn.answer(answer);
+    return;
+  }
+  // Even a short answer is a view of a buffer that also holds the encoded state.
+  const kept = answer.kept();
+  const bytes = WAITING_BYTES + kept.bytes.length;
+  account.addBacklog(bytes);
+  saver.whenSaved(
+    () => {
+      account.addBacklog(-bytes);
+      turn.answer(kept);
+    },
+    (outcome) => turn.lose(outcome),
+  );
+}
+
+/** Runs the effects of `self.after` when all changes until now are saved. */
+export function runWhenSaved(owner: Owner, effects: readonly Effect[], snapshot: Snapshot): void {
+  const state = effects.every(ignoresState) ? undefined : snapshot;
+  const bytes = owner.saver.isSaved ? 0 : WAITING_BYTES * effects.length + (state?.bytes.length ?? 0);
+  owner.account.addBacklog(bytes);
+  owner.saver.whenSaved(
+    () => {
+      owner.account.addBacklog(-bytes);
+      for (const effect of effects)
+        runCaught(
+          () => owner.runBeside("after", () => effect(state?.readOnly() as never)),
+          (error) => owner.warn(THREW, error),
+        );
+    },
+    () => undefined,
+  );
+}
+
+function ignoresState(effect: Effect): boolean {
+  return effect.length === 0 && IGNORES_ARGUMENTS.test(Function.prototype.toString.call(effect));
+}

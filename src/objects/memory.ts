@@ -1,0 +1,185 @@
+import { ByteBudget } from "../kernel/byte-budget.ts";
+import type { Cancel, Clock } from "../kernel/clock.ts";
+import { LimitExceededError } from "../kernel/errors.ts";
+import type { ObjectCounts } from "./counts.ts";
+import { type Answer, FULL } from "./messages.ts";
+
+/** Parts of `limits.objectBytes`. */
+const SHARE = {
+  /** Above this, idle objects are evicted. The rest is for objects that start while those stop. */
+  evict: 7 / 8,
+  /** Objects without a store cannot be evicted. New ones are refused first, so that existing ones can still grow. */
+  storelessStart: 3 / 4,
+  storelessGrowth: 7 / 8,
+  /** A state that another node hands over has no other place. This fits the states of two full nodes. */
+  handover: 3 / 2,
+  /** Answers and effects that wait for the saves of one object. */
+  backlog: 1 / 16,
+  /** States of one type that are being loaded. */
+  loads: 1 / 4,
+} as const;
+
+/** Each eviction runs an `onStop`, so one turn of the event loop looks at only this many objects. */
+const PER_PASS = 128;
+/** When a pass has found nothing to evict, the next one comes after this long. */
+const RETRY_MS = 50;
+/** Starts wait for room until the node has been full for this long. From then on they are refused. */
+const FULL_MS = 1_000;
+
+/** An object with a store, in the list from the least to the most recently used. */
+export interface Evictable {
+  older: Evictable | undefined;
+  newer: Evictable | undefined;
+  /** Begins to stop the object, if nothing would be lost. @returns whether it has */
+  evict(): boolean;
+}
+
+/** Counts the memory of all objects of a node against `limits.objectBytes`, and makes room by evicting idle ones. */
+export class ObjectMemory {
+  readonly #budget: ByteBudget;
+  readonly #clock: Clock;
+  readonly #counts: ObjectCounts;
+  /** The parts of the used bytes that are in no store, that a save will release, and that belong to evicted objects still stopping. */
+  storelessBytes = 0;
+  unsavedBytes = 0;
+  evictedBytes = 0;
+  #oldest: Evictable | undefined;
+  #newest: Evictable | undefined;
+  #starts: ((hasRoom: boolean) => void)[] = [];
+  readonly #paused = new Set<() => void>();
+  /** Runs from the first start that had to wait until there is room again. */
+  #cancelPatience: Cancel | undefined;
+  #refusesStarts = false;
+  #isPassDue = false;
+  #cancelRetry: Cancel | undefined;
+
+  constructor(allowed: number, clock: Clock, counts: ObjectCounts) {
+    this.#budget = new ByteBudget("objectBytes", allowed);
+    this.#clock = clock;
+    this.#counts = counts;
+  }
+
+  get used(): number {
+    return this.#budget.used;
+  }
+
+  get isFull(): boolean {
+    return !this.#budget.hasRoom(0);
+  }
+
+  /** Calls that could add to the unsaved changes have to wait until saves have released memory. */
+  get pausesCalls(): boolean {
+    return this.unsavedBytes > 0 && this.isFull;
+  }
+
+  get refusal(): Answer {
+    return [FULL, this.#budget.limit, this.#budget.allowed];
+  }
+
+  share(use: keyof typeof SHARE): number {
+    return this.#budget.allowed * SHARE[use];
+  }
+
+  fitsStoreless(use: "storelessStart" | "storelessGrowth" | "handover", bytes: number): boolean {
+    return this.storelessBytes + bytes <= this.share(use);
+  }
+
+  /** @throws LimitExceededError */
+  checkGrowth(bytes: number): void {
+    if (this.fitsStoreless("storelessGrowth", bytes)) return;
+    const what = "The state cannot grow, because objects without a store take too much memory on this node";
+    throw new LimitExceededError(this.#budget.limit, this.#budget.allowed, what);
+  }
+
+  /** @param bytes negative to release them */
+  add(bytes: number): void {
+    this.#budget.take(bytes);
+    if (this.#mustEvict || this.#cancelPatience !== undefined || this.#paused.size > 0) this.#passSoon();
+  }
+
+  /** For the start of an object with a store, while the node is full. False: it has to be refused. */
+  untilRoom(): Promise<boolean> {
+    if (this.#refusesStarts) return Promise.resolve(false);
+    this.#cancelPatience ??= this.#clock.after(FULL_MS, () => {
+      this.#refusesStarts = true;
+      this.#tellStarts(!this.isFull);
+    });
+    return new Promise((resolve) => this.#starts.push(resolve));
+  }
+
+  /** Calls `resume` once, when `pausesCalls` is over. */
+  pause(resume: () => void): void {
+    this.#paused.add(resume);
+  }
+
+  unpause(resume: () => void): void {
+    this.#paused.delete(resume);
+  }
+
+  markUsed(entry: Evictable): void {
+    if (this.#newest === entry) return;
+    this.unlist(entry);
+    entry.older = this.#newest;
+    if (this.#newest === undefined) this.#oldest = entry;
+    else this.#newest.newer = entry;
+    this.#newest = entry;
+  }
+
+  unlist(entry: Evictable): void {
+    const { newer, older } = entry;
+    if (older !== undefined) older.newer = newer;
+    else if (this.#oldest === entry) this.#oldest = newer;
+    if (newer !== undefined) newer.older = older;
+    else if (this.#newest === entry) this.#newest = older;
+    entry.older = undefined;
+    entry.newer = undefined;
+  }
+
+  get #mustEvict(): boolean {
+    return this.#budget.used - this.evictedBytes > this.share("evict") && this.#oldest !== undefined;
+  }
+
+  #passSoon(): void {
+    if (this.#isPassDue) return;
+    this.#isPassDue = true;
+    this.#clock.endOfTurn(() => {
+      this.#isPassDue = false;
+      this.#pass();
+    });
+  }
+
+  #pass(): void {
+    this.#evict();
+    // An object that is paused again goes to the end of the set, but then the loop is over.
+    for (const resume of this.#paused) {
+      if (this.pausesCalls) break;
+      this.#paused.delete(resume);
+      resume();
+    }
+    if (this.isFull) return;
+    this.#cancelPatience?.();
+    this.#cancelPatience = undefined;
+    this.#refusesStarts = false;
+    this.#tellStarts(true);
+  }
+
+  #evict(): void {
+    const last = this.#newest;
+    for (let looked = 0; looked < PER_PASS && this.#mustEvict; looked += 1) {
+      const entry = this.#oldest as Evictable;
+      if (entry.evict()) this.#counts.evictions += 1;
+      // It is busy, which counts as a use.
+      else this.markUsed(entry);
+      if (entry === last) break;
+    }
+    if (!this.#mustEvict) return;
+    this.#cancelRetry ??= this.#clock.after(RETRY_MS, () => {
+      this.#cancelRetry = undefined;
+      this.#pass();
+    });
+  }
+
+  #tellStarts(hasRoom: boolean): void {
+    for (const tell of this.#starts.splice(0)) tell(hasRoom);
+  }
+}

@@ -4,6 +4,15 @@ export const WAITING_CLAIMS = 100_000;
 /** How long a question between nodes waits for its answer before it is asked again. */
 export const RETRY_MS = 300;
 
+/** Unanswered commands that are sent again in one tick, in bytes. Those that have waited longest go first. */
+export const RESENT_BYTES = 128 * 1024;
+
+/**
+ * What a command of another node counts against `limits.inboundBytes`, besides its name and metadata. It takes a quarter of that:
+ * mailboxes may be full at the same time.
+ */
+export const SERVED_BYTES = 4_096;
+
 /** Answers kept to requests of other nodes, in case they did not arrive and the request comes again. */
 export const ANSWERS_KEPT = 4_096;
 

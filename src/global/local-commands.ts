@@ -63,6 +63,13 @@ class Pending {
   ) {}
 }
 
+/** What is wrong, by the limit that the owner names. */
+const FULL: ReadonlyMap<string, string> = new Map([
+  ["namesPerNode", "The node of this process has too many names"],
+  ["tableBytes", "Names and group members take too much memory on the node of this process"],
+  ["inboundBytes", "Too many name operations are waiting on the node of this process"],
+]);
+
 /** A name may be handed from owner to owner under a command that follows it: so often it is followed. */
 const MAX_TRIES = 16;
 
@@ -266,9 +273,7 @@ export class LocalCommands {
         return;
       case "limit": {
         const what =
-          outcome.limit === "namesPerNode"
-            ? "The node of this process has too many names"
-            : `Too many operations are waiting for the name ${quote(command.name)}`;
+          FULL.get(outcome.limit) ?? `Too many operations are waiting for the name ${quote(command.name)}`;
         this.#answer(request, {
           kind: "error",
           error: new LimitExceededError(outcome.limit, outcome.allowed, what),

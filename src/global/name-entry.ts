@@ -1,9 +1,11 @@
+import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { invariant } from "../kernel/errors.ts";
 import { flattened } from "../kernel/flattened.ts";
 import { hashNumber } from "../kernel/hash.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { packStamp, type Stamp, unpackStamp } from "../kernel/hlc.ts";
 import { compareText, makePid, type NodeId, type Pid } from "../kernel/ids.ts";
+import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { ownCopy } from "../kernel/text.ts";
 import { showMeta, type Value } from "../kernel/value.ts";
 import type { Contender, Registration } from "../resolve/types.ts";
@@ -151,6 +153,14 @@ export function entryFrom(owner: NodeId, sequence: number, put: NamePut): NameEn
   });
 }
 
+/** An entry with its rows in the tables. */
+const ENTRY_BYTES = 176;
+
+/** What an entry counts against `limits.tableBytes`. */
+export function memoryOfName(name: string, meta: Value): number {
+  return ENTRY_BYTES + 2 * name.length + memoryOfMeta(meta);
+}
+
 /** A registration without its content. */
 export interface EntryRef {
   readonly owner: NodeId;
@@ -208,9 +218,14 @@ export interface HolderChange {
 /** All entries of one owner, by process; under 0, those that are over. Most processes have one, which needs no list. */
 export class OwnEntries {
   readonly #bySerial = new HashTable<number, NameEntry | Several>();
+  readonly #budget: ByteBudget;
   size = 0;
   /** The same on two nodes that know the same: which operation last wrote each entry. */
   digest = 0;
+
+  constructor(budget: ByteBudget) {
+    this.#budget = budget;
+  }
 
   of(serial: number): readonly NameEntry[] {
     const entries = this.#bySerial.get(serial);
@@ -229,6 +244,7 @@ export class OwnEntries {
     if (entries === undefined) this.#bySerial.set(entry.serial, entry);
     else if (entries instanceof Several) entries.add(entry);
     else this.#bySerial.set(entry.serial, new Several([entries, entry]));
+    this.#budget.take(memoryOfName(entry.name, entry.meta));
     this.size += 1;
     this.digest = (this.digest + hashNumber(entry.sequence)) >>> 0;
   }
@@ -238,6 +254,7 @@ export class OwnEntries {
     if (entries === entry) this.#bySerial.delete(entry.serial);
     if (entries instanceof Several && entries.remove(entry) === 1)
       for (const only of entries.list()) this.#bySerial.set(entry.serial, only);
+    this.#budget.release(memoryOfName(entry.name, entry.meta));
     this.size -= 1;
     this.digest = (this.digest - hashNumber(entry.sequence)) >>> 0;
   }

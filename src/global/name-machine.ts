@@ -1,3 +1,4 @@
+import type { ByteBudget } from "../kernel/byte-budget.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { showMeta } from "../kernel/value.ts";
@@ -14,7 +15,7 @@ import { LocalCommands, type NameCommand } from "./local-commands.ts";
 import type { NameMessage } from "./messages.ts";
 import { type HolderChange, sameRegistration, toRegistration } from "./name-entry.ts";
 import type { NameEnd, NameOperation, NamePut, SettledClash } from "./name-ops.ts";
-import { NameTable } from "./name-table.ts";
+import { NameTable, type NameTablePort } from "./name-table.ts";
 import { OwnVerdicts } from "./own-verdicts.ts";
 import { Owner } from "./owner.ts";
 import { RemoteCommands } from "./remote-commands.ts";
@@ -61,8 +62,9 @@ export class NameMachine {
   constructor(
     { node, log, limits, emit }: Pick<NameContext, "node" | "log" | "limits" | "emit">,
     namesHere: () => number,
+    budgets: { readonly tables: ByteBudget; readonly served: ByteBudget },
   ) {
-    this.#table = this.#makeTable(log);
+    this.#table = this.#makeTable(log, budgets.tables);
     const context: NameContext & { nowMs: number } = {
       ...{ node, log, limits, emit, counts: this.counts, nowMs: 0 },
       table: this.#table,
@@ -90,7 +92,7 @@ export class NameMachine {
         ),
       namesHere,
     );
-    this.#remoteCommands = new RemoteCommands(context, this.membership, this.#owner);
+    this.#remoteCommands = new RemoteCommands(context, this.membership, this.#owner, budgets.served);
     this.#participant = new ClashParticipant(context, this.#owner);
     this.#coordinator = new ClashCoordinator(context, this.#owner, () => this.#scopeResolver);
     this.#localCommands = new LocalCommands(context, this.#owner, this.#remoteCommands);
@@ -384,8 +386,8 @@ export class NameMachine {
     });
   }
 
-  #makeTable(log: NameContext["log"]): NameTable {
-    return new NameTable({
+  #makeTable(log: NameContext["log"], budget: ByteBudget): NameTable {
+    const port: NameTablePort = {
       holderChanged: this.#holderChanged,
       nameTouched: (name, isNew) => {
         // A lone holder supersedes nobody and clashes with nobody.
@@ -395,7 +397,8 @@ export class NameMachine {
         if (!isDue) this.#touched.push(name);
       },
       positionOf: (owner) => (log.follows(owner) ? log.positionOf(owner) : Number.POSITIVE_INFINITY),
-    });
+    };
+    return new NameTable(port, budget);
   }
 
   #tellClash({ name, settled }: NamePut): void {

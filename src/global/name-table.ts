@@ -1,3 +1,4 @@
+import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import type { Written } from "../replication/messages.ts";
@@ -26,7 +27,7 @@ import type {
 } from "./name-ops.ts";
 
 /** Called at once when an operation has been applied. */
-interface NameTablePort {
+export interface NameTablePort {
   /** Another registration holds the name here, or the same one was written again. */
   holderChanged(change: HolderChange): void;
   /** Anything about the name changed: contenders, what is superseded, who holds it. `isNew`: it had no entry, and now a holder. */
@@ -50,6 +51,7 @@ const RELEASED: NameEnd = { kind: "released" };
  * nodes that know the same agree, in whatever order they learnt it.
  */
 export class NameTable {
+  readonly budget: ByteBudget;
   readonly #port: NameTablePort;
   readonly #byName = new HashTable<string, NameEntry | readonly NameEntry[]>();
   readonly #owners = new Map<NodeId, OwnerTable>();
@@ -61,7 +63,8 @@ export class NameTable {
   #lookups: Lookups | undefined;
   #held = 0;
 
-  constructor(port: NameTablePort) {
+  constructor(port: NameTablePort, budget: ByteBudget) {
+    this.budget = budget;
     this.#port = port;
   }
 
@@ -264,7 +267,7 @@ export class NameTable {
   #table(owner: NodeId): OwnerTable {
     let table = this.#owners.get(owner);
     if (table === undefined) {
-      table = { owner, entries: new OwnEntries(), held: 0 };
+      table = { owner, entries: new OwnEntries(this.budget), held: 0 };
       this.#owners.set(owner, table);
     }
     return table;

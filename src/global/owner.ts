@@ -9,6 +9,7 @@ import { QUEUED_PER_NAME } from "./limits.ts";
 import type { Command, Outcome } from "./messages.ts";
 import { type EntryRef, type NameEntry, pidOf, toSuccessor } from "./name-entry.ts";
 import type { NameEnd, NamePut, SettledClash, Successor, Superseded, SupersededHow } from "./name-ops.ts";
+import { exceededLimit } from "./table-limits.ts";
 import type { Task, TaskQueue } from "./task.ts";
 import type { Notice } from "./types.ts";
 
@@ -125,15 +126,6 @@ export class Owner {
       this.#finish(task, { kind: "noSuchProcess" });
       return false;
     }
-    // Those that were begun with it may have been written since.
-    if (this.#isFullFor(command.name)) {
-      this.#finish(task, {
-        kind: "limit",
-        limit: "namesPerNode",
-        allowed: this.#context.limits.namesPerNode,
-      });
-      return false;
-    }
     const former = this.entry(command.name);
     if (command.kind === "transfer" && former === undefined) {
       // 1. The claim is under way. 2. The holder ends. 3. The claim is granted before word of that has come to the arbiter.
@@ -147,6 +139,8 @@ export class Owner {
           ? Value.undefined
           : command.meta;
     const takes = command.kind !== "register" || command.takeover;
+    // Those that were begun with it may have been written since.
+    if (this.#refuseIfFull(task, meta)) return false;
     const { table } = this.#context;
     const taken: readonly EntryRef[] = takes ? table.visible(command.name) : [];
     const ended = table.endedUnder(command.name);
@@ -254,6 +248,7 @@ export class Owner {
     if (!this.#context.node.isAlive(command.pid)) {
       this.#finish(task, { kind: "noSuchProcess" });
     } else if (entry !== undefined && entry.serial === serialOfPid(command.pid)) {
+      if (this.#refuseIfFull(task, command.meta)) return;
       if (task.resolver !== 0) this.#keepResolver(command.name, task.resolver);
       this.#reasked.set(command.name, (this.#reasked.get(command.name) ?? 0) + 1);
       this.#finish(
@@ -263,13 +258,7 @@ export class Owner {
       );
     } else if (entry !== undefined && !command.takeover) {
       this.#finish(task, { kind: "taken", holder: pidOf(entry) });
-    } else if (this.#isFullFor(command.name)) {
-      this.#finish(task, {
-        kind: "limit",
-        limit: "namesPerNode",
-        allowed: this.#context.limits.namesPerNode,
-      });
-    } else {
+    } else if (!this.#refuseIfFull(task, command.meta)) {
       this.#claim(task, command.name, command.pid, command.takeover, undefined);
     }
   }
@@ -283,7 +272,7 @@ export class Owner {
         kind: "conflict",
         position: this.#context.log.positionOf(this.#context.node.self),
       });
-    } else {
+    } else if (!this.#refuseIfFull(task, command.meta)) {
       this.#finish(task, { kind: "registered", id: entry.id, position: this.#rewrite(entry, command.meta) });
     }
   }
@@ -360,10 +349,11 @@ export class Owner {
     return id;
   }
 
-  /** Whether one more entry would be one too many. A name that has an entry here, live or over, takes no further one. */
-  #isFullFor(name: string): boolean {
-    const { limits, node, table } = this.#context;
-    return this.#namesHere() >= limits.namesPerNode && table.entryOf(node.self, name) === undefined;
+  /** Ends the task, and returns true, if there is no room for its name with this metadata. */
+  #refuseIfFull(task: Task, meta: Value): boolean {
+    const exceeded = exceededLimit(this.#context, this.#namesHere(), task.command.name, meta);
+    if (exceeded !== undefined) this.#finish(task, exceeded);
+    return exceeded !== undefined;
   }
 
   /** Other metadata, same registration. Equal metadata is no write at all. */

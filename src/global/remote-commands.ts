@@ -1,7 +1,9 @@
+import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { type NodeId, nodeOfPid } from "../kernel/ids.ts";
+import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import type { ArbiterMembership } from "./arbiter-membership.ts";
 import type { NameContext } from "./context.ts";
-import { ANSWERS_KEPT, DOWN_NODES_KEPT, RETRY_MS } from "./limits.ts";
+import { ANSWERS_KEPT, DOWN_NODES_KEPT, RESENT_BYTES, RETRY_MS, SERVED_BYTES } from "./limits.ts";
 import type { Command, Outcome, RequestMessage } from "./messages.ts";
 import type { Owner } from "./owner.ts";
 import type { Task } from "./task.ts";
@@ -17,6 +19,8 @@ interface Asked {
 /** Asked by another node. */
 interface Serving {
   readonly name: string;
+  /** What it counts against the budget while it runs. */
+  bytes: number;
   task: Task | undefined;
   outcome: Outcome | undefined;
   /** A registration that this request began, or asked for once more. */
@@ -37,6 +41,7 @@ export class RemoteCommands {
   readonly #context: NameContext;
   readonly #membership: ArbiterMembership;
   readonly #owner: Owner;
+  readonly #budget: ByteBudget;
   readonly #asked = new Map<number, Asked>();
   /** Given up, and not known to be withdrawn yet. */
   readonly #abandoned = new Map<number, { readonly to: NodeId; saidAtMs: number }>();
@@ -47,7 +52,9 @@ export class RemoteCommands {
   readonly #servedToDown = new Map<NodeId, Served>();
   #last = 0;
 
-  constructor(context: NameContext, membership: ArbiterMembership, owner: Owner) {
+  /** @param budget for the commands of other nodes that are under way here */
+  constructor(context: NameContext, membership: ArbiterMembership, owner: Owner, budget: ByteBudget) {
+    this.#budget = budget;
     this.#context = context;
     this.#membership = membership;
     this.#owner = owner;
@@ -129,6 +136,7 @@ export class RemoteCommands {
     if (served === undefined) return;
     this.#serving.delete(node);
     for (const serving of served.running.values()) {
+      this.#release(serving);
       if (serving.task !== undefined) this.#owner.cancel(serving.task);
     }
     const registered = [...served.answered].filter(([, serving]) => serving.registered !== undefined);
@@ -137,15 +145,30 @@ export class RemoteCommands {
   }
 
   tick(nowMs: number): void {
-    for (const [request, asked] of this.#asked) {
-      if (nowMs - asked.askedAtMs < RETRY_MS) continue;
-      asked.askedAtMs = nowMs;
-      this.#send(request, asked);
-    }
+    if (this.#asked.size > 0) this.#resend(nowMs);
     for (const [request, abandoned] of this.#abandoned) {
       if (nowMs - abandoned.saidAtMs < RETRY_MS) continue;
       abandoned.saidAtMs = nowMs;
       this.#context.send(abandoned.to, { kind: "requestAbandoned", scope: this.#context.log.scope, request });
+    }
+  }
+
+  /** A slow node must not get all that it has not answered once more each time: that would make it slower still. */
+  #resend(nowMs: number): void {
+    const due: [number, Asked][] = [];
+    let bytes = 0;
+    for (const each of this.#asked) {
+      if (nowMs - each[1].askedAtMs < RETRY_MS) continue;
+      due.push(each);
+      bytes += sizeOf(each[1].command);
+    }
+    if (bytes > RESENT_BYTES) due.sort(([, left], [, right]) => left.askedAtMs - right.askedAtMs);
+    let sent = 0;
+    for (const [request, asked] of due) {
+      if (sent >= RESENT_BYTES) return;
+      sent += sizeOf(asked.command);
+      asked.askedAtMs = nowMs;
+      this.#send(request, asked);
     }
   }
 
@@ -168,6 +191,7 @@ export class RemoteCommands {
     }
     const serving: Serving = {
       name: command.name,
+      bytes: 0,
       task: undefined,
       outcome: undefined,
       registered: undefined,
@@ -185,6 +209,15 @@ export class RemoteCommands {
       });
       return;
     }
+    const bytes =
+      SERVED_BYTES + 2 * command.name.length + ("meta" in command ? memoryOfMeta(command.meta) : 0);
+    if (!this.#budget.hasRoom(bytes)) {
+      const { allowed, limit } = this.#budget;
+      this.#finish(from, request, serving, { kind: "limit", limit, allowed });
+      return;
+    }
+    serving.bytes = bytes;
+    this.#budget.take(bytes);
     const task = this.#owner.execute(command, 0, (outcome) => {
       serving.task = undefined;
       // Not a transfer: it is done, and whom the name was taken from cannot be given it back.
@@ -227,7 +260,13 @@ export class RemoteCommands {
     const serving = served.running.get(request) ?? served.answered.get(request);
     if (serving === undefined) {
       // Abandoned before it arrived: remembered, so that a late copy is not carried out.
-      const never: Serving = { name: "", task: undefined, outcome: undefined, registered: undefined };
+      const never: Serving = {
+        name: "",
+        bytes: 0,
+        task: undefined,
+        outcome: undefined,
+        registered: undefined,
+      };
       this.#keepAnswer(from, request, never, { kind: "noSuchName" });
       return;
     }
@@ -244,6 +283,7 @@ export class RemoteCommands {
   #keepAnswer(from: NodeId, request: number, serving: Serving, outcome: Outcome): void {
     const { running, answered } = this.#servedFor(from);
     serving.outcome = outcome;
+    this.#release(serving);
     running.delete(request);
     answered.set(request, serving);
     if (answered.size <= ANSWERS_KEPT) return;
@@ -251,6 +291,11 @@ export class RemoteCommands {
       answered.delete(oldest);
       return;
     }
+  }
+
+  #release(serving: Serving): void {
+    this.#budget.release(serving.bytes);
+    serving.bytes = 0;
   }
 
   #servedFor(from: NodeId): Served {
@@ -261,6 +306,11 @@ export class RemoteCommands {
     }
     return served;
   }
+}
+
+/** On the wire, roughly. */
+function sizeOf(command: Command): number {
+  return 128 + command.name.length + ("meta" in command ? command.meta.bytes.length : 0);
 }
 
 function keepFew<T>(byNode: Map<NodeId, T>, node: NodeId, value: T): void {

@@ -1,7 +1,9 @@
+import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { flattened } from "../kernel/flattened.ts";
 import { hashNumber } from "../kernel/hash.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { makePid, type NodeId } from "../kernel/ids.ts";
+import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { showMeta, Value } from "../kernel/value.ts";
 import type { Group } from "./group.ts";
 import type { MemberPut } from "./group-ops.ts";
@@ -10,11 +12,16 @@ import type { Member } from "./types.ts";
 /** Up to this many entries of a process stand in a plain array: a scan of so few is as fast as a Map, and a Map takes 200 bytes empty. */
 const FEW = 8;
 
+/** What an entry with its row in the table counts against `limits.tableBytes`, without metadata. */
+export const MEMBER_BYTES = 128;
+
 /** What members that join one after another mostly have in common. They share one of these. */
-interface Terms {
+export interface Terms {
   readonly owner: Owner;
   readonly meta: Value;
   readonly joins: number;
+  /** Entries in the table that have these terms. Their metadata is counted once. */
+  entries: number;
 }
 
 /**
@@ -32,7 +39,7 @@ export class Entry {
     readonly serial: number,
     /** The number of the owner's operation that last wrote it. */
     readonly sequence: number,
-    private readonly terms: Terms,
+    readonly terms: Terms,
   ) {}
 
   get owner(): Owner {
@@ -68,10 +75,17 @@ export class Owner {
   readonly #bySerial = new HashTable<number, Memberships>();
   #size = 0;
   #digest = 0;
-  readonly #plain: Terms = { owner: this, meta: Value.undefined, joins: 1 };
+  readonly #plain: Terms = { owner: this, meta: Value.undefined, joins: 1, entries: 0 };
   #latest = this.#plain;
 
-  constructor(readonly id: NodeId) {}
+  readonly #budget: ByteBudget;
+
+  constructor(
+    readonly id: NodeId,
+    budget: ByteBudget,
+  ) {
+    this.#budget = budget;
+  }
 
   get isEmpty(): boolean {
     return this.#bySerial.size === 0;
@@ -96,6 +110,7 @@ export class Owner {
     if (held === undefined) this.#bySerial.set(entry.serial, entry);
     else if (held instanceof Map) held.set(entry.group.name, entry);
     else this.#keep(entry.serial, listOf(held).concat(entry));
+    this.#take(entry);
     this.#size += 1;
     this.#digest = (this.#digest + hashNumber(entry.sequence)) >>> 0;
   }
@@ -109,12 +124,15 @@ export class Owner {
         entry.serial,
         listOf(held).filter((other) => other !== entry),
       );
+    this.#release(entry);
     this.#size -= 1;
     this.#digest = (this.#digest - hashNumber(entry.sequence)) >>> 0;
   }
 
   /** The same member, written again. In place: it keeps its place in the order. */
   replace(before: Entry, after: Entry): void {
+    this.#take(after);
+    this.#release(before);
     const held = this.#bySerial.get(after.serial);
     if (held instanceof Map) held.set(after.group.name, after);
     else
@@ -129,7 +147,7 @@ export class Owner {
   termsOf({ meta, joins }: MemberPut): Terms {
     if (meta === Value.undefined && joins === 1) return this.#plain;
     const isSame = this.#latest.joins === joins && Buffer.compare(this.#latest.meta.bytes, meta.bytes) === 0;
-    if (!isSame) this.#latest = { owner: this, meta, joins };
+    if (!isSame) this.#latest = { owner: this, meta, joins, entries: 0 };
     return this.#latest;
   }
 
@@ -142,6 +160,16 @@ export class Owner {
     return flattened(this.#bySerial.values(), this.#size, (held) =>
       held instanceof Entry ? [held] : listOf(held).toReversed(),
     );
+  }
+
+  #take({ terms }: Entry): void {
+    this.#budget.take(MEMBER_BYTES + (terms.entries === 0 ? memoryOfMeta(terms.meta) : 0));
+    terms.entries += 1;
+  }
+
+  #release({ terms }: Entry): void {
+    terms.entries -= 1;
+    this.#budget.release(MEMBER_BYTES + (terms.entries === 0 ? memoryOfMeta(terms.meta) : 0));
   }
 
   #keep(serial: number, entries: readonly Entry[]): void {

@@ -1,9 +1,11 @@
+import { ByteBudget } from "../kernel/byte-budget.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
+import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { ownCopy } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
 import type { Written } from "../replication/messages.ts";
-import { Entry, Owner } from "./entry.ts";
+import { Entry, MEMBER_BYTES, Owner } from "./entry.ts";
 import { Group } from "./group.ts";
 import type { GroupOperation, MemberDrop, MemberPut } from "./group-ops.ts";
 import { type MemberList, MemberLists } from "./member-lists.ts";
@@ -26,6 +28,7 @@ export class GroupTable {
   watched = false;
 
   readonly #self: NodeId;
+  readonly #budget: ByteBudget;
   readonly #groups = new Map<string, Group>();
   readonly #owners = new Map<NodeId, Owner>();
   readonly #lists = new MemberLists((group) => toMembers(this.#groups.get(group)?.entries() ?? []));
@@ -34,7 +37,8 @@ export class GroupTable {
   );
   #memberCount = 0;
 
-  constructor(self: NodeId) {
+  constructor(self: NodeId, budget = new ByteBudget("tableBytes", Number.POSITIVE_INFINITY)) {
+    this.#budget = budget;
     this.#self = self;
   }
 
@@ -72,6 +76,21 @@ export class GroupTable {
     const entry = this.#find(this.#self, group, serial);
     if (entry === undefined || entry.meta.equals(meta)) return [];
     return [{ kind: "memberPut", group, serial, meta, joins: entry.joins }];
+  }
+
+  growthOf(group: string, pids: readonly Pid[], meta: Value | undefined): number {
+    let bytes = this.#groups.has(group) ? 0 : memoryOfGroup(group);
+    if (meta !== undefined) bytes += memoryOfMeta(meta);
+    for (const [serial] of tally(pids)) {
+      const entry = this.#find(this.#self, group, serial);
+      if (entry === undefined) bytes += MEMBER_BYTES;
+      else if (meta !== undefined && entry.terms.entries === 1) bytes -= memoryOfMeta(entry.meta);
+    }
+    return bytes;
+  }
+
+  entryOf(owner: NodeId, group: string, serial: number): Written<MemberPut> | undefined {
+    return this.#find(owner, group, serial);
   }
 
   /** One operation of an owner's log, which arrive in order. Operations on names are not for this table. */
@@ -227,7 +246,7 @@ export class GroupTable {
   #add(node: NodeId, sequence: number, operation: MemberPut): Entry {
     let owner = this.#owners.get(node);
     if (owner === undefined) {
-      owner = new Owner(node);
+      owner = new Owner(node, this.#budget);
       this.#owners.set(node, owner);
     }
     let group = this.#groups.get(operation.group);
@@ -235,6 +254,7 @@ export class GroupTable {
       const name = ownCopy(operation.group);
       group = new Group(name);
       this.#groups.set(name, group);
+      this.#budget.take(memoryOfGroup(name));
     }
     const entry = new Entry(group, operation.serial, sequence, owner.termsOf(operation));
     owner.add(entry);
@@ -248,6 +268,7 @@ export class GroupTable {
     this.#changed(group.name, owner.id);
     group.remove(entry);
     if (group.size === 0) this.#groups.delete(group.name);
+    if (group.size === 0) this.#budget.release(memoryOfGroup(group.name));
     owner.remove(entry);
     if (owner.isEmpty) this.#owners.delete(owner.id);
     this.#memberCount -= 1;
@@ -265,6 +286,11 @@ export class GroupTable {
     if (events !== undefined) leaving.sort((left, right) => left.sequence - right.sequence);
     for (const entry of leaving) this.#remove(entry, reason, events);
   }
+}
+
+/** What a group counts against `limits.tableBytes`, without its members. */
+function memoryOfGroup(name: string): number {
+  return 192 + 2 * name.length;
 }
 
 /** How often each process stands in the list, by serial. */

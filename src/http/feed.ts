@@ -1,4 +1,5 @@
 import type { Clock } from "../kernel/clock.ts";
+import type { Evictable, EvictingBudget } from "../kernel/evicting-budget.ts";
 import { Snapshot } from "./snapshot.ts";
 import type { Turns } from "./turns.ts";
 
@@ -44,7 +45,9 @@ export interface Place {
  * One table, watched once however many watch it: its changes, numbered, the latest of them kept. A watcher has a place in it and
  * takes what it has room for; one whose place is not kept any more begins anew with a snapshot.
  */
-export class Feed {
+export class Feed implements Evictable {
+  /** The memory of the changes that are kept. */
+  bytes = 0;
   /** Where its streams wait to write. */
   readonly turns: Turns;
   readonly #rows: Rows;
@@ -53,9 +56,10 @@ export class Feed {
   readonly #newEpoch: () => string;
   readonly #watchers = new Set<Watcher>();
   /** A ring: number `n` stands at `n % capacity`. */
-  readonly #log: Logged[] = [];
+  readonly #log: (Logged | undefined)[] = [];
+  readonly #budget: EvictingBudget;
   #last = 0;
-  /** The last number before the present epoch. */
+  /** The last number before the present epoch, or that was evicted. */
   #floor = 0;
   #epoch: string;
   #isWaking = false;
@@ -68,8 +72,11 @@ export class Feed {
     readonly clock: Clock;
     readonly turns: Turns;
     readonly capacity: number;
+    readonly budget: EvictingBudget;
     readonly newEpoch: () => string;
   }) {
+    this.#budget = options.budget;
+    this.#budget.users.add(this);
     this.#rows = options.rows;
     this.#clock = options.clock;
     this.turns = options.turns;
@@ -84,8 +91,18 @@ export class Feed {
 
   append(change: Change): void {
     this.#last += 1;
-    this.#log[this.#last % this.#capacity] = { ...change, number: this.#last };
+    this.#put(this.#last, { ...change, number: this.#last });
+    this.#budget.makeRoom();
     this.#wake();
+  }
+
+  /** Drops the oldest eighth of its changes. */
+  evict(): void {
+    const kept = (this.bytes * 7) / 8;
+    for (let number = Math.max(1, this.#last - this.#capacity + 1); this.bytes > kept; number += 1) {
+      this.#put(number, undefined);
+      this.#floor = Math.max(this.#floor, number);
+    }
   }
 
   /** The table was replaced: everybody begins anew. */
@@ -140,7 +157,7 @@ export class Feed {
   #isFresh({ place, size }: Snapshot): boolean {
     const behind = this.#last - place.number;
     const most = size < LARGE_ROWS ? 0 : Math.min(BEHIND, Math.floor(this.#capacity / 10));
-    return place.epoch === this.#epoch && behind <= most;
+    return this.isKept(place) && behind <= most;
   }
 
   /**
@@ -161,6 +178,14 @@ export class Feed {
   end(): void {
     this.#isOver = true;
     for (const watcher of [...this.#watchers]) watcher.end();
+  }
+
+  #put(number: number, change: Logged | undefined): void {
+    const slot = number % this.#capacity;
+    const growth = (change?.text.length ?? 0) - (this.#log[slot]?.text.length ?? 0);
+    this.#log[slot] = change;
+    this.bytes += growth;
+    this.#budget.take(growth);
   }
 
   #wake(): void {

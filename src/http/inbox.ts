@@ -1,3 +1,5 @@
+import type { ByteBudget } from "../kernel/byte-budget.ts";
+
 /** One event for a session's client, encoded once. `id` counts from 1 in each session. */
 export interface InboxEvent {
   readonly id: number;
@@ -15,6 +17,13 @@ interface InboxLimits {
   readonly essentialEvents: number;
 }
 
+/** The memory of all inboxes of a service. */
+export interface SharedRoom {
+  readonly budget: ByteBudget;
+  /** What each inbox may hold however full the others are. */
+  readonly shareBytes: number;
+}
+
 /** Whether an event may be left out when there is no room. What a session lost is not: whoever does not read even that has to end. */
 type Weight = "droppable" | "essential";
 
@@ -23,7 +32,10 @@ type Weight = "droppable" | "essential";
  * and says that it did not get it.
  */
 export class Inbox {
+  /** The limit that last refused an event. */
+  fullLimit: "inboxEvents" | "inboxBytes" | "totalInboxBytes" = "inboxEvents";
   readonly #limits: InboxLimits;
+  #shared: SharedRoom | undefined;
   #events: InboxEvent[] = [];
   #bytes = 0;
   #lastId = 0;
@@ -31,7 +43,8 @@ export class Inbox {
   #givenId = 0;
   #missed = 0;
 
-  constructor(limits: InboxLimits) {
+  constructor(limits: InboxLimits, shared?: SharedRoom) {
+    this.#shared = shared;
     this.#limits = limits;
   }
 
@@ -67,7 +80,7 @@ export class Inbox {
     this.#missed = 0;
     this.#lastId = id;
     this.#events.push({ id, kind, text, isOver });
-    this.#bytes += text.length;
+    this.#count(text.length);
     this.#forgetGiven();
     return true;
   }
@@ -75,7 +88,7 @@ export class Inbox {
   /** The client has all up to this one: they are forgotten. */
   acknowledge(id: number): void {
     // All at once: taken off one by one, the rest would be moved as often.
-    for (const { text } of this.#events.splice(0, this.#indexAfter(id))) this.#bytes -= text.length;
+    for (const { text } of this.#events.splice(0, this.#indexAfter(id))) this.#count(-text.length);
     this.#givenId = Math.max(this.#givenId, Math.min(id, this.#lastId));
   }
 
@@ -83,7 +96,14 @@ export class Inbox {
   takeAfter(id: number): readonly InboxEvent[] {
     const events = this.#events.slice(this.#indexAfter(id)).filter(({ isOver }) => isOver?.() !== true);
     this.#givenId = this.#lastId;
+    this.#shrinkToShare();
     return events;
+  }
+
+  /** The session has ended. Its last events can still be taken. */
+  close(): void {
+    this.#shared?.budget.release(this.#bytes);
+    this.#shared = undefined;
   }
 
   /** The first that a new client needs, after whatever an earlier one was given. */
@@ -99,10 +119,30 @@ export class Inbox {
   #hasRoomFor(text: string): boolean {
     const { inboxBytes, inboxEvents } = this.#limits;
     const from = this.#indexAfter(this.#givenId);
-    if (this.#events.length - from >= inboxEvents) return false;
-    if (this.#bytes + text.length <= inboxBytes) return true;
+    if (this.#events.length - from >= inboxEvents) {
+      this.fullLimit = "inboxEvents";
+      return false;
+    }
+    const shared = this.#shared;
+    const isFull = shared !== undefined && !shared.budget.hasRoom(text.length);
+    const allowed = isFull ? Math.min(inboxBytes, shared.shareBytes) : inboxBytes;
+    if (this.#bytes + text.length <= allowed) return true;
     const waitingBytes = this.#events.slice(from).reduce((sum, event) => sum + event.text.length, 0);
-    return waitingBytes + text.length <= inboxBytes;
+    if (waitingBytes + text.length <= allowed) return true;
+    this.fullLimit = waitingBytes + text.length <= inboxBytes ? "totalInboxBytes" : "inboxBytes";
+    return false;
+  }
+
+  /** Events that the client was given must not take the room of those that other clients still wait for. */
+  #shrinkToShare(): void {
+    if (this.#shared === undefined) return;
+    const { budget, shareBytes } = this.#shared;
+    while (this.#bytes > shareBytes && budget.used > budget.allowed / 2) this.#forgetFirst();
+  }
+
+  #count(bytes: number): void {
+    this.#bytes += bytes;
+    this.#shared?.budget.take(bytes);
   }
 
   #forgetGiven(): void {
@@ -115,6 +155,6 @@ export class Inbox {
   }
 
   #forgetFirst(): void {
-    this.#bytes -= this.#events.shift()?.text.length ?? 0;
+    this.#count(-(this.#events.shift()?.text.length ?? 0));
   }
 }

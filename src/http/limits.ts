@@ -1,3 +1,5 @@
+import { getHeapStatistics } from "node:v8";
+
 /** The named limits of the HTTP service. What is over one is refused with the code `LIMIT_EXCEEDED` and the limit's name, or dropped and counted. */
 export interface ServiceLimits {
   /** Of one request's body. Messages and metadata are limited by the node's own `messageBytes` and `metadataBytes` as well. */
@@ -23,6 +25,8 @@ export interface ServiceLimits {
   /** Events that wait for a session's client, by number and by bytes; further messages are dropped and counted, calls fail. */
   readonly inboxEvents: number;
   readonly inboxBytes: number;
+  /** The same for all sessions together. Over it, each session keeps only an equal share of it. Default: 1/8 of the heap limit. */
+  readonly totalInboxBytes: number;
   /** Calls that a session's client has not answered. */
   readonly pendingReplies: number;
   /** How long a session's client has to answer a call, in milliseconds. */
@@ -31,6 +35,8 @@ export interface ServiceLimits {
   readonly watchers: number;
   /** Changes that each watched table keeps for those who come back with `Last-Event-ID`, or read slowly. Who is further behind gets a resync. */
   readonly watchLog: number;
+  /** The same in bytes, for all tables together. Default: 1/16 of the heap limit. */
+  readonly watchLogBytes: number;
   /** How long a stream may take to read what was written to it, in milliseconds. Then it is closed. */
   readonly stallMs: number;
   /** How long an event stream of a session lives, in milliseconds. The client connects anew, which shows that it is there. */
@@ -43,6 +49,7 @@ export interface ServiceLimits {
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
+const HEAP_BYTES = getHeapStatistics().heap_size_limit;
 
 export const DEFAULT_LIMITS: ServiceLimits = {
   bodyBytes: MIB,
@@ -57,10 +64,12 @@ export const DEFAULT_LIMITS: ServiceLimits = {
   holdings: 10_000,
   inboxEvents: 1_000,
   inboxBytes: 4 * MIB,
+  totalInboxBytes: Math.floor(HEAP_BYTES / 8),
   pendingReplies: 1_000,
   replyMs: 30_000,
   watchers: 10_000,
   watchLog: 10_000,
+  watchLogBytes: Math.floor(HEAP_BYTES / 16),
   stallMs: 30_000,
   streamMs: 300_000,
   socketBytes: 4 * MIB,

@@ -7,7 +7,7 @@ import { keyOf } from "../node/strict/key.ts";
 import type { Lease } from "../node/strict/types.ts";
 import type { ClusterNode, Monitor, Scope } from "../node/types.ts";
 import type { HandlerContext, Process } from "../runtime/types.ts";
-import { Inbox, type InboxEvent } from "./inbox.ts";
+import { Inbox, type InboxEvent, type SharedRoom } from "./inbox.ts";
 import { toJson } from "./json.ts";
 import type { ServiceLimits } from "./limits.ts";
 import { ServiceError } from "./problem.ts";
@@ -21,6 +21,7 @@ interface SessionOptions {
   readonly scopes: Iterable<Pick<Scope, "groups" | "names">>;
   /** How long it lives without a sign of life, in milliseconds. */
   readonly ttlMs: number;
+  readonly inboxRoom: SharedRoom;
   readonly onEnd: (session: Session) => void;
 }
 
@@ -73,7 +74,7 @@ export class Session {
     this.id = id;
     this.ttlMs = ttlMs;
     const essentialEvents = limits.holdings + limits.inboxEvents;
-    this.#inbox = new Inbox({ ...limits, essentialEvents });
+    this.#inbox = new Inbox({ ...limits, essentialEvents }, options.inboxRoom);
     this.#expiresAtMs = clock.now().monotonicMs + ttlMs;
     this.process = node.spawn((message, context) => this.#handle(message, context), {
       // A call waits for the client, and what comes after it must not.
@@ -259,8 +260,8 @@ export class Session {
       this.#inbox.push("call", { call, ...told }, "droppable", missed, isOver);
     if (!hasRoom)
       throw new LimitExceededError(
-        "inboxEvents",
-        limits.inboxEvents,
+        this.#inbox.fullLimit,
+        limits[this.#inbox.fullLimit],
         "The client of the session does not read its events",
       );
     return new Promise((resolve, reject) => {
@@ -303,6 +304,7 @@ export class Session {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
     this.#inbox.push("ended", { reason: toJson(reason) }, "essential");
+    this.#inbox.close();
     this.#wake();
     this.#withdrawExpiry?.();
     for (const monitor of this.monitors.values()) monitor.cancel();

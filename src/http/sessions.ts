@@ -1,8 +1,10 @@
+import { ByteBudget } from "../kernel/byte-budget.ts";
 import type { Clock } from "../kernel/clock.ts";
 import { LimitExceededError } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import type { Random } from "../kernel/random.ts";
 import type { ClusterNode, Scope } from "../node/types.ts";
+import type { SharedRoom } from "./inbox.ts";
 import type { ServiceLimits } from "./limits.ts";
 import { ServiceError } from "./problem.ts";
 import { secretId } from "./secrets.ts";
@@ -24,12 +26,18 @@ export class Sessions {
   readonly #options: SessionsOptions;
   readonly #sessions = new Map<string, Session>();
   readonly #byPid = new Map<string, Session>();
+  readonly #inboxRoom: SharedRoom;
   #opened = 0;
   #leaving: { readonly deadlineMs: number } | undefined;
   #isClosed = false;
 
   constructor(options: SessionsOptions) {
     this.#options = options;
+    const { sessions, totalInboxBytes } = options.limits;
+    this.#inboxRoom = {
+      budget: new ByteBudget("totalInboxBytes", totalInboxBytes),
+      shareBytes: totalInboxBytes / sessions,
+    };
   }
 
   get size(): number {
@@ -62,6 +70,7 @@ export class Sessions {
       limits,
       scopes: [...scopes.values()],
       ttlMs,
+      inboxRoom: this.#inboxRoom,
       onEnd,
     });
     this.#sessions.set(session.id, session);

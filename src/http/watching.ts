@@ -1,5 +1,6 @@
 import type { Clock } from "../kernel/clock.ts";
 import { NoLeasesError } from "../kernel/errors.ts";
+import { EvictingBudget } from "../kernel/evicting-budget.ts";
 import type { Pid } from "../kernel/ids.ts";
 import type { Random } from "../kernel/random.ts";
 import type { ClusterNode, Scope } from "../node/types.ts";
@@ -49,6 +50,7 @@ export class Watching {
   readonly #abort = new AbortController();
   /** Of all streams of all feeds. */
   readonly #turns: Turns;
+  readonly #budget: EvictingBudget;
   readonly #scopes = new Map<string, ScopeFeeds>();
   readonly #nodesFeed: Feed;
   readonly #lostNodes: LostNodesTable;
@@ -61,6 +63,7 @@ export class Watching {
 
   constructor(options: WatchingOptions) {
     this.#options = options;
+    this.#budget = new EvictingBudget("watchLogBytes", options.limits.watchLogBytes);
     this.#turns = new Turns(options.clock);
     this.#timeline = this.#feed(() => []);
     this.#nodesFeed = this.#feed(() => this.nodes.rows());
@@ -192,6 +195,7 @@ export class Watching {
       clock,
       turns: this.#turns,
       capacity: limits.watchLog,
+      budget: this.#budget,
       newEpoch: () => secretId(random),
     });
   }

@@ -143,7 +143,7 @@ const UNDEFINED = 0xd4;
 const REFUSED = Number.POSITIVE_INFINITY;
 const no = REFUSED;
 /** For each token from 0xc0 to 0xdf: the bytes of the number that it holds, or of the length that stands in front. */
-const SIZE_OF_HEAD: readonly number[] = [
+export const SIZE_OF_HEAD: readonly number[] = [
   ...[0, no, 0, 0], // nil, never used, false, true
   ...[1, 2, 4], // bin 8, 16 and 32
   ...[no, no, no], // ext

@@ -12,6 +12,7 @@ import type { NodeView } from "../monitor/types.ts";
 import { type MonitorEffect, type MonitorInput, Monitors } from "../monitor/watches/machine.ts";
 import type { LogSizes } from "../replication/limits.ts";
 import type { Piece } from "../wire/pieces.ts";
+import { type MemoryLimits, ScopeBudgets } from "./budgets.ts";
 import { PieceTable } from "./piece-table.ts";
 import { type ClusterMessage, PROTOCOL_VERSIONS } from "./protocol.ts";
 import { DEFAULT_SCOPE, ScopeSet } from "./scope-set.ts";
@@ -27,7 +28,7 @@ import type {
 interface NodeMachineOptions {
   readonly id: NodeId;
   readonly failureDetection: FailureDetection;
-  readonly limits: Omit<NameLimits, "arbiterTimeoutMs">;
+  readonly limits: Omit<NameLimits, "arbiterTimeoutMs"> & MemoryLimits;
   readonly versions?: { readonly min: number; readonly max: number };
   readonly logSizes?: LogSizes | undefined;
 }
@@ -43,6 +44,7 @@ type DownEffect = Extract<NodeEffect, { kind: "down" }>;
  */
 export class NodeMachine implements NodeMachinePort {
   readonly id: NodeId;
+  readonly budgets: ScopeBudgets;
   readonly #versions: { readonly min: number; readonly max: number };
   readonly #hlc = new HybridClock();
   readonly #locals: LocalProcesses;
@@ -71,6 +73,7 @@ export class NodeMachine implements NodeMachinePort {
   constructor(options: NodeMachineOptions) {
     const { id: self, failureDetection, limits, logSizes, versions = PROTOCOL_VERSIONS } = options;
     this.id = self;
+    this.budgets = new ScopeBudgets(limits);
     this.#versions = versions;
     this.#locals = new LocalProcesses(self);
     this.#membership = new Membership({ self, times: failureDetection, versions });
@@ -86,6 +89,7 @@ export class NodeMachine implements NodeMachinePort {
       },
       limits: { ...limits, arbiterTimeoutMs: failureDetection.arbiterTimeoutMs },
       logSizes,
+      budgets: this.budgets,
       emit: this.#emit,
       wrote: this.#wrote,
       discovered: () => this.#discovered,
@@ -138,6 +142,8 @@ export class NodeMachine implements NodeMachinePort {
       stampsRefused: this.#stampsRefused,
       strangerMessages: this.#strangerMessages,
       processes: this.#locals.alive.size,
+      tableBytes: this.budgets.tables.used,
+      logBytes: this.budgets.logs.tails.used + this.budgets.logs.held.used,
       ...this.#scopes.counters(),
     };
     const membership = { ...this.#membership.counts, ...this.#membership.gauges() };

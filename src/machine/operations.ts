@@ -1,6 +1,7 @@
 import type { EntryRef } from "../global/name-entry.ts";
 import { nameOperations, type SettledClash, type Successor } from "../global/name-ops.ts";
 import { groupOperations } from "../groups/group-ops.ts";
+import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { processExit } from "../replication/process-exit.ts";
 import { type Field, oneOf, type UnionOf } from "../wire/schema.ts";
 import { readFrequent, writeFrequent } from "./frequent-operations.ts";
@@ -53,6 +54,14 @@ export function sizeOfOperation(held: Operation): number {
     case "unknown":
       return 256;
   }
+}
+
+/** The objects that an operation consists of. */
+const OPERATION_BYTES = 200;
+
+/** Roughly the memory that an operation holds, in bytes. */
+export function memoryOfOperation(held: Operation): number {
+  return OPERATION_BYTES + sizeOfOperation(held) + ("meta" in held ? memoryOfMeta(held.meta) : 0);
 }
 
 function sizeOfSuccessor(successor: Successor | undefined): number {

@@ -11,7 +11,8 @@ import type { Surroundings } from "../monitor/surroundings.ts";
 import type { LogSizes } from "../replication/limits.ts";
 import type { ReplicationMessage, Written } from "../replication/messages.ts";
 import { Replication } from "../replication/replication.ts";
-import { type Operation, sizeOfOperation } from "./operations.ts";
+import type { ScopeBudgets } from "./budgets.ts";
+import { memoryOfOperation, type Operation, sizeOfOperation } from "./operations.ts";
 import type { ScopeCommand } from "./types.ts";
 
 /** What the tables of one scope have the node do. */
@@ -25,6 +26,7 @@ export type ScopeEffect =
 export interface ScopePort {
   readonly node: Surroundings;
   readonly limits: NameLimits;
+  readonly budgets: ScopeBudgets;
   readonly logSizes?: LogSizes | undefined;
   emit(effect: ScopeEffect): void;
   /** `flush` has something to send. `isEnd`: it is the end of an entry. */
@@ -45,8 +47,8 @@ export class ScopeMachine {
 
   constructor(scope: string, port: ScopePort) {
     this.#port = port;
-    const { emit, limits, node } = port;
-    this.groups = new GroupTable(node.self);
+    const { budgets, emit, limits, node } = port;
+    this.groups = new GroupTable(node.self, budgets.tables);
     this.log = new Replication<Operation>(
       scope,
       node.self,
@@ -58,6 +60,8 @@ export class ScopeMachine {
           (this.names.ownEntries() as readonly Written<Operation>[]).concat(this.groups.entriesOf(node.self)),
         digestOf: (owner) => this.digestOf(owner),
         sizeOf: sizeOfOperation,
+        memoryOf: memoryOfOperation,
+        deduplicate: this.#deduplicate,
         send: (to, message) => emit({ kind: "send", to, message }),
         broadcast: (message) => emit({ kind: "broadcast", scope, message }),
         advanced: (owner) => {
@@ -66,8 +70,9 @@ export class ScopeMachine {
         unsent: (operation) => port.wrote(isEnd(operation)),
       },
       port.logSizes,
+      budgets.logs,
     );
-    this.names = new NameMachine({ node, limits, emit, log: this.log }, port.namesHere);
+    this.names = new NameMachine({ node, limits, emit, log: this.log }, port.namesHere, budgets);
   }
 
   get counts(): Readonly<Record<string, number>> {
@@ -217,6 +222,16 @@ export class ScopeMachine {
       case "unknown":
         return;
     }
+  };
+
+  readonly #deduplicate = (owner: NodeId, entry: Written<Operation>): Written<Operation> => {
+    const { operation, sequence } = entry;
+    let known: Written<Operation> | undefined;
+    if (operation.kind === "memberPut") known = this.groups.entryOf(owner, operation.group, operation.serial);
+    // The table does not keep the clash that an entry came out of.
+    else if (operation.kind === "namePut" && operation.settled === undefined)
+      known = this.names.table.entryOf(owner, operation.name);
+    return known?.sequence === sequence ? known : entry;
   };
 
   readonly #reset = (owner: NodeId, entries: readonly Written<Operation>[]): void => {

@@ -13,6 +13,7 @@ import type { Value } from "../kernel/value.ts";
 import type { DetectionTimes } from "../monitor/settings.ts";
 import type { Down, NodeEvent, NodeView } from "../monitor/types.ts";
 import type { Registration } from "../resolve/types.ts";
+import type { ScopeBudgets } from "./budgets.ts";
 import type { LeaseMessage } from "./lease-messages.ts";
 import type { ClusterMessage } from "./protocol.ts";
 
@@ -120,6 +121,7 @@ export type Answer = NameAnswer | { readonly kind: "done" };
 /** The whole of a node's rules, as one pure machine. */
 export interface NodeMachinePort {
   readonly id: NodeId;
+  readonly budgets: ScopeBudgets;
   step(input: NodeInput, now: Now): readonly NodeEffect[];
   /** When `tick` is due next, on the monotonic clock; undefined: not until something else happens. */
   readonly deadlineMs: number | undefined;
@@ -156,6 +158,8 @@ export interface GroupReader {
   localMembers(group: string): readonly Member[];
   localList(group: string): MemberList;
   member(group: string, pid: Pid): Member | undefined;
+  /** How much more memory the table takes when these processes of this node join, or get this metadata. */
+  growthOf(group: string, pids: readonly Pid[], meta: Value | undefined): number;
   list(): readonly string[];
   groupsOf(pid: Pid): readonly string[];
   count(group: string, node?: NodeId): number;

@@ -13,6 +13,7 @@ import type { MachineRequests } from "../runtime/machine-requests.ts";
 import type { LocalProcess, ProcessSettings } from "../runtime/process.ts";
 import type { ProcessTable } from "../runtime/process-table.ts";
 import type { Pump } from "../runtime/pump.ts";
+import type { Refusals } from "../runtime/refusals.ts";
 import type { ResolverTable } from "../runtime/resolver-table.ts";
 import type { Waits } from "../runtime/waits.ts";
 import type { Outbox } from "../wire/outbox.ts";
@@ -42,6 +43,7 @@ export interface NodeCore {
   readonly requests: MachineRequests;
   /** Everyone who waits for anything but a call. */
   readonly waits: Waits;
+  readonly refusals: Refusals;
   readonly resolvers: ResolverTable;
   readonly watchQuota: WatchQuota;
   readonly sendFailures: SendFailures;

@@ -4,18 +4,26 @@ import type { NodeEffect, NodeInput } from "../machine/types.ts";
 import type { Down } from "../monitor/types.ts";
 import type { Pump } from "../runtime/pump.ts";
 import { type Deferred, deferred } from "../runtime/waits.ts";
+import type { NodeCore } from "./core.ts";
+import { tablesFull } from "./table-room.ts";
 import type { Monitor } from "./types.ts";
+
+/** What a monitor counts against `limits.tableBytes`, with its state in the machine. */
+const MONITOR_BYTES = 448;
+
+/** So many monitors are possible however full the tables are: objects and singletons need some. */
+const RESERVED_MONITORS = 10_000;
 
 /** The watches of this node on processes and nodes, here or elsewhere. */
 export class MonitorHandles {
   readonly #pump: Pump<NodeInput, NodeEffect>;
-  readonly #allowed: number;
+  readonly #core: NodeCore;
   readonly #open = new Map<number, Deferred<Down>>();
   #lastId = 0;
 
-  constructor(pump: Pump<NodeInput, NodeEffect>, monitors: number) {
-    this.#pump = pump;
-    this.#allowed = monitors;
+  constructor(core: NodeCore) {
+    this.#core = core;
+    this.#pump = core.pump;
   }
 
   get size(): number {
@@ -63,7 +71,7 @@ export class MonitorHandles {
 
   down(monitor: number, down: Down): void {
     const waiting = this.#open.get(monitor);
-    this.#open.delete(monitor);
+    this.#remove(monitor);
     waiting?.resolve(down);
   }
 
@@ -79,16 +87,27 @@ export class MonitorHandles {
   }
 
   #cancel(id: number): boolean {
-    if (!this.#open.delete(id)) return false;
+    if (!this.#remove(id)) return false;
     this.#pump.feed({ kind: "demonitor", monitor: id });
+    return true;
+  }
+
+  #remove(id: number): boolean {
+    if (!this.#open.delete(id)) return false;
+    this.#core.machine.budgets.tables.release(MONITOR_BYTES);
     return true;
   }
 
   /** @throws LimitExceededError */
   #reserve(): { readonly id: number; readonly promise: Promise<Down> } {
-    if (this.#open.size >= this.#allowed) {
-      throw new LimitExceededError("monitors", this.#allowed, "This node has too many monitors");
+    const { limits, machine, refusals } = this.#core;
+    if (this.#open.size >= limits.monitors) {
+      const what = "This node has too many monitors";
+      throw refusals.error("monitors", () => new LimitExceededError("monitors", limits.monitors, what));
     }
+    const { tables } = machine.budgets;
+    if (this.#open.size >= RESERVED_MONITORS && !tables.hasRoom(MONITOR_BYTES)) throw tablesFull(this.#core);
+    tables.take(MONITOR_BYTES);
     this.#lastId += 1;
     const id = this.#lastId;
     const waiting = deferred<Down>();

@@ -18,6 +18,7 @@ import { leaseTimes } from "../lease/settings.ts";
 import type { FailureDetection } from "../machine/types.ts";
 import { MAX_SCOPES } from "../monitor/limits.ts";
 import { DEFAULT_TIMES } from "../monitor/settings.ts";
+import { LOG_BYTES } from "../replication/limits.ts";
 import { keepOldest } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
 import { type Logger, warningsToStderr } from "../runtime/logger.ts";
@@ -97,6 +98,8 @@ const limits = strictObject({
   metadataBytes: whole(1, MIB, "bytes").default(8 * KIB),
   messageBytes: whole(1, 64 * MIB, "bytes").default(512 * KIB),
   namesPerNode: whole(0, 10_000_000, "names").default(1_000_000),
+  tableBytes: heapShare(3),
+  logBytes: whole(KIB, 16 * GIB, "bytes").default(LOG_BYTES),
   leases: whole(0, 1_000_000, "names").default(100_000),
   leaseWaiters: whole(0, MAX_COMMANDS, "waiters").default(10_000),
   mailbox: whole(1, 10_000_000, "messages").default(10_000),
@@ -107,6 +110,7 @@ const limits = strictObject({
   answerBytes: whole(0, 32 * MIB, "bytes").default(512 * KIB),
   outboundBytes: whole(KIB, 16 * GIB, "bytes").default(64 * MIB),
   watchQueue: whole(1, 10_000_000, "events").default(10_000),
+  watchBytes: heapShare(16),
   callMs: ms(1).default(5_000),
   registerMs: ms(1).default(10_000),
   resolverMs: ms(1).default(5_000),
@@ -253,6 +257,13 @@ export interface Limits {
   readonly messageBytes: number;
   /** Registrations of the processes of one node, in all scopes. */
   readonly namesPerNode: number;
+  /**
+   * Memory of the names and group members of all nodes, in the scopes that this node has open, and of its own strict names and
+   * monitors. Over it, the node adds no more of its own. Default: 1/3 of the heap limit.
+   */
+  readonly tableBytes: number;
+  /** Memory of the latest changes that are kept for nodes that missed them. A node that misses more gets a snapshot. Default: 32 MiB. */
+  readonly logBytes: number;
   /** Strict names that the processes of one node hold or ask for, in all scopes. */
   readonly leases: number;
   /** Those of them that stand in line for a name. */
@@ -273,6 +284,8 @@ export interface Limits {
   readonly outboundBytes: number;
   /** Events that wait for one reader of a watch, before it gets a `resync` in their place. */
   readonly watchQueue: number;
+  /** Memory of the events that wait for all readers of watches. Over it, the slowest get a `resync`. Default: 1/16 of the heap limit. */
+  readonly watchBytes: number;
   /** How long `call`, `multicall` and `flushed` wait, unless told otherwise. */
   readonly callMs: number;
   /** How long `register` and the other waits for names wait, unless told otherwise; `settled` too. */

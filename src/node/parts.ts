@@ -22,6 +22,8 @@ import { safeLogger } from "../runtime/logger.ts";
 import { MachineRequests } from "../runtime/machine-requests.ts";
 import { ProcessTable } from "../runtime/process-table.ts";
 import { Pump } from "../runtime/pump.ts";
+import { Refusals } from "../runtime/refusals.ts";
+import { RequestQueue } from "../runtime/request-queue.ts";
 import { ResolverTable } from "../runtime/resolver-table.ts";
 import { RunQueue } from "../runtime/run-queue.ts";
 import { Turn } from "../runtime/turn.ts";
@@ -103,7 +105,7 @@ export function assembleNode(makings: NodeMakings, hooks: NodeHooks): NodeParts 
     scopes.get(scope)?.strictNames.streams.emit(change.name, change);
   });
   const messaging = new Messaging(core, leases);
-  const monitors = new MonitorHandles(core.pump, core.limits.monitors);
+  const monitors = new MonitorHandles(core);
   const scopes: Scopes = new Scopes(
     ...([core, connection, settings.resolve] as const),
     (scope) => new ScopeStrictNames(core, scope, leases, deadlines),
@@ -196,14 +198,15 @@ function makeCore(
   const aborts = new AbortListeners();
   const pending = new ByteBudget("pendingBytes", limits.pendingBytes);
   const waits = new Waits(deadlines, aborts, "pendingRequests", limits.pendingRequests, pending);
+  const [refusals, queue] = [new Refusals(clock), new RequestQueue(clock, deadlines)];
   const core: NodeCore = {
     ...{ self: id, cluster: settings.cluster, clock, random, limits, metadata, message, logger, counts },
-    ...{ machine, pump, outbox, subjects, processes, callbacks },
+    ...{ machine, pump, outbox, subjects, processes, callbacks, waits, refusals },
     drainDeadline: new DrainDeadline(clock, deadlines),
     calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
-    ...{ waits, requests: new MachineRequests(waits, machine, pump) },
+    requests: new MachineRequests({ waits, machine, pump, queue, refusals, registerMs: limits.registerMs }),
     resolvers: new ResolverTable({ callbacks, metadata, counts, logger, resolverMs: limits.resolverMs }),
-    watchQuota: new WatchQuota(aborts, limits.watches),
+    watchQuota: new WatchQuota(aborts, limits.watches, limits.watchBytes),
     sendFailures: new SendFailures(settings.onRefused, counts.messages, logger),
     checkOpen: hooks.checkOpen,
     checkTakesWork: hooks.checkTakesWork,

@@ -6,7 +6,7 @@ import { checkNodeId, compareText, type NodeId, nodeOfPid } from "../kernel/ids.
 import type { Random } from "../kernel/random.ts";
 import { checkText } from "../kernel/text.ts";
 import { syncResult } from "../kernel/user-code.ts";
-import { Value } from "../kernel/value.ts";
+import type { Value } from "../kernel/value.ts";
 import type { GroupReader } from "../machine/types.ts";
 import { EventStreams } from "../runtime/event-streams.ts";
 import { checkFunction, checkSignal } from "../runtime/option-checks.ts";
@@ -14,6 +14,7 @@ import type { PidLike, WatchIterator, WatchOptions } from "../runtime/types.ts";
 import { checkOptions, toPid, toPids } from "./arguments.ts";
 import type { NodeCore } from "./core.ts";
 import { GroupMessaging } from "./group-messaging.ts";
+import { checkRoomInGroup, encodeMeta } from "./table-room.ts";
 import type { Groups, PickStrategy, PublishOptions } from "./types.ts";
 
 /** The groups of one scope, for users: it checks what they give, and tells the machine. */
@@ -50,6 +51,7 @@ export class ScopeGroups implements Groups {
     // All of them live processes of this node, or none is taken.
     for (const each of pids) this.#core.processes.checkLocal(each, "join");
     if (pids.length === 0) return;
+    checkRoomInGroup(this.#core, this.#scope, group, pids, meta);
     this.#core.pump.feed({ kind: "join", scope: this.#scope, group, pids, meta });
   }
 
@@ -78,7 +80,8 @@ export class ScopeGroups implements Groups {
     const present = this.#reader.member(group, member);
     if (present === undefined)
       throw new InvalidArgumentError("pid", member, `a member of the group ${JSON.stringify(group)}`);
-    const meta = Value.encode(syncResult("change", change(present.meta)), this.#core.metadata, "meta");
+    const meta = encodeMeta(this.#core, syncResult("change", change(present.meta)));
+    checkRoomInGroup(this.#core, this.#scope, group, [member], meta);
     this.#core.pump.feed({ kind: "updateMember", scope: this.#scope, group, pid: present.pid, meta });
   }
 
@@ -144,7 +147,7 @@ export class ScopeGroups implements Groups {
 
   #metaOf(options: { readonly meta?: unknown } | undefined): Value | undefined {
     if (options === undefined || !("meta" in options) || options.meta === undefined) return undefined;
-    return Value.encode(options.meta, this.#core.metadata, "meta");
+    return encodeMeta(this.#core, options.meta);
   }
 }
 

@@ -9,17 +9,18 @@ import {
 import { checkNodeId, livesOn, type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { checkText } from "../kernel/text.ts";
 import { syncResult } from "../kernel/user-code.ts";
-import { Value } from "../kernel/value.ts";
+import type { Value } from "../kernel/value.ts";
 import type { NameReader, ResolverRef } from "../machine/types.ts";
 import type { Registration } from "../resolve/types.ts";
 import { EventStreams, type Watcher } from "../runtime/event-streams.ts";
-import { expectFlag, expectRegistration } from "../runtime/machine-requests.ts";
+import { expectFlag, expectRegistration, memoryOfRequest } from "../runtime/machine-requests.ts";
 import { checkFunction, checkSignal, waiting } from "../runtime/option-checks.ts";
 import type { PidLike, WaitingOptions, WatchIterator, WatchOptions } from "../runtime/types.ts";
 import { Wait, type WaitOptions, wordsFor } from "../runtime/waits.ts";
 import { hintIfAlone } from "./addressing.ts";
 import { checkOptions, toPid } from "./arguments.ts";
 import type { NodeCore } from "./core.ts";
+import { encodeMeta } from "./table-room.ts";
 import type { NameRegisterOptions, Names, ResolvedRegisterOptions, UnregisterOptions } from "./types.ts";
 
 /** The names of one scope, for users: it checks what they give, asks the machine, and waits. */
@@ -71,7 +72,9 @@ export class ScopeNames implements Names {
     // It ends: each conflict means that somebody else has written, and the time is bounded.
     for (;;) {
       if (current === undefined) throw new NoSuchNameError(name, hintIfAlone(this.#core));
-      const meta = this.#encodeMeta(syncResult("change", change(current.meta)));
+      const refusal = requests.refusal(wait);
+      if (refusal !== undefined) return refusal;
+      const meta = encodeMeta(this.#core, syncResult("change", change(current.meta)));
       const { revision } = current;
       const timeoutMs = Math.max(1, endsAtMs - clock.now().monotonicMs);
       const answer = await requests.ask({ ...wait, timeoutMs }, (request) => ({
@@ -93,6 +96,8 @@ export class ScopeNames implements Names {
     const pid = toPid(to, "to");
     if (nodeOfPid(pid) === this.#core.self) this.#core.checkTakesWork();
     const wait = this.#waiting("transfer", name, checkOptions(options, "transfer"));
+    const refusal = this.#core.requests.refusal(wait);
+    if (refusal !== undefined) return refusal;
     const scope = this.#scope;
     const answer = await this.#core.requests.ask(wait, (request) => ({
       kind: "transfer",
@@ -110,6 +115,8 @@ export class ScopeNames implements Names {
     const given = checkOptions(options, "unregister")?.pid;
     const pid = given === undefined ? undefined : toPid(given);
     const wait = this.#waiting("unregister", name, options);
+    const refusal = this.#core.requests.refusal(wait);
+    if (refusal !== undefined) return refusal;
     const scope = this.#scope;
     return expectFlag(
       await this.#core.requests.ask(wait, (request) => ({ kind: "unregister", request, scope, name, pid })),
@@ -131,10 +138,10 @@ export class ScopeNames implements Names {
     wait.signal?.throwIfAborted();
     const present = this.#reader.whereis(name);
     const waiting =
-      present === undefined
-        ? this.streams.add(name, () => new NameWait(this.#core, this.streams, name, wait)).promise
-        : present;
-    return (await waiting) as Registration<Meta>;
+      present ??
+      this.#core.requests.refusal() ??
+      this.streams.add(name, () => new NameWait(this.#core, this.streams, name, wait)).promise;
+    return waiting as Registration<Meta> | Promise<Registration<Meta>>;
   }
 
   list<Meta>(): IterableIterator<Registration<Meta>> {
@@ -165,6 +172,7 @@ export class ScopeNames implements Names {
     target: PidLike,
     options: ResolvedRegisterOptions | undefined,
     takeover: boolean,
+    encoded?: Value,
   ): Promise<Registration> {
     const { pump, requests, resolvers } = this.#core;
     this.#core.checkOpen();
@@ -172,8 +180,10 @@ export class ScopeNames implements Names {
     const pid = toPid(target);
     if (livesOn(pid, this.#core.self)) this.#core.checkTakesWork(pid);
     const method = takeover ? "reregister" : "register";
-    const meta = this.#encodeMeta(checkOptions(options, method)?.meta);
-    const wait = this.#waiting(method, name, options);
+    const wait = this.#waiting(method, name, checkOptions(options, method));
+    const refusal = requests.refusal(wait);
+    if (refusal !== undefined) return refusal;
+    const meta = encoded ?? encodeMeta(this.#core, options?.meta);
     const resolver = this.#addResolver(options, pid, wait);
     const scope = this.#scope;
     try {
@@ -201,8 +211,12 @@ export class ScopeNames implements Names {
     options: NameRegisterOptions,
   ): Promise<Registration> {
     if (options.wait !== true) throw new InvalidArgumentError("wait", options.wait, "true or false");
-    const { clock, processes } = this.#core;
-    const wait = this.#waiting("register", name, options);
+    const { clock, requests, waits } = this.#core;
+    this.#core.checkOpen();
+    const wait = this.#waiting("register", checkText(name, "name"), options);
+    const refusal = requests.refusal(wait);
+    if (refusal !== undefined) return refusal;
+    const meta = encodeMeta(this.#core, options.meta);
     const endsAtMs = clock.now().monotonicMs + wait.timeoutMs;
     const leftMs = (): number => {
       // Rounding may make the difference longer than what was asked for, which may be the longest there is.
@@ -210,23 +224,35 @@ export class ScopeNames implements Names {
       if (left > 0) return left;
       throw new TimeoutError(wordsFor(wait), wait.timeoutMs);
     };
-    for (;;) {
-      try {
-        return await this.#register(name, target, { ...options, timeoutMs: leftMs() }, false);
-      } catch (error) {
-        if (!(error instanceof NameTakenError)) throw error;
+    // For this suspended function. The request or wait that it is in counts by itself.
+    const bytes = memoryOfRequest(name);
+    waits.budget.take(bytes);
+    try {
+      for (;;) {
+        try {
+          return await this.#register(name, target, { ...options, timeoutMs: leftMs() }, false, meta);
+        } catch (error) {
+          if (!(error instanceof NameTakenError)) throw error;
+        }
+        await this.#untilFree(name, target, meta, { ...wait, timeoutMs: leftMs() });
       }
-      // Where the holder is not known here yet its end may have been told already.
-      const lookAgainMs = this.#reader.whereis(name) === undefined ? SOON_MS : LOOK_AGAIN_MS;
-      const free = { ...wait, timeoutMs: Math.min(leftMs(), lookAgainMs) };
-      const until = this.streams.add(name, () => new FreeWait(this.#core, this.streams, name, free));
-      const process = processes.find(toPid(target));
-      process?.onEnd(until.over);
-      try {
-        await until.promise;
-      } finally {
-        process?.offEnd(until.over);
-      }
+    } finally {
+      waits.budget.release(bytes);
+    }
+  }
+
+  async #untilFree(name: string, target: PidLike, meta: Value, wait: WaitOptions): Promise<void> {
+    // Where the holder is not known here yet its end may have been told already.
+    const lookAgainMs = this.#reader.whereis(name) === undefined ? SOON_MS : LOOK_AGAIN_MS;
+    const free = { ...wait, timeoutMs: Math.min(wait.timeoutMs, lookAgainMs) };
+    const until = this.streams.add(name, () => new FreeWait(this.#core, this.streams, name, free));
+    until.hold(memoryOfRequest(name, meta));
+    const process = this.#core.processes.find(toPid(target));
+    process?.onEnd(until.over);
+    try {
+      await until.promise;
+    } finally {
+      process?.offEnd(until.over);
     }
   }
 
@@ -237,10 +263,6 @@ export class ScopeNames implements Names {
     // A function cannot travel to the node that would have to run it.
     if (nodeOfPid(pid) !== this.#core.self) throw new NotLocalError(pid, `${wordsFor(wait)} with a resolver`);
     return this.#core.resolvers.add(resolve);
-  }
-
-  #encodeMeta(meta: unknown): Value {
-    return Value.encode(meta, this.#core.metadata, "meta");
   }
 
   #waiting(operation: string, name: string, options: WaitingOptions | undefined): WaitOptions {
@@ -295,6 +317,7 @@ class NameWait extends Wait<Registration> implements Watcher<NameEvent> {
 
   constructor(core: NodeCore, streams: EventStreams<NameEvent>, name: string, options: WaitOptions) {
     super(core.waits, options);
+    this.hold(memoryOfRequest(name));
     this.#core = core;
     this.#streams = streams;
     this.#name = name;

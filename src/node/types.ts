@@ -327,7 +327,7 @@ export interface Names {
    *
    * @throws NameTakenError when a live process holds it, unless `wait` is set
    * @throws NoSuchProcessError when the process is dead, NodeDownError when its node is, or is leaving
-   * @throws LimitExceededError over `limits.metadataBytes` or `limits.namesPerNode`
+   * @throws LimitExceededError over `limits.metadataBytes`, `limits.namesPerNode` or `limits.tableBytes`, or when too many are queued
    * @throws NotLocalError when `resolve` is given for a process of another node
    */
   register(name: string, pid: PidLike, options?: NameRegisterOptions): Promise<Registration>;

@@ -1,8 +1,9 @@
+import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { HELD_OPERATIONS, RETRY_MS } from "./limits.ts";
 import type { SnapshotChunk, Written } from "./messages.ts";
 
 /** What a feed makes its surroundings do. Called at once, inside the step that fed it. */
-interface FeedPort<Op> {
+export interface FeedPort<Op> {
   apply(sequence: number, operation: Op): void;
   /** Forget all that is known of the owner, and know this instead. */
   reset(entries: readonly Written<Op>[]): void;
@@ -12,6 +13,9 @@ interface FeedPort<Op> {
   ask(position: number, snapshot: boolean): void;
   askMore(snapshot: number, next: number): void;
   digest(): number;
+  memoryOf(operation: Op): number;
+  /** The table's own copy of a snapshot's entry, if it has one. Otherwise the entry. */
+  deduplicate(entry: Written<Op>): Written<Op>;
   count(what: "gaps" | "repairs" | "snapshots" | "digestMismatches" | "heldDropped"): void;
 }
 
@@ -27,6 +31,7 @@ interface Arriving<Op> {
 interface Held<Op> {
   readonly first: number;
   readonly operations: readonly Op[];
+  readonly bytes: number;
 }
 
 /**
@@ -35,6 +40,7 @@ interface Held<Op> {
  */
 export class Feed<Op> {
   readonly #port: FeedPort<Op>;
+  readonly #budget: ByteBudget;
   #position = 0;
   #synced = false;
   #askedAtMs: number | undefined;
@@ -45,7 +51,9 @@ export class Feed<Op> {
   #held: Held<Op>[] = [];
   #heldCount = 0;
 
-  constructor(port: FeedPort<Op>) {
+  /** @param budget for operations that wait behind a gap */
+  constructor(port: FeedPort<Op>, budget: ByteBudget) {
+    this.#budget = budget;
     this.#port = port;
   }
 
@@ -98,7 +106,7 @@ export class Feed<Op> {
     this.#askedAtMs = nowMs;
     // A large table takes seconds to apply, and a node that is busy for so long is taken for dead.
     if (arriving.entries === undefined) this.#extend(arriving, chunk);
-    else for (const entry of chunk.entries) arriving.entries.push(entry);
+    else for (const entry of chunk.entries) arriving.entries.push(this.#port.deduplicate(entry));
     if (chunk.last) this.#finishSnapshot(arriving, nowMs);
     else if (chunk.pause) this.#port.askMore(arriving.id, arriving.next);
   }
@@ -122,6 +130,11 @@ export class Feed<Op> {
     else this.#port.askMore(this.#arriving.id, this.#arriving.next);
   }
 
+  /** The owner is down. */
+  close(): void {
+    for (const { bytes } of this.#held.splice(0)) this.#budget.release(bytes);
+  }
+
   #ask(snapshot: boolean, nowMs: number): void {
     this.#askedAtMs = nowMs;
     this.#askedForSnapshot = snapshot;
@@ -138,11 +151,13 @@ export class Feed<Op> {
 
   #hold(first: number, operations: readonly Op[]): void {
     if (operations.length === 0) return;
-    if (this.#heldCount + operations.length > HELD_OPERATIONS) {
+    const bytes = operations.reduce((sum, operation) => sum + this.#port.memoryOf(operation), 0);
+    if (this.#heldCount + operations.length > HELD_OPERATIONS || !this.#budget.hasRoom(bytes)) {
       this.#port.count("heldDropped");
       return;
     }
-    this.#held.push({ first, operations });
+    this.#held.push({ first, operations, bytes });
+    this.#budget.take(bytes);
     this.#heldCount += operations.length;
   }
 
@@ -155,6 +170,7 @@ export class Feed<Op> {
       if (run.first > this.#position + 1) break;
       this.#applyFrom(run.first, run.operations);
       this.#heldCount -= run.operations.length;
+      this.#budget.release(run.bytes);
       used += 1;
     }
     this.#held = this.#held.slice(used);

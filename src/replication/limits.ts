@@ -4,6 +4,9 @@
  */
 export const TAIL_OPERATIONS = 65_536;
 
+/** The default of `limits.logBytes`. A full tail of names without metadata takes 20 MB. */
+export const LOG_BYTES = 32 * 1024 * 1024;
+
 /** The operations that one message carries at most. */
 export const OPERATIONS_PER_MESSAGE = 1_000;
 

@@ -1,16 +1,27 @@
-import { LOG_SIZES } from "./limits.ts";
+import type { Evictable, EvictingBudget } from "../kernel/evicting-budget.ts";
+
+/** The part of its bytes that a log keeps in one eviction. */
+const KEPT_IN_EVICTION = 7 / 8;
 
 /**
  * The operations of this node in one scope, numbered from 1. Only the tail is kept: it mends short gaps, and whoever is
  * further behind gets a snapshot of what the operations amount to.
  */
-export class OwnLog<Op> {
-  readonly #tail: Op[] = [];
+export class OwnLog<Op> implements Evictable {
+  bytes = 0;
+  /** A ring. Evicted operations leave empty slots. */
+  readonly #tail: (Op | undefined)[] = [];
+  /** The memory of the operation in each slot. */
+  readonly #sizes: number[] = [];
+  readonly #budget: EvictingBudget;
   readonly #tailOperations: number;
   #start = 0;
   #position = 0;
+  #evictedUpTo = 0;
 
-  constructor(tailOperations = LOG_SIZES.tailOperations) {
+  constructor(tailOperations: number, budget: EvictingBudget) {
+    this.#budget = budget;
+    budget.users.add(this);
     this.#tailOperations = tailOperations;
   }
 
@@ -19,7 +30,9 @@ export class OwnLog<Op> {
     return this.#position;
   }
 
-  append(operation: Op): number {
+  /** @param bytes the memory that it holds */
+  append(operation: Op, bytes: number): number {
+    this.#resize(this.#position % this.#tailOperations, bytes);
     this.#position += 1;
     if (this.#tail.length < this.#tailOperations) {
       this.#tail.push(operation);
@@ -27,11 +40,23 @@ export class OwnLog<Op> {
       this.#tail[this.#start] = operation;
       this.#start = (this.#start + 1) % this.#tailOperations;
     }
+    this.#budget.makeRoom();
     return this.#position;
+  }
+
+  evict(): void {
+    const kept = this.bytes * KEPT_IN_EVICTION;
+    this.#evictedUpTo = Math.max(this.#evictedUpTo, this.#position - this.#tail.length);
+    for (; this.bytes > kept; this.#evictedUpTo += 1) {
+      const slot = this.#evictedUpTo % this.#tailOperations;
+      this.#tail[slot] = undefined;
+      this.#resize(slot, 0);
+    }
   }
 
   /** Up to `most` operations after `position`, in order; undefined when the tail does not reach back that far. */
   after(position: number, most: number): readonly Op[] | undefined {
+    if (position < this.#evictedUpTo) return undefined;
     const missing = this.#position - position;
     if (missing < 0 || missing > this.#tail.length) return undefined;
     const operations: Op[] = [];
@@ -41,5 +66,12 @@ export class OwnLog<Op> {
       operations.push(this.#tail[(first + index) % this.#tail.length] as Op);
     }
     return operations;
+  }
+
+  #resize(slot: number, bytes: number): void {
+    const growth = bytes - (this.#sizes[slot] ?? 0);
+    this.#sizes[slot] = bytes;
+    this.bytes += growth;
+    this.#budget.take(growth);
   }
 }

@@ -1,7 +1,8 @@
 import type { NodeId } from "../kernel/ids.ts";
 import { AnswerBudget } from "./answer-budget.ts";
-import { Feed } from "./feed.ts";
+import { Feed, type FeedPort } from "./feed.ts";
 import { BYTES_PER_MESSAGE, LOG_SIZES, type LogSizes, MESSAGES_PER_ANSWER } from "./limits.ts";
+import { LogBudgets } from "./log-budgets.ts";
 import type { ReplicationMessage, Written } from "./messages.ts";
 import { OwnLog } from "./own-log.ts";
 import type { ScopeLog } from "./scope-log.ts";
@@ -18,6 +19,10 @@ export interface ReplicationPort<Op> {
   digestOf(owner: NodeId): number;
   /** The bytes of an operation on the wire, roughly. */
   sizeOf(operation: Op): number;
+  /** The memory that an operation holds, roughly. */
+  memoryOf(operation: Op): number;
+  /** The table's own copy of a snapshot's entry, if it has one: a snapshot that is being assembled then holds only what is new. */
+  deduplicate(owner: NodeId, entry: Written<Op>): Written<Op>;
   send(to: NodeId, message: ReplicationMessage<Op>): void;
   broadcast(message: ReplicationMessage<Op>): void;
   /** The log of `owner` is applied up to `position` now. */
@@ -53,6 +58,7 @@ export class Replication<Op> implements ScopeLog<Op> {
   readonly #self: NodeId;
   readonly #port: ReplicationPort<Op>;
   readonly #log: OwnLog<Op>;
+  readonly #budgets: LogBudgets;
   readonly #operationsPerMessage: number;
   readonly #feeds = new Map<NodeId, Feed<Op>>();
   readonly #snapshots: SnapshotServer<Op>;
@@ -61,12 +67,19 @@ export class Replication<Op> implements ScopeLog<Op> {
   #unsent: Op[] = [];
   #unsentBytes = 0;
 
-  constructor(scope: string, self: NodeId, port: ReplicationPort<Op>, sizes: LogSizes = LOG_SIZES) {
+  constructor(
+    scope: string,
+    self: NodeId,
+    port: ReplicationPort<Op>,
+    sizes: LogSizes = LOG_SIZES,
+    budgets = new LogBudgets(),
+  ) {
+    this.#budgets = budgets;
     this.scope = scope;
     this.#self = self;
     this.#port = port;
     this.#snapshots = new SnapshotServer(scope, port, sizes.operationsPerMessage);
-    this.#log = new OwnLog(sizes.tailOperations);
+    this.#log = new OwnLog(sizes.tailOperations, budgets.tails);
     this.#operationsPerMessage = sizes.operationsPerMessage;
   }
 
@@ -84,7 +97,7 @@ export class Replication<Op> implements ScopeLog<Op> {
 
   /** Writes an operation of this node: into the log, into the tables here, and, at the next `flush`, to the others. */
   write(operation: Op): number {
-    const sequence = this.#log.append(operation);
+    const sequence = this.#log.append(operation, this.#port.memoryOf(operation));
     const size = this.#port.sizeOf(operation);
     if (this.#unsent.length >= this.#operationsPerMessage || this.#unsentBytes + size > BYTES_PER_MESSAGE) {
       this.#broadcastUnsent(sequence - 1);
@@ -110,6 +123,7 @@ export class Replication<Op> implements ScopeLog<Op> {
   }
 
   peerDown(owner: NodeId): void {
+    this.#feeds.get(owner)?.close();
     this.#feeds.delete(owner);
     this.#snapshots.drop(owner);
     this.#answers.drop(owner);
@@ -148,17 +162,20 @@ export class Replication<Op> implements ScopeLog<Op> {
   }
 
   #newFeed(owner: NodeId): Feed<Op> {
-    return new Feed<Op>({
+    const port: FeedPort<Op> = {
       apply: (sequence, operation) => this.#port.apply(owner, sequence, operation),
       reset: (entries) => this.#port.reset(owner, entries),
       extend: (entries, isLast) => this.#port.extend(owner, entries, isLast),
       ask: (after, snapshot) => this.#port.send(owner, { kind: "need", scope: this.scope, after, snapshot }),
       askMore: (id, next) => this.#port.send(owner, { kind: "snapshotMore", scope: this.scope, id, next }),
       digest: () => this.#port.digestOf(owner),
+      memoryOf: (operation) => this.#port.memoryOf(operation),
+      deduplicate: (entry) => this.#port.deduplicate(owner, entry),
       count: (what) => {
         this.counts[what] += 1;
       },
-    });
+    };
+    return new Feed(port, this.#budgets.held);
   }
 
   #broadcastUnsent(upTo: number): void {

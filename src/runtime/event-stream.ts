@@ -1,7 +1,9 @@
 import { BoundedQueue } from "../kernel/bounded-queue.ts";
 import type { RollcallError } from "../kernel/errors.ts";
+import type { Evictable } from "../kernel/evicting-budget.ts";
 import type { AbortListeners } from "./abort-listeners.ts";
 import type { WatchIterator } from "./types.ts";
+import type { QueuedEvent, WatchBudget } from "./watch-budget.ts";
 
 /** What a watch needs of the table that it watches. */
 interface StreamSource<T> {
@@ -20,14 +22,18 @@ interface Reader<T> {
  * One reader's view of a table: the state as it was when the watch began, then every change in order. Each event goes to one
  * call of `next`.
  *
- * A reader that lets more than `limits.watchQueue` events pile up loses them all, and gets one `resync` in their place: the
+ * A reader that lets more than `limits.watchQueue` events pile up, or is among the slowest when `limits.watchBytes` is reached,
+ * loses them all, and gets one `resync` in their place: the
  * state as it is when it reads that. From there on it sees every change again.
  *
  * The iteration ends when the node stops, or the signal aborts; it throws only when the node was closed against its will.
  */
-export class EventStream<T> implements WatchIterator<T> {
+export class EventStream<T> implements WatchIterator<T>, Evictable {
+  /** The memory of its queued events. */
+  bytes = 0;
+  readonly #budget: WatchBudget;
   readonly #source: StreamSource<T>;
-  readonly #queue: BoundedQueue<T>;
+  readonly #queue: BoundedQueue<QueuedEvent<T>>;
   readonly #aborts: AbortListeners;
   readonly #signal: AbortSignal | undefined;
   /** Those who called `next` before there was anything for them. */
@@ -41,13 +47,16 @@ export class EventStream<T> implements WatchIterator<T> {
     watchQueue: number,
     aborts: AbortListeners,
     signal: AbortSignal | undefined,
+    budget: WatchBudget,
   ) {
+    this.#budget = budget;
     this.#source = source;
     // The first event is the state, and takes no room from those that follow.
     this.#queue = new BoundedQueue({ name: "watchQueue", items: watchQueue + 1 });
     this.#aborts = aborts;
     this.#signal = signal;
-    this.#queue.push(source.snapshot("state"));
+    this.#queue.push({ event: source.snapshot("state"), bytes: 0, readers: 1 });
+    budget.users.add(this);
     if (signal?.aborted === true) this.#stop();
     else if (signal !== undefined) aborts.add(signal, this.#stop);
   }
@@ -62,10 +71,19 @@ export class EventStream<T> implements WatchIterator<T> {
     if (this.#ended || this.#behind) return;
     const reader = this.#readers.shift();
     if (reader !== undefined) reader.resolve({ value: event, done: false });
-    else if (!this.#queue.push(event)) {
-      this.#queue.clear();
-      this.#behind = true;
+    else if (this.#queue.length === this.#queue.capacity) this.evict();
+    else {
+      const queued = this.#budget.hold(event);
+      this.#queue.push(queued);
+      this.bytes += queued.bytes;
+      this.#budget.makeRoom();
     }
+  }
+
+  /** Drops the queued events. The reader gets a `resync` in their place. */
+  evict(): void {
+    this.#clear();
+    this.#behind = true;
   }
 
   /** @param error why, when it was not meant: the reader gets it after what is queued */
@@ -73,6 +91,7 @@ export class EventStream<T> implements WatchIterator<T> {
     if (this.#ended) return;
     this.#ended = true;
     this.#error = error;
+    this.#budget.users.delete(this);
     if (this.#signal !== undefined) this.#aborts.remove(this.#signal, this.#stop);
     this.#source.onEnd(this);
     const readers = this.#readers;
@@ -86,7 +105,11 @@ export class EventStream<T> implements WatchIterator<T> {
 
   async next(): Promise<IteratorResult<T, undefined>> {
     const queued = this.#queue.shift();
-    if (queued !== undefined) return { value: queued, done: false };
+    if (queued !== undefined) {
+      this.bytes -= queued.bytes;
+      this.#budget.drop(queued);
+      return { value: queued.event, done: false };
+    }
     if (this.#ended) {
       const failure = this.#takeError();
       if (failure !== undefined) throw failure;
@@ -100,7 +123,7 @@ export class EventStream<T> implements WatchIterator<T> {
   }
 
   async return(): Promise<IteratorResult<T, undefined>> {
-    this.#queue.clear();
+    this.#clear();
     this.end();
     return { value: undefined, done: true };
   }
@@ -113,6 +136,12 @@ export class EventStream<T> implements WatchIterator<T> {
     await this.return();
   }
 
+  #clear(): void {
+    for (const queued of this.#queue) this.#budget.drop(queued);
+    this.#queue.clear();
+    this.bytes = 0;
+  }
+
   /** As with every iterator, only one reader is told of the error; those after it, that there is no more. */
   #takeError(): RollcallError | undefined {
     const error = this.#error;
@@ -121,7 +150,7 @@ export class EventStream<T> implements WatchIterator<T> {
   }
 
   readonly #stop = (): void => {
-    this.#queue.clear();
+    this.#clear();
     this.end();
   };
 }

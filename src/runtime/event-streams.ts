@@ -1,6 +1,7 @@
 import { LimitExceededError, type RollcallError } from "../kernel/errors.ts";
 import type { AbortListeners } from "./abort-listeners.ts";
 import { EventStream } from "./event-stream.ts";
+import { WatchBudget } from "./watch-budget.ts";
 
 /** Somebody who is told what happens to a table. */
 export interface Watcher<T> {
@@ -13,11 +14,13 @@ export interface Watcher<T> {
 export class WatchQuota {
   readonly aborts: AbortListeners;
   readonly allowed: number;
+  readonly budget: WatchBudget;
   used = 0;
   /** How often a reader fell behind. */
   resyncs = 0;
 
-  constructor(aborts: AbortListeners, watches: number) {
+  constructor(aborts: AbortListeners, watches: number, watchBytes: number) {
+    this.budget = new WatchBudget(watchBytes);
     this.aborts = aborts;
     this.allowed = watches;
   }
@@ -59,7 +62,10 @@ export class EventStreams<T> {
       },
       onEnd: (watch: EventStream<T>) => this.#close(watch, key),
     };
-    const watch = this.add(key, () => new EventStream<T>(source, watchQueue, quota.aborts, signal));
+    const watch = this.add(
+      key,
+      () => new EventStream<T>(source, watchQueue, quota.aborts, signal, quota.budget),
+    );
     quota.used += 1;
     this.#watches += 1;
     if (watch.ended) this.#close(watch, key);

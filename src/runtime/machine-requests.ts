@@ -1,58 +1,134 @@
-import { InvariantError } from "../kernel/errors.ts";
+import { InvariantError, LimitExceededError } from "../kernel/errors.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import { memoryOfMeta } from "../kernel/memory-estimate.ts";
+import { Value } from "../kernel/value.ts";
 import type { Answer, NodeEffect, NodeInput, NodeMachinePort, RequestId } from "../machine/types.ts";
 import type { Registration } from "../resolve/types.ts";
 import type { Pump } from "./pump.ts";
-import { Wait, type WaitOptions, type Waits } from "./waits.ts";
+import type { Refusals } from "./refusals.ts";
+import { type Queueable, REQUEST_WEIGHT, type RequestQueue } from "./request-queue.ts";
+import { WAIT_BYTES, Wait, type WaitOptions, type Waits } from "./waits.ts";
 
 /** Everything but an error, which rejects. */
 type GoodAnswer = Exclude<Answer, { kind: "error" }>;
 
-/** A question to the machine that has not been answered. */
-class Request extends Wait<GoodAnswer> {
-  readonly #id: RequestId;
-  readonly #needs: RequestNeeds;
+/** The memory of a request besides its wait: the caller's suspended function while it is queued, and the machine's state after that. */
+const QUEUED_BYTES = 768;
+const BEGUN_BYTES = 1_024;
 
-  constructor(needs: RequestNeeds, id: RequestId, options: WaitOptions) {
+/** A command is refused if it would be queued for more than this part of its timeout. */
+const QUEUED_PART = 1 / 3;
+
+/** A queued command does not begin with less time left than this part of its timeout, or than this many milliseconds if that is less. */
+const LEFT = { part: 1 / 4, ms: 2_000 } as const;
+
+/** The part of `limits.pendingBytes` that a burst of operations on names leaves to calls. */
+const RESERVED_PART = 1 / 16;
+
+const TOO_SLOW =
+  "Too many name operations are queued for this one to finish in time, so it has not begun. Start fewer at once, or give it a longer timeoutMs";
+
+/** What a waiting operation on a name counts against `limits.pendingBytes`. Its caller holds the metadata that was encoded. */
+export function memoryOfRequest(name: string, meta = Value.undefined): number {
+  return QUEUED_BYTES + 2 * name.length + meta.bytes.length + memoryOfMeta(meta);
+}
+
+/** A question to the machine that has not been answered. */
+class Request extends Wait<GoodAnswer> implements Queueable {
+  readonly id: RequestId;
+  readonly weight: number;
+  window = 0;
+  readonly #needs: RequestNeeds;
+  readonly #input: NodeInput;
+  readonly #timeoutMs: number;
+  #hasBegun = false;
+
+  constructor(needs: RequestNeeds, id: RequestId, options: WaitOptions, input: NodeInput) {
     super(needs.waits, options);
     this.#needs = needs;
-    this.#id = id;
+    this.#input = input;
+    this.#timeoutMs = options.timeoutMs;
+    this.id = id;
+    const meta = "meta" in input ? input.meta : undefined;
+    this.weight = "name" in input ? REQUEST_WEIGHT + (meta?.bytes.length ?? 0) : 0;
+    if ("name" in input) this.hold(memoryOfRequest(input.name, meta));
+  }
+
+  begin(): void {
+    this.#hasBegun = true;
+    if (this.weight > 0) this.hold(BEGUN_BYTES);
+    this.#needs.pump.feed(this.#input);
+  }
+
+  dequeued(nowMs: number): void {
+    const isLate = this.dueAtMs - nowMs < Math.min(LEFT.ms, this.#timeoutMs * LEFT.part);
+    if (isLate && this.weight > 0) this.expire();
+    else this.begin();
+  }
+
+  override expire(): void {
+    if (this.#hasBegun || this.weight === 0) super.expire();
+    else this.reject(this.#needs.tooSlow());
   }
 
   protected override forget(): void {
-    this.#needs.open.delete(this.#id);
+    this.#needs.open.delete(this.id);
+    this.#needs.queue.remove(this);
   }
 
   protected override gaveUp(): void {
-    this.#needs.pump.feed({ kind: "abandon", request: this.#id });
+    if (this.#hasBegun) this.#needs.pump.feed({ kind: "abandon", request: this.id });
   }
 
   protected override lagging(): readonly NodeId[] {
-    return this.#needs.machine.lagging(this.#id);
+    return this.#needs.machine.lagging(this.id);
   }
 }
 
-interface RequestNeeds {
+interface RequestOptions {
   readonly waits: Waits;
   readonly machine: NodeMachinePort;
   readonly pump: Pump<NodeInput, NodeEffect>;
+  readonly queue: RequestQueue;
+  readonly refusals: Refusals;
+  readonly registerMs: number;
+}
+
+interface RequestNeeds extends RequestOptions {
   readonly open: HashTable<RequestId, Request>;
+  tooSlow(): LimitExceededError;
 }
 
 /** What this node's machine has been asked for, and by whom. */
 export class MachineRequests {
   readonly #needs: RequestNeeds;
   #lastId: RequestId = 0;
+  #refused: { readonly error: Error; readonly promise: Promise<never> } | undefined;
 
-  constructor(waits: Waits, machine: NodeMachinePort, pump: Pump<NodeInput, NodeEffect>) {
-    this.#needs = { waits, machine, pump, open: new HashTable() };
+  constructor(options: RequestOptions) {
+    const make = () => new LimitExceededError("registerMs", options.registerMs, TOO_SLOW);
+    const tooSlow = () => options.refusals.error("registerMs", make);
+    this.#needs = { ...options, open: new HashTable(), tooSlow };
   }
 
   /**
-   * Feeds an input that carries a request, and waits for its answer.
+   * A rejected promise if there is no room for another wait. It is cheap, so callers ask before they encode anything.
    *
-   * @param onFed called when the machine has taken the input
+   * @param queued the options of a command, which is also refused if the queue is too long for its timeout
+   */
+  refusal(queued?: WaitOptions): Promise<never> | undefined {
+    const { queue, refusals, waits } = this.#needs;
+    if (!waits.hasRoom(waits.budget.allowed * RESERVED_PART + WAIT_BYTES))
+      return this.#rejected(refusals.error("waits", () => waits.limitError()));
+    if (queued === undefined || queue.expectedWaitMs <= queued.timeoutMs * QUEUED_PART) return undefined;
+    return this.#rejected(this.#needs.tooSlow());
+  }
+
+  /**
+   * Feeds an input that carries a request, behind those that are queued, and waits for its answer.
+   *
+   * @param onFed called when the machine has taken the input. With it, the input does not queue
    * @throws what the machine answers with, TimeoutError, the signal's reason, LimitExceededError, BusClosedError
    */
   ask(
@@ -64,14 +140,19 @@ export class MachineRequests {
     const id = this.#lastId;
     let request: Request;
     try {
-      request = new Request(this.#needs, id, options);
+      request = new Request(this.#needs, id, options, input(id));
     } catch (error) {
       return Promise.reject(error);
     }
     this.#needs.open.set(id, request);
-    this.#needs.pump.feed(input(id));
+    if (onFed !== undefined || this.#needs.queue.admit(request)) request.begin();
     onFed?.();
     return request.promise;
+  }
+
+  #rejected(error: Error): Promise<never> {
+    if (this.#refused?.error !== error) this.#refused = { error, promise: Promise.reject(error) };
+    return this.#refused.promise;
   }
 
   answer(id: RequestId, answer: Answer): void {

@@ -16,7 +16,7 @@ export interface WaitOptions {
 }
 
 /** The memory of one wait, with its promise and its table entries. */
-const WAIT_BYTES = 512;
+export const WAIT_BYTES = 512;
 
 /** A promise with an end: an answer, its deadline, its caller's signal, or the stop of the node. */
 export class Wait<T> implements Due {
@@ -27,7 +27,7 @@ export class Wait<T> implements Due {
   readonly #outcome = deferred<T>();
   readonly #number: number;
   /** What it counts against `limits.pendingBytes`. */
-  readonly #bytes: number;
+  #bytes: number;
   #settled = false;
   #abort: (() => void) | undefined;
 
@@ -56,6 +56,14 @@ export class Wait<T> implements Due {
 
   get settled(): boolean {
     return this.#settled;
+  }
+
+  /** Counts more memory against `limits.pendingBytes` until the wait ends, whether or not there is room. */
+  hold(bytes: number): this {
+    if (this.#settled) return this;
+    this.#bytes += bytes;
+    this.#waits.budget.take(bytes);
+    return this;
   }
 
   resolve(value: T): void {
@@ -165,9 +173,21 @@ export class Waits {
   checkRoom(options: WaitOptions, bytes = WAIT_BYTES): void {
     if (this.#closed !== undefined) throw this.#closed;
     options.signal?.throwIfAborted();
-    if (this.#open.size >= this.#allowed)
-      throw new LimitExceededError(this.#limit, this.#allowed, "Too many requests are waiting");
-    if (!this.budget.hasRoom(bytes)) throw this.budget.error("Waiting requests take too much memory");
+    if (!this.hasRoom(bytes)) throw this.limitError();
+  }
+
+  hasRoom(bytes = WAIT_BYTES): boolean {
+    return !this.#areTooMany && this.budget.hasRoom(bytes);
+  }
+
+  /** Why there is no room. */
+  limitError(): LimitExceededError {
+    if (!this.#areTooMany) return this.budget.error("Waiting requests take too much memory");
+    return new LimitExceededError(this.#limit, this.#allowed, "Too many requests are waiting");
+  }
+
+  get #areTooMany(): boolean {
+    return this.#open.size >= this.#allowed;
   }
 
   /** @returns the number to remove it by */

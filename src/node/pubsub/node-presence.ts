@@ -21,6 +21,7 @@ import type { PidLike, WatchIterator, WatchOptions } from "../../runtime/types.t
 import { checkOptions, toPid } from "../arguments.ts";
 import type { NodeParts } from "../parts.ts";
 import type { ScopeGroups } from "../scope-groups.ts";
+import { checkRoomInGroup, encodeMeta } from "../table-room.ts";
 import { PresenceTables } from "./presence-tables.ts";
 import type { Presence } from "./types.ts";
 
@@ -134,7 +135,7 @@ export class NodePresence implements Presence {
     const left = key === undefined ? [] : present.filter((each) => each.key !== key);
     if (left.length === present.length) return;
     if (left.length > 0) {
-      this.#tell(group, pid, left);
+      this.#tell(group, pid, left, false);
       return;
     }
     this.#drop(group, pid);
@@ -143,15 +144,18 @@ export class NodePresence implements Presence {
 
   /** What is told of this key now, which is what others read of it: a copy. */
   #say(group: string, pid: Pid, entries: readonly PresenceEntry[], key: string): PresenceMeta {
-    this.#tell(group, pid, entries);
+    this.#tell(group, pid, entries, true);
     const said = find(this.#entriesOf(group, pid), key);
     if (said === undefined) throw new InvalidArgumentError("meta", undefined, AN_OBJECT);
     return said.meta;
   }
 
-  #tell(group: string, pid: Pid, entries: readonly PresenceEntry[]): void {
-    const { metadata, pump } = this.#parts.core;
-    const meta = Value.encode(toMemberMeta(entries), metadata, "meta");
+  #tell(group: string, pid: Pid, entries: readonly PresenceEntry[], mayRefuse: boolean): void {
+    const { core } = this.#parts;
+    const { pump } = core;
+    const meta = encodeMeta(core, toMemberMeta(entries));
+    // A process must be able to untrack a key while the tables are full.
+    if (mayRefuse) checkRoomInGroup(core, DEFAULT_SCOPE, group, [pid], meta);
     const { byGroup } = this.#own.get(pid) ?? this.#begin(pid);
     const isKnown = byGroup.has(group);
     byGroup.set(group, meta);

@@ -64,6 +64,7 @@ export class NodePubSub implements PubSub {
     // Before anything is spawned or counted: each of these may find no room.
     this.#topics.makeReady();
     try {
+      this.#topics.checkRoom(topic);
       const process = isListener
         ? this.#spawn(topic, to, given?.mailbox)
         : core.processes.checkLocal(toPid(to, "to"), "subscribe");

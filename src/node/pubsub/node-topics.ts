@@ -7,6 +7,7 @@ import { copyOf, isShared } from "../../wire/payload.ts";
 import { checkSpawnOptions } from "../arguments.ts";
 import type { GroupMessaging } from "../group-messaging.ts";
 import type { NodeParts } from "../parts.ts";
+import { checkRoomInGroup } from "../table-room.ts";
 
 /** Who gets what is said in a topic. */
 export interface Subscriber {
@@ -44,6 +45,12 @@ export class NodeTopics {
     this.#messaging.addTap(this.#member.pid, (group, message, from, except) => {
       this.#deliver(group.slice(this.groups.length), message, from, except);
     });
+  }
+
+  /** After `makeReady`. @throws LimitExceededError if the topic is new here, and the tables are full */
+  checkRoom(topic: string): void {
+    if (this.#member !== undefined)
+      checkRoomInGroup(this.#parts.core, DEFAULT_SCOPE, this.groups + topic, [this.#member.pid], undefined);
   }
 
   /** After `makeReady`. */

@@ -1,6 +1,7 @@
 import { LONGEST_MS } from "../../kernel/clock.ts";
 import { NoSuchProcessError } from "../../kernel/errors.ts";
 import type { Value } from "../../kernel/value.ts";
+import { memoryOfRequest } from "../../runtime/machine-requests.ts";
 import type { LocalProcess } from "../../runtime/process.ts";
 import { Wait, type WaitOptions, type Waits } from "../../runtime/waits.ts";
 import type { HeldLease } from "./lease.ts";
@@ -68,6 +69,7 @@ export class RegisterCommand extends LeaseCommand<HeldLease> {
   constructor(table: CommandTable, id: number, key: string, options: WaitOptions, of: Registering) {
     super(table, id, key, options);
     this.of = of;
+    this.hold(memoryOfRequest(key, of.meta));
   }
 
   /** The process has ended, or takes no more names. */

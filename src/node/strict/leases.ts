@@ -13,7 +13,7 @@ import { HashTable } from "../../kernel/hash-table.ts";
 import { isNodeId, type NodeId, type Pid } from "../../kernel/ids.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
-import { MAX_COMMANDS, MAX_TOKEN } from "../../lease/limits.ts";
+import { MAX_TOKEN } from "../../lease/limits.ts";
 import type { LeaseStore } from "../../lease/port.ts";
 import type { Refusal } from "../../lease/quorum/types.ts";
 import type { Vote } from "../../lease/requests.ts";
@@ -32,6 +32,7 @@ import { encodeHolder, makeHolder, readHolder } from "./holder.ts";
 import { keyOf, nameOfKey } from "./key.ts";
 import { type HolderChange, KnownHolders } from "./known-holders.ts";
 import { HeldLease, type LeaseHost } from "./lease.ts";
+import { LeaseRoom } from "./lease-room.ts";
 import { ASKED_AT_ONCE, BACKSTOP_MS, QUESTIONS_KEPT, RELEASE_MS } from "./limits.ts";
 import type { StrictHolder } from "./types.ts";
 
@@ -48,6 +49,7 @@ export class Leases implements LeaseHost, CommandTable {
   readonly known: KnownHolders;
   readonly #options: LeasesOptions;
   readonly #driver: LeaseDriver;
+  readonly #room: LeaseRoom;
   readonly #registering = new HashTable<number, RegisterCommand>();
   readonly #askedFor = new SetsByKey<Pid, RegisterCommand>();
   readonly #lookups = new Map<number, LookupCommand>();
@@ -73,6 +75,7 @@ export class Leases implements LeaseHost, CommandTable {
   constructor(options: LeasesOptions) {
     const { core, log, store } = options;
     this.#options = options;
+    this.#room = new LeaseRoom(core);
     this.known = new KnownHolders(options.onChange);
     this.#driver = new LeaseDriver({
       self: core.self,
@@ -109,12 +112,14 @@ export class Leases implements LeaseHost, CommandTable {
   /** @throws LimitExceededError, the signal's reason, BusClosedError */
   async register(request: Registering, wait: WaitOptions): Promise<HeldLease> {
     const { isWaiting, name, scope } = request;
-    this.#checkRoom(isWaiting, wait);
+    this.#checkCommands(wait);
+    this.#room.checkRegister(request, this.#held.size + this.#registering.size, this.#waiters);
     const key = keyOf(scope, name);
     this.#driver.open();
     const id = this.#nextCommand();
     const command = new RegisterCommand(this, id, key, wait, request);
     this.#registering.set(id, command);
+    this.#room.requested(request);
     this.#askedFor.add(request.process.pid, command);
     if (isWaiting) this.#waiters += 1;
     if (isWaiting || (this.#queue.size === 0 && this.#asking < ASKED_AT_ONCE)) this.#begin(command);
@@ -238,6 +243,7 @@ export class Leases implements LeaseHost, CommandTable {
     if (registering === undefined) return;
     if (registering.of.isWaiting) this.#waiters -= 1;
     this.#registering.delete(command);
+    this.#room.requestEnded(registering.of);
     this.#askedFor.delete(registering.of.process.pid, registering);
     this.#queue.delete(registering);
     if (!registering.hasBegun || registering.of.isWaiting) return;
@@ -330,6 +336,7 @@ export class Leases implements LeaseHost, CommandTable {
     const lease = new HeldLease({ host: this, key, scope, name, pid, claim, token: BigInt(token), onLost });
     this.counts.granted += 1;
     this.#held.set(key, lease);
+    this.#room.held(key, asked.of);
     this.#byPid.add(pid, lease);
     this.#heard(key, makeHolder(pid, token, meta));
     asked.resolve(lease);
@@ -427,7 +434,10 @@ export class Leases implements LeaseHost, CommandTable {
 
   #drop(lease: HeldLease): void {
     lease.end();
-    if (this.#held.get(lease.key) === lease) this.#held.delete(lease.key);
+    if (this.#held.get(lease.key) === lease) {
+      this.#held.delete(lease.key);
+      this.#room.dropped(lease.key);
+    }
     this.#byPid.delete(lease.pid, lease);
     this.known.free(lease.key, lease.token);
   }
@@ -459,22 +469,9 @@ export class Leases implements LeaseHost, CommandTable {
     if (machine.isUp(to)) outbox.sendTo(to, STATE, clusterMessages.encode(message));
   }
 
-  #checkRoom(isWaiting: boolean, wait: WaitOptions): void {
-    const { leases, leaseWaiters } = this.#options.core.limits;
-    this.#checkCommands(wait);
-    if (this.#held.size + this.#registering.size >= leases) {
-      throw new LimitExceededError("leases", leases, "This node holds or requests too many strict names");
-    }
-    if (isWaiting && this.#waiters >= leaseWaiters) {
-      const what = "Too many registrations are waiting for strict names";
-      throw new LimitExceededError("leaseWaiters", leaseWaiters, what);
-    }
-  }
-
   #checkCommands(wait: WaitOptions): void {
     this.waits.checkRoom(wait);
-    if (this.#registering.size + this.#lookups.size < MAX_COMMANDS) return;
-    throw new LimitExceededError("pendingRequests", MAX_COMMANDS, "Too many requests are waiting");
+    this.#room.checkCommands(this.#registering.size + this.#lookups.size);
   }
 
   #nextCommand(): number {

@@ -1,6 +1,5 @@
 import { InvalidArgumentError, NoLeasesError } from "../../kernel/errors.ts";
 import { checkText } from "../../kernel/text.ts";
-import { Value } from "../../kernel/value.ts";
 import { Deadline, type Deadlines } from "../../runtime/deadlines.ts";
 import { EventStreams } from "../../runtime/event-streams.ts";
 import { checkSignal, waiting } from "../../runtime/option-checks.ts";
@@ -8,6 +7,7 @@ import type { PidLike, WaitingOptions, WatchIterator, WatchOptions } from "../..
 import type { WaitOptions } from "../../runtime/waits.ts";
 import { checkOptions, toPid } from "../arguments.ts";
 import type { NodeCore } from "../core.ts";
+import { encodeMeta } from "../table-room.ts";
 import { keyOf } from "./key.ts";
 import type { Leases } from "./leases.ts";
 import type { Lease, StrictHolder, StrictNameEvent, StrictNames, StrictRegisterOptions } from "./types.ts";
@@ -54,7 +54,9 @@ export class ScopeStrictNames implements StrictNames {
     if (onLost !== "exit" && onLost !== "notify") {
       throw new InvalidArgumentError("onLost", onLost, '"exit" or "notify"');
     }
-    const encoded = Value.encode(meta, core.metadata, "meta");
+    const refusal = core.requests.refusal();
+    if (refusal !== undefined) return refusal;
+    const encoded = encodeMeta(core, meta);
     const patience = wait ? PATIENCE.inLine : PATIENCE.asking;
     const waits = this.#waiting("strictNames.register", name, options, patience);
     const process = core.processes.checkLocal(pid, "strictNames.register");

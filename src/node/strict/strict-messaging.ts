@@ -30,6 +30,9 @@ interface Queued {
   readonly from: Pid | undefined;
 }
 
+/** The memory of a queued message, besides its bytes. */
+const QUEUED_BYTES = 192;
+
 export function isStrict(to: Address): to is StrictNameAddress {
   return typeof to === "object" && to !== null && !("pid" in to) && "strictName" in to;
 }
@@ -66,7 +69,7 @@ export class StrictMessaging {
       return;
     }
     const { outboundBytes } = this.#core.limits;
-    const { length } = value.bytes;
+    const length = QUEUED_BYTES + value.bytes.length;
     if (this.#queuedBytes + length > outboundBytes) {
       const what = "Too many messages are waiting for the lookup of a strict name";
       throw new LimitExceededError("outboundBytes", outboundBytes, what);
@@ -117,7 +120,7 @@ export class StrictMessaging {
     const queue = this.#queued.get(key) ?? [];
     this.#queued.delete(key);
     for (const queued of queue) {
-      this.#queuedBytes -= queued.value.bytes.length;
+      this.#queuedBytes -= QUEUED_BYTES + queued.value.bytes.length;
       if (holder === undefined) this.#core.counts.messages.undelivered += 1;
       else this.#deliverLate(holder.pid, queued, to);
     }

@@ -446,8 +446,8 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/monitor-handles.ts",
-        find: "this.#open.size >= this.#allowed",
-        replace: "this.#open.size > this.#allowed",
+        find: "this.#open.size >= limits.monitors",
+        replace: "this.#open.size > limits.monitors",
       },
     ],
     by: ["a limit is reached at its number"],

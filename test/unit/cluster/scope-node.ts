@@ -3,6 +3,7 @@ import type { ExitReason } from "../../../src/kernel/exit-reason.ts";
 import { HybridClock } from "../../../src/kernel/hlc.ts";
 import { makePid, type NodeId, type Pid, serialOfPid } from "../../../src/kernel/ids.ts";
 import { Value } from "../../../src/kernel/value.ts";
+import { ScopeBudgets } from "../../../src/machine/budgets.ts";
 import { type ClusterMessage, clusterMessages } from "../../../src/machine/protocol.ts";
 import { type ScopeEffect, ScopeMachine } from "../../../src/machine/scope-machine.ts";
 import type { Clash } from "../../../src/resolve/types.ts";
@@ -58,6 +59,7 @@ export class ScopeNode {
         nextStamp: () => this.#hlc.next({ monotonicMs: port.nowMs(), wallMs: port.nowMs() }),
       },
       limits: { arbiterTimeoutMs: 3_000, resolverMs: 60_000, namesPerNode: 1_000 },
+      budgets: new ScopeBudgets(),
       namesHere: () => this.scope.names.table.sizeOf(id),
       emit: (effect) => this.#carryOut(effect),
       wrote: () => {},

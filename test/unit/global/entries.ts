@@ -1,6 +1,7 @@
 import { type EntryRef, type HolderChange, pidOf } from "../../../src/global/name-entry.ts";
 import type { NameDrop, NamePut, Superseded } from "../../../src/global/name-ops.ts";
 import { NameTable } from "../../../src/global/name-table.ts";
+import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import type { Stamp } from "../../../src/kernel/hlc.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
 import { Value } from "../../../src/kernel/value.ts";
@@ -59,11 +60,14 @@ export class RecordedTable {
   readonly positions = new Map<NodeId, number>();
 
   constructor() {
-    this.table = new NameTable({
-      holderChanged: (change) => this.changes.push(describe(change)),
-      nameTouched: () => {},
-      positionOf: (owner) => this.positions.get(owner) ?? 0,
-    });
+    this.table = new NameTable(
+      {
+        holderChanged: (change) => this.changes.push(describe(change)),
+        nameTouched: () => {},
+        positionOf: (owner) => this.positions.get(owner) ?? 0,
+      },
+      new ByteBudget("tableBytes", Number.POSITIVE_INFINITY),
+    );
   }
 
   apply(owner: NodeId, sequence: number, operation: Parameters<NameTable["apply"]>[2]): void {

@@ -3,6 +3,7 @@ import { CombinedStream } from "../../../src/http/combined-stream.ts";
 import type { EventStream } from "../../../src/http/event-stream.ts";
 import { Feed } from "../../../src/http/feed.ts";
 import { Turns } from "../../../src/http/turns.ts";
+import { EvictingBudget } from "../../../src/kernel/evicting-budget.ts";
 import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 
 const CAPACITY = 10;
@@ -56,6 +57,7 @@ describe("several feeds in one stream", () => {
 
   const feedOf = (keys: () => readonly string[]): Feed =>
     new Feed({
+      budget: new EvictingBudget("watchLogBytes", Number.POSITIVE_INFINITY),
       rows: () => keys().map((key) => ({ key, text: () => JSON.stringify(key) })),
       clock,
       turns: new Turns(clock),

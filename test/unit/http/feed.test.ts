@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import { Feed } from "../../../src/http/feed.ts";
 import { type FeedSink, FeedStream } from "../../../src/http/feed-stream.ts";
 import { Turns } from "../../../src/http/turns.ts";
+import { EvictingBudget } from "../../../src/kernel/evicting-budget.ts";
 import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 
 /** A client that reads as much as it is told to. */
@@ -40,8 +41,9 @@ class Table {
   made = 0;
   #epochs = 0;
 
-  constructor(capacity = 4) {
+  constructor(capacity = 4, bytes = Number.POSITIVE_INFINITY) {
     this.feed = new Feed({
+      budget: new EvictingBudget("watchLogBytes", bytes),
       rows: () => {
         this.copies += 1;
         return Array.from(this.rows, ([key, value]) => ({ key, text: () => this.#text(key, value) }));
@@ -85,6 +87,17 @@ describe("a watched table", () => {
       ["state", { items: [["a", 1]], last: true }],
       ["set", ["b", 2]],
     ]);
+  });
+
+  test("a watcher that is more than watchLogBytes behind gets a resync", () => {
+    const table = new Table(100, 50);
+    const sink = new Sink();
+    const stream = table.watch(sink);
+    for (let value = 0; value < 10; value += 1) table.set("a", value);
+    stream.pump();
+    table.set("a", 10);
+    stream.pump();
+    expect(sink.events.map(([event]) => event)).toEqual(["state", "resync", "set"]);
   });
 
   test("a watched table tells an empty table too", () => {

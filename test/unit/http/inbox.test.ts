@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { Inbox } from "../../../src/http/inbox.ts";
+import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 
 const LIMITS = { inboxEvents: 3, inboxBytes: 1_000, essentialEvents: 5 };
 
@@ -89,4 +90,17 @@ describe("what waits for a session's client", () => {
     expect(inbox.waiting).toBe(0);
     expect(inbox.unread).toBe(1);
   });
+});
+
+test("when all inboxes together are full, each keeps only its share", () => {
+  const shared = { budget: new ByteBudget("totalInboxBytes", 1_000), shareBytes: 100 };
+  const [stalled, other] = [new Inbox(LIMITS, shared), new Inbox(LIMITS, shared)];
+  const push = (inbox: Inbox, length: number) =>
+    inbox.push("message", { message: "x".repeat(length) }, "droppable");
+  expect([push(stalled, 950), push(other, 500), push(other, 10)]).toEqual([true, false, true]);
+  expect(other.fullLimit).toBe("totalInboxBytes");
+  stalled.close();
+  expect(push(other, 500)).toBe(true);
+  other.takeAfter(0);
+  expect(shared.budget.used).toBe(0);
 });

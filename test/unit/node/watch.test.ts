@@ -7,7 +7,7 @@ import { EventStreams, type Watcher, WatchQuota } from "../../../src/runtime/eve
 function setUp(options: { watchQueue?: number; watches?: number } = {}) {
   let value = 0;
   const interest: boolean[] = [];
-  const quota = new WatchQuota(new AbortListeners(), options.watches ?? 100);
+  const quota = new WatchQuota(new AbortListeners(), options.watches ?? 100, 1_000_000);
   const streams = new EventStreams<string>({
     quota,
     watchQueue: options.watchQueue ?? 3,

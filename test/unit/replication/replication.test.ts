@@ -2,11 +2,13 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
 import {
   ANSWERS_PER_RETRY,
+  LOG_BYTES,
   MESSAGES_PER_ANSWER,
   OPERATIONS_PER_MESSAGE,
   RETRY_MS,
   TAIL_OPERATIONS,
 } from "../../../src/replication/limits.ts";
+import { LogBudgets } from "../../../src/replication/log-budgets.ts";
 import type { ReplicationMessage } from "../../../src/replication/messages.ts";
 import { OwnLog } from "../../../src/replication/own-log.ts";
 import { Replication } from "../../../src/replication/replication.ts";
@@ -19,33 +21,46 @@ interface Write {
 
 type Message = ReplicationMessage<Write>;
 
+/** Ten writes of such values fill `logBytes`. */
+const LARGE = 1_000_000;
+
 class Site {
   readonly tables = new Map<NodeId, Map<string, { sequence: number; value: number }>>();
   readonly sent: [to: NodeId | "all", message: Message][] = [];
   readonly replication: Replication<Write>;
 
+  readonly budgets = new LogBudgets();
+
   constructor(readonly id: NodeId) {
-    this.replication = new Replication<Write>("default", id, {
-      apply: (owner, sequence, { key, value }) => this.table(owner).set(key, { sequence, value }),
-      reset: (owner, entries) => {
-        const all = entries.map(
-          ({ sequence, operation }) => [operation.key, { sequence, value: operation.value }] as const,
-        );
-        this.tables.set(owner, new Map(all));
+    this.replication = new Replication<Write>(
+      "default",
+      id,
+      {
+        apply: (owner, sequence, { key, value }) => this.table(owner).set(key, { sequence, value }),
+        reset: (owner, entries) => {
+          const all = entries.map(
+            ({ sequence, operation }) => [operation.key, { sequence, value: operation.value }] as const,
+          );
+          this.tables.set(owner, new Map(all));
+        },
+        extend: (owner, entries) => {
+          for (const { sequence, operation } of entries)
+            this.table(owner).set(operation.key, { sequence, value: operation.value });
+        },
+        ownEntries: () =>
+          [...this.table(id)].map(([key, { sequence, value }]) => ({ sequence, operation: { key, value } })),
+        digestOf: (owner) => [...this.table(owner).values()].reduce((sum, { sequence }) => sum + sequence, 0),
+        sizeOf: () => 50,
+        memoryOf: ({ value }) => (value >= LARGE ? Math.floor(LOG_BYTES / 10) : 100),
+        deduplicate: (_owner, entry) => entry,
+        send: (to, message) => this.sent.push([to, message]),
+        broadcast: (message) => this.sent.push(["all", message]),
+        advanced: () => {},
+        unsent: () => {},
       },
-      extend: (owner, entries) => {
-        for (const { sequence, operation } of entries)
-          this.table(owner).set(operation.key, { sequence, value: operation.value });
-      },
-      ownEntries: () =>
-        [...this.table(id)].map(([key, { sequence, value }]) => ({ sequence, operation: { key, value } })),
-      digestOf: (owner) => [...this.table(owner).values()].reduce((sum, { sequence }) => sum + sequence, 0),
-      sizeOf: () => 50,
-      send: (to, message) => this.sent.push([to, message]),
-      broadcast: (message) => this.sent.push(["all", message]),
-      advanced: () => {},
-      unsent: () => {},
-    });
+      undefined,
+      this.budgets,
+    );
   }
 
   table(owner: NodeId) {
@@ -107,6 +122,27 @@ describe("a replicated log", () => {
     expect(owner.sent.map(([to, message]) => [to, message.kind])).toEqual([["all", "operations"]]);
     exchange();
     same();
+  });
+
+  test("a peer that misses more than logBytes gets a snapshot", () => {
+    owner.write(1);
+    exchange();
+    for (let value = LARGE; value < LARGE + 11; value += 1) owner.write(value);
+    owner.sent.length = 0;
+    beat();
+    exchange();
+    same();
+    expect(reader.replication.counts).toMatchObject({ repairs: 0, snapshots: 1 });
+  });
+
+  test("operations behind a gap are bounded in bytes, and released when their owner is down", () => {
+    owner.write(1);
+    owner.sent.length = 0;
+    for (let value = LARGE; value < LARGE + 12; value += 1) owner.write(value);
+    exchange((message) => message.kind === "need");
+    expect(reader.replication.counts.heldDropped).toBeGreaterThanOrEqual(2);
+    reader.replication.peerDown(owner.id);
+    expect(reader.budgets.held.used).toBe(0);
   });
 
   test("a replicated log mends a gap from the tail, and applies nothing twice", () => {
@@ -260,8 +296,8 @@ describe("a replicated log", () => {
 });
 
 test("a log keeps its tail and no more", () => {
-  const log = new OwnLog<number>();
-  for (let value = 1; value <= TAIL_OPERATIONS + 10; value += 1) expect(log.append(value)).toBe(value);
+  const log = new OwnLog<number>(TAIL_OPERATIONS, new LogBudgets().tails);
+  for (let value = 1; value <= TAIL_OPERATIONS + 10; value += 1) expect(log.append(value, 100)).toBe(value);
   expect(log.after(TAIL_OPERATIONS + 7, 100)).toEqual([8, 9, 10].map((value) => TAIL_OPERATIONS + value));
   expect(log.after(10, 3)).toEqual([11, 12, 13]);
   expect(log.after(9, 3)).toBe(undefined);

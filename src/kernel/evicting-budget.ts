@@ -1,0 +1,23 @@
+import { ByteBudget } from "./byte-budget.ts";
+
+/** A queue or log whose readers can recover from losing its oldest items. */
+export interface Evictable {
+  readonly bytes: number;
+  /** Drops at least one item, and releases its bytes. */
+  evict(): void;
+}
+
+/** A budget that never refuses: it makes room by evicting from its largest users, so that a busy one does not empty the quiet ones. */
+export class EvictingBudget extends ByteBudget {
+  readonly users = new Set<Evictable>();
+
+  makeRoom(): void {
+    while (this.used > this.allowed) {
+      let most = 0;
+      for (const { bytes } of this.users) most = Math.max(most, bytes);
+      if (most === 0) return;
+      // All large ones in one pass: there may be thousands of the same size.
+      for (const user of this.users) if (user.bytes > most / 2) user.evict();
+    }
+  }
+}

@@ -1,0 +1,76 @@
+import { LimitExceededError } from "../../kernel/errors.ts";
+import { HashTable } from "../../kernel/hash-table.ts";
+import { memoryOfMeta } from "../../kernel/memory-estimate.ts";
+import { MAX_COMMANDS } from "../../lease/limits.ts";
+import type { NodeCore } from "../core.ts";
+import { tablesFull } from "../table-room.ts";
+import type { Registering } from "./commands.ts";
+
+/** A lease with its state in the machine and its rows in the tables. */
+const LEASE_BYTES = 1_024;
+
+/** So many strict names are possible however full the tables are: objects and singletons need some. */
+const RESERVED_LEASES = 2_048;
+
+/** Checks the limits on strict names, and counts those that are requested or held against `limits.tableBytes`. */
+export class LeaseRoom {
+  readonly #core: NodeCore;
+  readonly #heldBytes = new HashTable<string, number>();
+
+  constructor(core: NodeCore) {
+    this.#core = core;
+  }
+
+  /** @throws LimitExceededError */
+  checkCommands(commands: number): void {
+    if (commands >= MAX_COMMANDS)
+      this.#refuse("pendingRequests", MAX_COMMANDS, "Too many requests are waiting");
+  }
+
+  /**
+   * @param leases those that are held or requested
+   * @throws LimitExceededError
+   */
+  checkRegister(request: Registering, leases: number, waiters: number): void {
+    const { limits, machine } = this.#core;
+    if (leases >= limits.leases)
+      this.#refuse("leases", limits.leases, "This node holds or requests too many strict names");
+    if (request.isWaiting && waiters >= limits.leaseWaiters)
+      this.#refuse(
+        "leaseWaiters",
+        limits.leaseWaiters,
+        "Too many registrations are waiting for strict names",
+      );
+    if (leases >= RESERVED_LEASES && !machine.budgets.tables.hasRoom(memoryOf(request)))
+      throw tablesFull(this.#core);
+  }
+
+  requested(request: Registering): void {
+    this.#core.machine.budgets.tables.take(memoryOf(request));
+  }
+
+  /** Whether or not it was granted. */
+  requestEnded(request: Registering): void {
+    this.#core.machine.budgets.tables.release(memoryOf(request));
+  }
+
+  held(key: string, request: Registering): void {
+    this.dropped(key);
+    const bytes = memoryOf(request);
+    this.#heldBytes.set(key, bytes);
+    this.#core.machine.budgets.tables.take(bytes);
+  }
+
+  dropped(key: string): void {
+    this.#core.machine.budgets.tables.release(this.#heldBytes.get(key) ?? 0);
+    this.#heldBytes.delete(key);
+  }
+
+  #refuse(limit: string, allowed: number, what: string): never {
+    throw this.#core.refusals.error(limit, () => new LimitExceededError(limit, allowed, what));
+  }
+}
+
+function memoryOf({ meta, name }: Registering): number {
+  return LEASE_BYTES + 4 * name.length + memoryOfMeta(meta);
+}

@@ -1,0 +1,40 @@
+import type { Pid } from "../kernel/ids.ts";
+import { memoryOfMeta } from "../kernel/memory-estimate.ts";
+import { Value } from "../kernel/value.ts";
+import type { NodeCore } from "./core.ts";
+
+const TABLES_FULL = "Names, group members and monitors take too much memory";
+
+/** No join takes more, besides its metadata. While that fits, nothing has to be looked up. */
+const MOST_JOIN_BYTES = 2_048;
+
+/** Metadata for a table, with bytes of its own: those of the encoder are a view that keeps a whole buffer alive. */
+export function encodeMeta(core: NodeCore, meta: unknown): Value {
+  return meta === undefined ? Value.undefined : Value.encode(meta, core.metadata, "meta").kept();
+}
+
+/**
+ * Before processes of this node join a group or change their metadata. Rollcall's own processes are never refused: objects and
+ * singletons must be able to move while the tables are full.
+ *
+ * @throws LimitExceededError over `limits.tableBytes`
+ */
+export function checkRoomInGroup(
+  core: NodeCore,
+  scope: string,
+  group: string,
+  pids: readonly Pid[],
+  meta: Value | undefined,
+): void {
+  const { machine, processes } = core;
+  const { tables } = machine.budgets;
+  if (tables.hasRoom(pids.length * MOST_JOIN_BYTES + (meta === undefined ? 0 : memoryOfMeta(meta)))) return;
+  const growth = machine.groups(scope)?.growthOf(group, pids, meta) ?? 0;
+  if (growth <= 0 || tables.hasRoom(growth)) return;
+  if (pids.every((pid) => processes.find(pid)?.isInternal === true)) return;
+  throw tablesFull(core);
+}
+
+export function tablesFull({ machine, refusals }: NodeCore): Error {
+  return refusals.error("tableBytes", () => machine.budgets.tables.error(TABLES_FULL));
+}

@@ -1,0 +1,25 @@
+import type { Clock } from "../kernel/clock.ts";
+import type { LimitExceededError } from "../kernel/errors.ts";
+
+/**
+ * Lets all requests that one limit refuses in a turn of the event loop share one error. An error with its stack costs about as much
+ * as the request would, so a burst of refusals would stall the node too.
+ */
+export class Refusals {
+  readonly #clock: Clock;
+  readonly #errors = new Map<string, LimitExceededError>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** @param kind the same for errors with the same message */
+  error(kind: string, make: () => LimitExceededError): LimitExceededError {
+    let error = this.#errors.get(kind);
+    if (error !== undefined) return error;
+    if (this.#errors.size === 0) this.#clock.endOfTurn(() => this.#errors.clear());
+    error = make();
+    this.#errors.set(kind, error);
+    return error;
+  }
+}

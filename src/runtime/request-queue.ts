@@ -1,0 +1,127 @@
+import type { Clock } from "../kernel/clock.ts";
+import { HashTable } from "../kernel/hash-table.ts";
+import { Deadline, type Deadlines } from "./deadlines.ts";
+
+/** The weight of a request without metadata. Metadata adds its encoded size. */
+export const REQUEST_WEIGHT = 1_024;
+
+/**
+ * The weight of the requests that are under way at once, and of those that begin in one turn of the event loop: some 50 ms of work.
+ * With more, answers would come so late that every question is sent again.
+ */
+export const WINDOW = 4_096 * REQUEST_WEIGHT;
+
+/** If the window is full and nothing ends for this long, its requests wait for a node that hangs. They no longer hold others up. */
+const STUCK_MS = 250;
+
+/** The rate of the queue is unknown until it has been measured for the first time, and older measurements fade after the second. */
+const MEASURED_MS = { least: 100, most: 1_000 } as const;
+
+export interface Queueable {
+  readonly id: number;
+  /** 0 for a request that only has to keep its place in the order. */
+  readonly weight: number;
+  /** The window that it counts in. 0: it has not begun. It belongs to `RequestQueue`. */
+  window: number;
+  /** Its turn has come after a wait. */
+  dequeued(nowMs: number): void;
+}
+
+/** Lets requests begin in order, as fast as the cluster answers them. */
+export class RequestQueue {
+  readonly #clock: Clock;
+  readonly #queued = new HashTable<number, Queueable>();
+  readonly #stuck: Deadline;
+  #window = 1;
+  #underWay = 0;
+  #begunInTurn = 0;
+  #isScheduled = false;
+  /** How many have left the queue since when. Undefined: none yet, since it was last empty. */
+  #rate: { sinceMs: number; atMs: number; count: number } | undefined;
+
+  constructor(clock: Clock, deadlines: Deadlines) {
+    this.#clock = clock;
+    this.#stuck = new Deadline(deadlines, () => {
+      this.#window += 1;
+      this.#underWay = 0;
+      this.#schedule();
+    });
+  }
+
+  /** How long a new request would be queued. 0 while that is not known. */
+  get expectedWaitMs(): number {
+    const rate = this.#rate;
+    if (rate === undefined || rate.atMs - rate.sinceMs < MEASURED_MS.least) return 0;
+    return (this.#queued.size * (rate.atMs - rate.sinceMs)) / Math.max(1, rate.count);
+  }
+
+  /** @returns whether it may begin at once. If not, it is queued */
+  admit(request: Queueable): boolean {
+    if (this.#queued.size === 0 && (request.weight === 0 || this.#hasRoom)) {
+      this.#count(request);
+      return true;
+    }
+    this.#queued.set(request.id, request);
+    this.#schedule();
+    return false;
+  }
+
+  /** It has ended, whether or not it had begun. */
+  remove(request: Queueable): void {
+    if (request.window === 0) this.#queued.delete(request.id);
+    else if (request.window === this.#window) {
+      this.#underWay -= request.weight;
+      this.#stuck.withdraw();
+    }
+    if (this.#queued.size > 0) this.#schedule();
+    else this.#rate = undefined;
+  }
+
+  get #hasRoom(): boolean {
+    return this.#underWay < WINDOW && this.#begunInTurn < WINDOW;
+  }
+
+  #count(request: Queueable): void {
+    request.window = this.#window;
+    this.#underWay += request.weight;
+    this.#begunInTurn += request.weight;
+    // Not after every request, which would cost each an immediate.
+    if (this.#begunInTurn >= WINDOW / 2) this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#clock.endOfTurn(this.#drain);
+  }
+
+  readonly #drain = (): void => {
+    this.#isScheduled = false;
+    this.#begunInTurn = 0;
+    if (this.#queued.size === 0) return;
+    const nowMs = this.#clock.now().monotonicMs;
+    let count = 0;
+    for (; this.#hasRoom; count += 1) {
+      const request = this.#queued.get(this.#queued.firstKey() ?? 0);
+      if (request === undefined) break;
+      this.#queued.delete(request.id);
+      this.#count(request);
+      request.dequeued(nowMs);
+    }
+    this.#measure(count, nowMs);
+    if (this.#queued.size > 0 && !this.#stuck.isSet) this.#stuck.set(STUCK_MS);
+  };
+
+  #measure(count: number, nowMs: number): void {
+    const rate = this.#rate;
+    if (this.#queued.size === 0) this.#rate = undefined;
+    else if (rate === undefined) this.#rate = { sinceMs: nowMs, atMs: nowMs, count };
+    else {
+      rate.atMs = nowMs;
+      rate.count += count;
+      if (nowMs - rate.sinceMs < MEASURED_MS.most) return;
+      rate.sinceMs = (rate.sinceMs + nowMs) / 2;
+      rate.count /= 2;
+    }
+  }
+}

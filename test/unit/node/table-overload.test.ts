@@ -1,0 +1,181 @@
+import { describe, expect, test } from "vitest";
+import type { ClusterNode, Limits } from "../../../src/index.ts";
+import { REQUEST_WEIGHT, WINDOW } from "../../../src/runtime/request-queue.ts";
+import { Shells } from "../../support/shells.ts";
+
+const KIB = 1_024;
+const large = (index: number): string => `${index}`.padEnd(8_000, "x");
+const over = (limit: string) => ({ code: "LIMIT_EXCEEDED", limit });
+const used = (node: ClusterNode, counter: string) => node.stats().cluster[counter];
+
+/** How many requests with large metadata begin at once. */
+const AT_ONCE = Math.ceil(WINDOW / (REQUEST_WEIGHT + 8_003));
+
+async function cluster(limits: Partial<Limits> = {}) {
+  const shells = new Shells("overload");
+  return { shells, a: await shells.start("a", { limits }), b: await shells.start("b", { limits }) };
+}
+
+/** How many ended how: "ok", the name of a limit, or an error's code. */
+async function outcomes(promises: readonly Promise<unknown>[]): Promise<Record<string, number>> {
+  const counts: Record<string, number> = {};
+  for (const result of await Promise.allSettled(promises)) {
+    const how = result.status === "fulfilled" ? "ok" : (result.reason.limit ?? result.reason.code);
+    counts[how] = (counts[how] ?? 0) + 1;
+  }
+  return counts;
+}
+
+const times = <T>(length: number, make: (index: number) => T): T[] =>
+  Array.from({ length }, (_, index) => make(index));
+
+describe("logBytes", () => {
+  test("the logs of all scopes share the limit", async () => {
+    const { shells, a } = await cluster({ logBytes: 200 * KIB });
+    const member = a.spawn();
+    for (const { groups } of [a, await shells.until(a.scope("other"))])
+      for (let index = 0; index < 50; index += 1) groups.join("g", member, { meta: large(index) });
+    expect(used(a, "logBytes")).toBeGreaterThan(100 * KIB);
+    expect(used(a, "logBytes")).toBeLessThanOrEqual(200 * KIB);
+  });
+});
+
+describe("tableBytes", () => {
+  test("a node counts the names of other nodes, and has room again when they go", async () => {
+    const { shells, a, b } = await cluster({ tableBytes: 90 * KIB });
+    const holder = a.spawn();
+    const burst = times(20, (index) => a.names.register(`n${index}`, holder, { meta: large(index) }));
+    expect(await shells.until(outcomes(burst))).toEqual({ ok: 10, tableBytes: 10 });
+    await shells.until(a.settled());
+    const pid = b.spawn().pid;
+    const meta = large(0);
+    expect(() => b.groups.join("g", pid, { meta })).toThrow("limits.tableBytes is 92160");
+    await expect(shells.until(a.names.register("x", pid, { meta }))).rejects.toMatchObject(
+      over("tableBytes"),
+    );
+    holder.exit();
+    await shells.until(a.settled());
+    expect([used(a, "tableBytes"), used(b, "tableBytes")]).toEqual([0, 0]);
+    await shells.until(a.names.register("x", pid, { meta }));
+  });
+
+  test("full tables accept updates and takeovers that add nothing", async () => {
+    const { shells, a, b } = await cluster({ tableBytes: 20 * KIB });
+    const pid = a.spawn().pid;
+    a.groups.join("g", pid, { meta: large(0) });
+    a.groups.join("small", pid);
+    await shells.until(a.names.register("n", pid, { meta: large(0) }));
+    await shells.until(a.names.register("small", pid));
+    a.groups.update("g", pid, () => large(1));
+    await shells.until(a.names.update("n", () => large(1)));
+    expect(() => a.groups.update("small", pid, () => large(2))).toThrow("tableBytes");
+    for (const grown of [
+      () => a.names.update("small", () => large(2)),
+      () => a.names.register("small", pid, { meta: large(2) }),
+    ])
+      await expect(shells.until(grown())).rejects.toMatchObject(over("tableBytes"));
+    await shells.until(a.names.transfer("n", b.spawn().pid));
+    await shells.until(a.stop());
+    await shells.until(b.names.unregister("n"));
+    expect(used(b, "tableBytes")).toBe(0);
+  });
+
+  test("metadata counts at its decoded size, and once if members share it", async () => {
+    const { a } = await cluster({ tableBytes: 100 * KIB });
+    a.groups.join(
+      "g",
+      times(100, () => a.spawn()),
+      { meta: large(0) },
+    );
+    expect(() => a.groups.join("h", a.spawn(), { meta: times(2_000, () => ({})) })).toThrow("tableBytes");
+  });
+
+  test("monitors beyond the first 10,000 need room in the tables", async () => {
+    const { a } = await cluster({ tableBytes: 100 * KIB });
+    const { pid } = a.spawn();
+    const monitors = times(10_000, () => a.monitor(pid));
+    expect(() => a.monitor(pid)).toThrow("tableBytes");
+    for (const monitor of monitors) monitor.cancel();
+    expect(used(a, "tableBytes")).toBe(0);
+  });
+});
+
+describe("watchBytes", () => {
+  test("the slowest reader gets a resync, and the others keep their events", async () => {
+    const { a } = await cluster({ watchBytes: 100 * KIB });
+    const member = a.spawn();
+    const [slow, quiet] = [a.groups.watch("busy"), a.groups.watch("quiet")];
+    a.groups.join("quiet", member);
+    for (let index = 0; index < 20; index += 1) a.groups.join("busy", member, { meta: large(index) });
+    expect((await slow.next()).value?.kind).toBe("resync");
+    expect([(await quiet.next()).value?.kind, (await quiet.next()).value?.kind]).toEqual(["state", "joined"]);
+  });
+
+  test("an event counts once for all readers, and only until they have read it", async () => {
+    const { a } = await cluster({ watchBytes: 100 * KIB });
+    const member = a.spawn();
+    const watches = times(50, () => a.groups.watch());
+    for (let index = 0; index < 20; index += 1) {
+      a.groups.join("g", member, { meta: large(index) });
+      for (const watch of watches) expect((await watch.next()).value?.kind).not.toBe("resync");
+    }
+  });
+});
+
+describe("bursts of name operations", () => {
+  test("requests count with their metadata, and the refused share an error", async () => {
+    const { shells, a, b } = await cluster({ pendingBytes: 100 * KIB });
+    const { pid } = b.spawn();
+    const burst = times(20, (index) => a.names.register(`n${index}`, pid, { meta: large(index) }));
+    expect(await shells.until(outcomes(burst))).toEqual({ ok: 6, pendingBytes: 14 });
+    expect(await burst[18]?.catch((error) => error)).toBe(await burst[19]?.catch((error) => error));
+    await shells.until(a.names.register("later", pid, { meta: large(0) }));
+  });
+
+  test("a burst is spread over turns in order, and settled() waits for it", async () => {
+    const shells = new Shells("overload");
+    const a = await shells.start("a");
+    const holder = a.spawn();
+    const last = `n${2 * AT_ONCE - 1}`;
+    const burst: Promise<unknown>[] = times(2 * AT_ONCE, (index) =>
+      a.names.register(`n${index}`, holder, { meta: large(index) }),
+    );
+    const abort = new AbortController();
+    const aborted = a.names.register("aborted", holder, { signal: abort.signal });
+    burst.push(a.names.unregister(last), aborted);
+    const ended = outcomes(burst);
+    abort.abort();
+    expect(a.names.count()).toBe(AT_ONCE);
+    await shells.until(a.settled());
+    expect([a.names.count(), a.names.whereis(last)]).toEqual([2 * AT_ONCE - 1, undefined]);
+    expect((await ended)["ok"]).toBe(2 * AT_ONCE + 1);
+  });
+
+  test("another node's commands count against inboundBytes until they end", async () => {
+    const { shells, a, b } = await cluster({ inboundBytes: 100 * KIB });
+    const { pid } = b.spawn();
+    const burst = times(100, (index) => a.names.register(`n${index}`, pid, { meta: large(index) }));
+    expect(Object.keys(await shells.until(outcomes(burst))).sort()).toEqual(["inboundBytes", "ok"]);
+    for (let index = 0; index < 20; index += 1)
+      await shells.until(a.names.register(`later ${index}`, pid, { meta: large(index) }));
+  });
+
+  test("behind a node that hangs, the queue moves on and refuses what would be late", async () => {
+    const { shells, a, b } = await cluster();
+    const [there, here] = [b.spawn().pid, a.spawn().pid];
+    shells.network.pause("b");
+    const register = (index: number) =>
+      a.names.register(`n${index}`, there, {
+        meta: large(index),
+        timeoutMs: index < 4 * AT_ONCE ? 2_000 : 600,
+      });
+    const ended = outcomes(times(4 * AT_ONCE + 10, register));
+    await shells.run(300);
+    await expect(a.names.register("hurried", here, { timeoutMs: 300 })).rejects.toMatchObject(
+      over("registerMs"),
+    );
+    const patient = a.names.unregister("nobody");
+    expect(await shells.until(patient, 1_000)).toBe(false);
+    expect(await shells.until(ended)).toEqual({ TIMEOUT: 4 * AT_ONCE, registerMs: 10 });
+  });
+});

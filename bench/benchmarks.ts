@@ -8,6 +8,7 @@ import { joins } from "./benchmarks/joins.ts";
 import { callLatency, registerLatencies } from "./benchmarks/latencies.ts";
 import { memberMemory, nameMemory } from "./benchmarks/memory.ts";
 import { objectMoves } from "./benchmarks/moves.ts";
+import { overloads } from "./benchmarks/overload.ts";
 import { memberLists, whereis } from "./benchmarks/reads.ts";
 import { registrations } from "./benchmarks/registrations.ts";
 import { contenders, strictPairs, strictThroughput } from "./benchmarks/strict.ts";
@@ -22,6 +23,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   objectCalls,
   hotObject,
   objectStarts,
+  ...overloads,
   callLatency,
   ...registerLatencies,
   crowd,

@@ -1,0 +1,46 @@
+import { setTimeout as sleep } from "node:timers/promises";
+
+const TICK_MS = 2;
+/** The most time that one tick may spend on starting operations. */
+const BUSY_MS = 5;
+/** Operations that are later than this are skipped, and not made up for in one burst. */
+const BACKLOG_MS = 100;
+
+/**
+ * Starts operations at a fixed rate, whether or not earlier ones have finished, as independent users do. It keeps nothing of
+ * them, and yields to the event loop when it falls behind.
+ *
+ * @returns how many it has started: fewer than the rate asks for if this process is too slow
+ */
+export async function runOpenLoop(perSecond: number, durationMs: number, start: () => void): Promise<number> {
+  const beganMs = performance.now();
+  const dueAt = (ms: number): number => Math.floor(((ms - beganMs) * perSecond) / 1_000);
+  let [next, started] = [0, 0];
+  for (let nowMs = beganMs; nowMs < beganMs + durationMs; nowMs = performance.now()) {
+    next = Math.max(next, dueAt(nowMs - BACKLOG_MS));
+    for (const due = dueAt(nowMs); next <= due && performance.now() < nowMs + BUSY_MS; next += 1) {
+      start();
+      started += 1;
+    }
+    await sleep(TICK_MS);
+  }
+  return started;
+}
+
+/** Keeps `lanes` operations under way for a time. @returns how many have finished per second */
+export async function measureCapacity(
+  lanes: number,
+  durationMs: number,
+  operation: () => Promise<unknown>,
+): Promise<number> {
+  const beganMs = performance.now();
+  let finished = 0;
+  const lane = async (): Promise<void> => {
+    while (performance.now() < beganMs + durationMs) {
+      await operation();
+      finished += 1;
+    }
+  };
+  await Promise.all(Array.from({ length: lanes }, lane));
+  return (finished * 1_000) / (performance.now() - beganMs);
+}

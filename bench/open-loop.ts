@@ -2,9 +2,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 const TICK_MS = 2;
 /** The most time that one tick may spend on starting operations. */
-const BUSY_MS = 5;
+const BUSY_MS = 25;
 /** Operations that are later than this are skipped, and not made up for in one burst. */
-const BACKLOG_MS = 100;
+const BACKLOG_MS = 2_000;
 
 /**
  * Starts operations at a fixed rate, whether or not earlier ones have finished, as independent users do. It keeps nothing of

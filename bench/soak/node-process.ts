@@ -1,0 +1,49 @@
+import { type ChildProcess, fork } from "node:child_process";
+import { once } from "node:events";
+import { fileURLToPath } from "node:url";
+import { endWithUs } from "../../test/support/end-with-us.ts";
+import type { Commands } from "./node.ts";
+
+const PROGRAM = fileURLToPath(new URL("./node.ts", import.meta.url));
+/** It has no `paths`, so "rollcall" is the built package and not the sources. */
+const TSCONFIG = fileURLToPath(new URL("../../tsconfig.build.json", import.meta.url));
+const HEAP_MB = 512;
+
+/** The OS process of one node of the soak. It takes one command at a time. */
+export class NodeProcess implements Disposable {
+  readonly #child: ChildProcess;
+  readonly #died: Promise<never>;
+  readonly started: Promise<unknown>;
+
+  constructor(name: string, ...args: readonly string[]) {
+    this.#child = fork(PROGRAM, [name, ...args], {
+      execArgv: ["--import", "tsx", `--max-old-space-size=${HEAP_MB}`],
+      env: { ...process.env, TSX_TSCONFIG_PATH: TSCONFIG },
+      serialization: "advanced",
+    });
+    endWithUs(this.#child);
+    this.#died = once(this.#child, "exit").then(([code, signal]) => {
+      throw new Error(`${name} died (${signal ?? `exit code ${code}`})`);
+    });
+    this.started = this.#reply();
+  }
+
+  /** Rejects if the process dies. */
+  ask<C extends keyof Commands>(command: C, ...args: Parameters<Commands[C]>): ReturnType<Commands[C]> {
+    this.#child.send([command, ...args], () => undefined);
+    return this.#reply() as ReturnType<Commands[C]>;
+  }
+
+  suspend(): void {
+    this.#child.kill("SIGSTOP");
+  }
+
+  [Symbol.dispose](): void {
+    this.#child.kill("SIGKILL");
+  }
+
+  async #reply(): Promise<unknown> {
+    const [{ result }] = await Promise.race([once(this.#child, "message"), this.#died]);
+    return result;
+  }
+}

@@ -47,10 +47,11 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
         name: nameOfNode(at),
       })),
     watch: (group, changed) => follow((signal) => node.groups.watch(group, { signal }), changed),
-    watchNodes: (onUp) =>
+    watchNodes: (onChange) =>
       follow(
         (signal) => node.watchNodes({ signal }),
-        (event) => event.kind === "up" && onUp(event.node.name),
+        (event) =>
+          (event.kind === "up" || event.kind === "down") && onChange({ kind: event.kind, node: event.node }),
       ),
     isFinishingWork: () =>
       core.drainDeadline.isSet && (core.counts.singletons > 0 || core.processes.hasUsersWork),
@@ -61,6 +62,7 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
       return stats !== undefined && stats.reached >= stats.needed;
     },
     rejoins: () => machine.rejoins,
+    reconnects: () => core.counts.reconnects,
     isUp: (id) => id === node.id || machine.isUp(id),
     call: (pid, question, options) => node.call(pid, new Envelope(question), options),
     settled: () => node.settled({ timeoutMs: SETTLED_MS }),

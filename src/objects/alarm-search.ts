@@ -27,6 +27,8 @@ export interface AlarmSearchOwner {
   ownerOf(shard: number): Pid | undefined;
   /** Starts these objects: their alarms ring by themselves. */
   wake(shard: number, keys: readonly Key[]): void;
+  /** Called every second, before the search decides which shards are due. */
+  beforeSearch?(): void;
   onSearchFailed(error: unknown): void;
 }
 
@@ -78,6 +80,7 @@ export class AlarmSearch {
   }
 
   #look(signal: AbortSignal): void {
+    this.#owner.beforeSearch?.();
     const { assigned } = this.#owner;
     for (const shards of [this.#seen, this.#queued, this.#failed])
       for (const shard of shards.keys()) if (!assigned.has(shard)) shards.delete(shard);

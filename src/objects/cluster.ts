@@ -41,6 +41,11 @@ export interface ShardLease {
   release(): Promise<void>;
 }
 
+export interface NodeChange {
+  readonly kind: "up" | "down";
+  readonly node: { readonly id: NodeId; readonly name: string };
+}
+
 /** What objects need of their node. */
 export interface Cluster {
   readonly id: NodeId;
@@ -67,8 +72,8 @@ export interface Cluster {
   hosts(group: string): readonly HostView[];
   /** Runs after each change of the group's members. Returns what ends it. */
   watch(group: string, changed: () => void): () => void;
-  /** Runs when a node comes up, with its name. Returns what ends it. */
-  watchNodes(onUp: (name: string) => void): () => void;
+  /** Runs when a node comes up or goes down. Returns what ends it. */
+  watchNodes(onChange: (change: NodeChange) => void): () => void;
   /** Whether the node drains, and users' handlers, `onNotice` functions or singletons have not finished yet. */
   isFinishingWork(): boolean;
   /** Whether the bus takes what this node says. */
@@ -81,6 +86,8 @@ export interface Cluster {
   isUp(node: NodeId): boolean;
   /** How often another node was met that had lost this one. */
   rejoins(): number;
+  /** How often this node has reconnected to the bus. */
+  reconnects(): number;
   call(pid: Pid, message: unknown, options: WaitingOptions): Promise<unknown>;
   /** Resolves when every node has applied what this one has written so far. */
   settled(): Promise<void>;

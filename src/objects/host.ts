@@ -10,7 +10,7 @@ import type { ActivationHost } from "./activation-host.ts";
 import { AlarmSearch, type AlarmSearchOwner } from "./alarm-search.ts";
 import { ArrivedCall } from "./arrived-call.ts";
 import { followFrom, type Probe } from "./circles.ts";
-import type { Cluster } from "./cluster.ts";
+import type { Cluster, NodeChange } from "./cluster.ts";
 import { Handover } from "./handover.ts";
 import { groupOf, type HostMeta, hostMetaOf, TOGETHER_DIFFERS } from "./host-meta.ts";
 import type { HostReport } from "./host-report.ts";
@@ -90,7 +90,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
   readonly #placement: Placement;
   readonly #alarms: AlarmSearch | undefined;
   readonly #refusals = new Refusals();
-  readonly #absences = new Absences();
+  readonly #absences: Absences;
   #rejoins: number;
   #isAble = true;
   #hasServed = false;
@@ -107,6 +107,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
     this.#settings = settings;
     this.#placement = new Placement(settings.type);
     this.#rejoins = cluster.rejoins();
+    this.#absences = new Absences(cluster);
     this.table = new ObjectTable(this);
     this.#process = cluster.spawn((message, context) => this.#handle(readQuestion(message), context), {
       concurrency: CALLS_AT_ONCE,
@@ -138,7 +139,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
     cluster.join(this.#group, this.#process, this.#meta());
     this.#unwatch = [
       cluster.watch(this.#group, () => this.#assign()),
-      cluster.watchNodes((name) => this.#nodeUp(name)),
+      cluster.watchNodes((change) => this.#nodeChanged(change)),
     ];
     this.#assign();
     // The node may stop without having drained.
@@ -224,6 +225,10 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
     return this.#placement.ownerOf(shard)?.pid;
   }
 
+  beforeSearch(): void {
+    this.#lookForRejoins();
+  }
+
   onSearchFailed(error: unknown): void {
     this.#warn("The alarms of objects could not be read from their store. It is tried again.", error);
   }
@@ -304,7 +309,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
 
   #assign(): void {
     const hosts = this.cluster.hosts(this.#group);
-    if (this.#absences.note(hosts, (node) => this.cluster.isUp(node))) this.#readAnew();
+    if (this.#absences.note(hosts)) this.#readAnew();
     else this.#lookForRejoins();
     if (!this.#placement.update(hosts)) return;
     // A new host may come from the other side of a network split, where alarms were set in any shard.
@@ -326,19 +331,20 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
    */
   #readAnew(): void {
     this.#rejoins = this.cluster.rejoins();
+    this.#absences.noteReload();
     this.#alarms?.lookAgainAll();
     if (this.store === undefined || this.definition.strict === true) return;
     for (const shard of this.owned) this.table.reload(shard);
   }
 
   /** A node may come from the other side of a network split, where it ran objects and set alarms, and no longer host the type. */
-  #nodeUp(name: string): void {
-    if (this.#absences.has(name)) this.#readAnew();
+  #nodeChanged(change: NodeChange): void {
+    if (this.#absences.noteNode(change)) this.#readAnew();
   }
 
-  /** Others may have lost this node that it has not lost itself. */
+  /** Others may have lost this node that it has not lost itself, or have left while it was without the bus. */
   #lookForRejoins(): void {
-    if (this.cluster.rejoins() !== this.#rejoins) this.#readAnew();
+    if (this.cluster.rejoins() !== this.#rejoins || this.#absences.wasCutOff()) this.#readAnew();
   }
 
   #handle(question: Question, context: HandlerContext): Answer | ArrivedCall["answered"] {

@@ -6,6 +6,7 @@ const GUARANTEES = readFileSync("docs/guarantees.md", "utf8");
 test.each([
   ["What is promised", 30],
   ["Fault by fault", 26],
+  ["Objects and singletons", 25],
 ])("the table under %s names test files that exist", (heading, least) => {
   const [, section = ""] = new RegExp(`\n## ${heading}\n([\\s\\S]*?)\n## `).exec(GUARANTEES) ?? [];
   const rows = section.split("\n").filter((line) => /^\| .* \|$/.test(line));

@@ -27,7 +27,7 @@ afterAll(async () => {
 });
 
 test.each(["available", "strict"])(
-  "a singleton (%s) goes on with what it left when its process is ended, and anew when that is killed, but not where it cannot start",
+  "S3: a singleton (%s) goes on with what it left when its process is ended, and anew when that is killed, but not where it cannot start",
   async (kind) => {
     const file = join(folder, kind);
     writeFileSync(file, "");

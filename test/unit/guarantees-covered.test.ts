@@ -9,15 +9,17 @@ const GUARANTEES = [
   ...["C1", "C2", "C3", "C4", "C5"],
   ...["G1", "G2", "G3"],
   ...["M1", "M2", "M3", "M4"],
+  ...["O1", "O2", "O3", "O4", "O5", "O6"],
+  ...["S1", "S2", "S3"],
   ...["X1", "X2", "X3"],
 ];
 
-test("each guarantee has a test with real OS processes on a real server, named after the claim", () => {
-  const sources = readdirSync(folder)
+test("each guarantee has a test on real servers, named after the claim", () => {
+  const sources = readdirSync(folder, { recursive: true, encoding: "utf8" })
     .filter((file) => file.endsWith(".test.ts"))
     .map((file) => readFileSync(join(folder, file), "utf8"))
     .join("\n");
-  const claims = [...sources.matchAll(/["`]((?:[ACGMX]\d, )*[ACGMX]\d): /g)].flatMap(([, ids = ""]) =>
+  const claims = [...sources.matchAll(/["`]((?:[ACGMOSX]\d, )*[ACGMOSX]\d): /g)].flatMap(([, ids = ""]) =>
     ids.split(", "),
   );
   expect(GUARANTEES.filter((id) => !claims.includes(id))).toStrictEqual([]);

@@ -10,7 +10,7 @@ const PROGRAM = new URL("../../support/ledger-host.ts", import.meta.url);
 const OBJECTS = Number(process.env["ROLLING_OBJECTS"] ?? 500);
 const CALLERS = 32;
 
-test("all nodes are restarted one by one under load, and no call to an object fails", async () => {
+test("O6: all nodes are restarted one by one under load, and no call to an object fails", async () => {
   await using nats = await NatsServer.start();
   await using postgres = await PostgresServer.start();
   const run = (name: string): OsProcess => new OsProcess([programOf(PROGRAM), name, nats.url, postgres.url]);

@@ -30,7 +30,7 @@ test.each([
   ["PostgreSQL", () => PostgresServer.start()],
   ["Redis", () => RedisServer.start({ config: DURABLE_REDIS })],
 ] as const)(
-  `objects on %s lose and double nothing while nodes are killed and stopped and the store is restarted (STORM_SEED=${SEED})`,
+  `O1, O2: objects on %s lose and double nothing while nodes are killed and stopped and the store is restarted (STORM_SEED=${SEED})`,
   async (_, start) => {
     const draw = new Draw(new SeededRandom(SEED));
     await using nats = await NatsServer.start();

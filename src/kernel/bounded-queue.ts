@@ -38,6 +38,11 @@ export class BoundedQueue<T> {
     return true;
   }
 
+  /** The oldest item, which stays in the queue. */
+  peek(): T | undefined {
+    return this.#ring[this.#head];
+  }
+
   /** Takes the oldest item; undefined when there is none. */
   shift(): T | undefined {
     if (this.#length === 0) return undefined;

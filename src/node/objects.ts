@@ -29,6 +29,7 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
     message,
     callMs: limits.callMs,
     mailbox: limits.mailbox,
+    storeLimits: limits,
     answerBytes: limits.answerBytes,
     callbacks: core.callbacks,
     drainDeadline: core.drainDeadline,

@@ -108,6 +108,8 @@ const limits = strictObject({
   pendingBytes: heapShare(4),
   objectBytes: heapShare(3),
   answerBytes: whole(0, 32 * MIB, "bytes").default(512 * KIB),
+  storeRequests: whole(1, 1_000_000, "requests").default(4_096),
+  storeBytes: heapShare(16),
   outboundBytes: whole(KIB, 16 * GIB, "bytes").default(64 * MIB),
   watchQueue: whole(1, 10_000_000, "events").default(10_000),
   watchBytes: heapShare(16),
@@ -280,6 +282,10 @@ export interface Limits {
   readonly objectBytes: number;
   /** Answers that one object remembers for repeats of calls with an `id`. The newest is kept whatever its size. */
   readonly answerBytes: number;
+  /** Loads, and saves, that one object store gets at once. It gets fewer if more would only make it slower. */
+  readonly storeRequests: number;
+  /** The states in those loads, and in those saves. Default: 1/16 of the heap limit. */
+  readonly storeBytes: number;
   /** Bytes that the bus has not taken yet. */
   readonly outboundBytes: number;
   /** Events that wait for one reader of a watch, before it gets a `resync` in their place. */

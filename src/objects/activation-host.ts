@@ -2,7 +2,8 @@ import type { ByteLimit } from "../kernel/value-walk.ts";
 import type { Process } from "../runtime/types.ts";
 import type { Probe } from "./circles.ts";
 import type { Cluster } from "./cluster.ts";
-import type { Key, ObjectId, ObjectStore } from "./store.ts";
+import type { Key, ObjectId } from "./store.ts";
+import type { StoreClient } from "./store-client.ts";
 import type { Caller } from "./turn.ts";
 import type { AnyDefinition, AnyObjectType, ObjectCallOptions, Remote, StopReason } from "./types.ts";
 
@@ -10,7 +11,7 @@ import type { AnyDefinition, AnyObjectType, ObjectCallOptions, Remote, StopReaso
 export interface ActivationHost<Activation> {
   readonly cluster: Cluster;
   readonly definition: AnyDefinition;
-  readonly store: ObjectStore | undefined;
+  readonly store: StoreClient | undefined;
   /** How large an answer to a call may be. */
   readonly answer: ByteLimit;
   /** How many of its activations are running a call or hook. They keep the count. */

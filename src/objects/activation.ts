@@ -18,7 +18,8 @@ import { ObjectState } from "./object-state.ts";
 import { NotSavedError, Saver, type SaverOwner } from "./saver.ts";
 import { ObjectSelf } from "./self.ts";
 import { textOfKey } from "./shards.ts";
-import type { Claimed, Key, ObjectId, ObjectStore } from "./store.ts";
+import type { Claimed, Key, ObjectId } from "./store.ts";
+import type { StoreClient } from "./store-client.ts";
 import { callbackName, hookTurn, type Turn } from "./turn.ts";
 import type { AnyObjectType, ObjectCallOptions, Remote, Self, StopReason } from "./types.ts";
 
@@ -102,7 +103,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     return this.#host.cluster.counts;
   }
 
-  get store(): ObjectStore | undefined {
+  get store(): StoreClient | undefined {
     return this.#host.store;
   }
 

@@ -1,8 +1,9 @@
 import { type Clock, pause } from "../kernel/clock.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { NEAR_MS } from "./alarm.ts";
-import { askStore, readTimeoutMs, STORE_MS } from "./ask-store.ts";
-import type { Key, ObjectStore } from "./store.ts";
+import { readTimeoutMs, type StoreAnswer } from "./ask-store.ts";
+import type { Key, StoreRequest } from "./store.ts";
+import type { StoreClient } from "./store-client.ts";
 import { readDue, readDueShards } from "./store-replies.ts";
 
 /** Each shard is searched this often: sooner than a far alarm becomes near. */
@@ -42,7 +43,7 @@ interface Seen {
 export class AlarmSearch {
   readonly #owner: AlarmSearchOwner;
   readonly #type: string;
-  readonly #store: ObjectStore;
+  readonly #client: StoreClient;
   readonly #seen = new Map<number, Seen>();
   /** Shards that wait for `due`. */
   readonly #queued = new Set<number>();
@@ -55,10 +56,10 @@ export class AlarmSearch {
   #isFailing = false;
   #reportedAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(owner: AlarmSearchOwner, type: string, store: ObjectStore) {
+  constructor(owner: AlarmSearchOwner, type: string, client: StoreClient) {
     this.#owner = owner;
     this.#type = type;
-    this.#store = store;
+    this.#client = client;
   }
 
   /** Goes on until the signal aborts. Never rejects. */
@@ -85,7 +86,8 @@ export class AlarmSearch {
     for (const shards of [this.#seen, this.#queued, this.#failed])
       for (const shard of shards.keys()) if (!assigned.has(shard)) shards.delete(shard);
     const stale = this.#isListing ? [] : this.#takeStale();
-    if (stale.length > 1 && typeof this.#store.dueShards === "function") void this.#list(stale, signal);
+    if (stale.length > 1 && typeof this.#client.store.dueShards === "function")
+      void this.#list(stale, signal);
     else for (const shard of stale) this.#queued.add(shard);
     this.#retries = [...this.#failed.keys()].filter((shard) => !this.#running.has(shard));
     this.#start(this.#isFailing ? REQUESTS.perLookWhileFailing : REQUESTS.perLook, signal);
@@ -110,14 +112,14 @@ export class AlarmSearch {
   /** Queues the shards that have due alarms. If the store cannot say which, queues all: only one of them may be damaged. */
   async #list(shards: readonly number[], signal: AbortSignal): Promise<void> {
     this.#isListing = true;
-    const asked = await askStore(
-      this.#owner.clock,
-      STORE_MS,
-      (request) => this.#store.dueShards?.(this.#type, this.#beforeMs, request),
+    const asked = await this.#ask(
+      signal,
+      0,
+      (request) => this.#client.store.dueShards?.(this.#type, this.#beforeMs, request),
       readDueShards,
     );
     this.#isListing = false;
-    if (signal.aborted) return;
+    if (asked === undefined || signal.aborted) return;
     for (const shard of shards) if ("failure" in asked || asked.answer.has(shard)) this.#queued.add(shard);
     this.#isFailing = "failure" in asked;
     if ("failure" in asked) this.#report(asked.failure);
@@ -138,15 +140,15 @@ export class AlarmSearch {
   async #search(shard: number, signal: AbortSignal): Promise<void> {
     const timeouts = this.#failed.get(shard) ?? 0;
     this.#running.add(shard);
-    const asked = await askStore(
-      this.#owner.clock,
-      readTimeoutMs(timeouts),
-      (request) => this.#store.due(this.#type, shard, this.#beforeMs, ALARMS_AT_ONCE, request),
+    const asked = await this.#ask(
+      signal,
+      timeouts,
+      (request) => this.#client.store.due(this.#type, shard, this.#beforeMs, ALARMS_AT_ONCE, request),
       readDue,
     );
     this.#running.delete(shard);
     this.#failed.delete(shard);
-    if (signal.aborted) return;
+    if (asked === undefined || signal.aborted) return;
     this.#isFailing = "failure" in asked;
     if ("failure" in asked) {
       this.#failed.set(shard, asked.late === undefined ? timeouts : timeouts + 1);
@@ -165,6 +167,22 @@ export class AlarmSearch {
       this.#report(failure);
     }
     this.#start(REQUESTS.perSuccess, signal);
+  }
+
+  #ask<T>(
+    signal: AbortSignal,
+    timeouts: number,
+    send: (request: StoreRequest) => unknown,
+    read: (reply: unknown) => T,
+  ): Promise<StoreAnswer<T> | undefined> {
+    return this.#client.searches.ask({
+      isRetry: timeouts > 0,
+      isWanted: () => !signal.aborted,
+      bytes: () => 0,
+      timeoutMs: () => readTimeoutMs(timeouts),
+      send,
+      read,
+    });
   }
 
   get #beforeMs(): number {

@@ -37,21 +37,24 @@ export type StoreAnswer<T> =
  * Sends one request with a deadline, and validates the reply. Never rejects, whatever the store does.
  *
  * @param read throws for a malformed reply
+ * @param stalledMs see `StoreDeadline`
  */
 export function askStore<T>(
   clock: Clock,
   timeoutMs: number,
   ask: (request: StoreRequest) => unknown,
   read: (reply: unknown) => T,
+  stalledMs: () => number,
 ): Promise<StoreAnswer<T>> {
   return new Promise((resolve) => {
     let deliver: (answered: { readonly answer: T }) => void = resolve;
-    const deadline = new StoreDeadline(clock, timeoutMs, (failure) => {
+    const onExpired = (failure: unknown): void => {
       const late = new Promise<{ readonly answer: T }>((resolveLate) => {
         deliver = resolveLate;
       });
       resolve({ failure, late });
-    });
+    };
+    const deadline = new StoreDeadline(clock, timeoutMs, onExpired, stalledMs);
     // One save covers the calls of many callers, so it must not join the transaction or trace of one of them.
     const run = async (): Promise<void> => {
       try {

@@ -9,6 +9,7 @@ import type { Logger } from "../runtime/logger.ts";
 import type { Handler, Process, SpawnOptions, WaitingOptions } from "../runtime/types.ts";
 import type { ObjectCounts } from "./counts.ts";
 import type { ObjectMemory } from "./memory.ts";
+import type { StoreLimits } from "./store-queue.ts";
 
 /** A node that runs objects of a type, as it tells the others. */
 export interface HostView {
@@ -58,6 +59,7 @@ export interface Cluster {
   readonly message: ByteLimit;
   readonly callMs: number;
   readonly mailbox: number;
+  readonly storeLimits: StoreLimits;
   readonly answerBytes: number;
   readonly callbacks: Callbacks;
   readonly drainDeadline: DrainDeadline;

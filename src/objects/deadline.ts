@@ -28,6 +28,7 @@ export class StoreDeadline implements StoreRequest {
   readonly timeoutMs: number;
   readonly #clock: Clock;
   readonly #onExpired: (error: StoreTimeoutError) => void;
+  readonly #stalledMs: (() => number) | undefined;
   #cancel: Cancel;
   #waitedMs = 0;
   #isProgressing: (() => boolean) | undefined;
@@ -35,11 +36,18 @@ export class StoreDeadline implements StoreRequest {
   #controller: AbortController | undefined;
   #error: StoreTimeoutError | undefined;
 
-  constructor(clock: Clock, timeoutMs: number, onExpired: (error: StoreTimeoutError) => void) {
+  /** @param stalledMs how long ago the store answered an earlier request. The deadline counts from then, if that is later */
+  constructor(
+    clock: Clock,
+    timeoutMs: number,
+    onExpired: (error: StoreTimeoutError) => void,
+    stalledMs?: () => number,
+  ) {
+    this.#stalledMs = stalledMs;
     this.timeoutMs = timeoutMs;
     this.#clock = clock;
     this.#onExpired = onExpired;
-    this.#cancel = clock.after(timeoutMs, () => this.#expire());
+    this.#cancel = clock.after(timeoutMs, () => this.#expire(timeoutMs));
   }
 
   get signal(): AbortSignal {
@@ -57,10 +65,12 @@ export class StoreDeadline implements StoreRequest {
     this.#cancel();
   }
 
-  #expire(): void {
-    this.#waitedMs += this.timeoutMs;
-    if (this.#waitedMs < LONGEST_TRANSFER_MS && this.#hasProgressed()) {
-      this.#cancel = this.#clock.after(this.timeoutMs, () => this.#expire());
+  #expire(afterMs: number): void {
+    this.#waitedMs += afterMs;
+    const stalledMs = this.#hasProgressed() ? 0 : (this.#stalledMs?.() ?? this.timeoutMs);
+    const moreMs = Math.floor(this.timeoutMs - stalledMs);
+    if (this.#waitedMs < LONGEST_TRANSFER_MS && moreMs > 0) {
+      this.#cancel = this.#clock.after(moreMs, () => this.#expire(moreMs));
       return;
     }
     this.#error = new StoreTimeoutError(this.#waitedMs);

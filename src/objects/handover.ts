@@ -8,7 +8,8 @@ import type { Ownership } from "./ownership.ts";
 import type { Placement } from "./placement.ts";
 import { ownCopy } from "./record.ts";
 import { keyOfText } from "./shards.ts";
-import type { ObjectRecord, ObjectStore } from "./store.ts";
+import type { ObjectRecord } from "./store.ts";
+import type { StoreClient } from "./store-client.ts";
 import type { AnyDefinition } from "./types.ts";
 
 const LOST = "Objects in memory may not have reached the next node. If not, they begin anew.";
@@ -21,7 +22,7 @@ interface HandoverOptions {
   readonly settings: {
     readonly type: string;
     readonly definition: AnyDefinition;
-    readonly store: ObjectStore | undefined;
+    readonly store: StoreClient | undefined;
   };
   /** This host's. */
   readonly pid: Pid;

@@ -40,7 +40,8 @@ import { Refusals } from "./refusals.ts";
 import { ShardCloser, type ShardCloserHost } from "./shard-closer.ts";
 import { bitsOf, checkKey, SHARDS, shardOfObject, textOfKey } from "./shards.ts";
 import { answerBy } from "./starting.ts";
-import type { Key, ObjectId, ObjectStore } from "./store.ts";
+import type { Key, ObjectId } from "./store.ts";
+import type { StoreClient } from "./store-client.ts";
 import type { AnyDefinition, ObjectHost, StopReason } from "./types.ts";
 
 /** Shards that change hands within this time are told to the others together. */
@@ -59,7 +60,7 @@ type HostedObjects = Pick<ActivationHost<Activation>, "object" | "probe"> &
 export interface HostSettings {
   readonly type: string;
   readonly definition: AnyDefinition;
-  readonly store: ObjectStore | undefined;
+  readonly store: StoreClient | undefined;
   readonly maxObjects: number;
   readonly deployment: number;
 }
@@ -68,7 +69,7 @@ export interface HostSettings {
 export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, ShardCloserHost {
   readonly cluster: Cluster;
   readonly definition: AnyDefinition;
-  readonly store: ObjectStore | undefined;
+  readonly store: StoreClient | undefined;
   readonly maxObjects: number;
   readonly answer: ByteLimit;
   readonly object: ObjectTableHost["object"];

@@ -1,15 +1,17 @@
-import { pause, within } from "../kernel/clock.ts";
 import { InvalidArgumentError, messageOf } from "../kernel/errors.ts";
 import { forgetOldest } from "../kernel/forget-oldest.ts";
-import { doubled } from "../kernel/random.ts";
-import { askStore, readTimeoutMs, STORE_MS, type StoreAnswer } from "./ask-store.ts";
+import { readTimeoutMs } from "./ask-store.ts";
 import type { Cluster } from "./cluster.ts";
+import { LateReply } from "./late-reply.ts";
 import { textOfKey } from "./shards.ts";
-import type { Claimed, ObjectId, ObjectStore, StoreRequest } from "./store.ts";
+import type { Claimed, ObjectId } from "./store.ts";
+import type { StoreClient } from "./store-client.ts";
 import { readClaim } from "./store-replies.ts";
 
-/** How many objects are loaded from the store at once. Others wait. */
-const LOADS = 256;
+/** The size that states are expected to have before the first one is loaded. */
+const FIRST_ESTIMATE_BYTES = 1_048_576;
+/** How much of the estimate is left after each load of a smaller state. */
+const DECAY = 0.95;
 /** How long until a load that failed is tried again. */
 const AGAIN_MS = { first: 100, last: 2_000 } as const;
 /** For how many objects the number of timeouts is kept. */
@@ -26,18 +28,19 @@ interface LoadWatch {
 /** Takes objects of one type over from their store. */
 export class Loader {
   readonly #cluster: Cluster;
-  readonly #store: ObjectStore;
-  readonly #places = new Places(LOADS);
+  readonly #client: StoreClient;
+  /** A size is known only after the load, so recent loads give an estimate. */
+  #estimateBytes = FIRST_ESTIMATE_BYTES;
   /** By key. Kept between calls: an object may need longer to load than any one caller waits. */
   readonly #timeouts = new Map<string, number>();
 
-  constructor(cluster: Cluster, store: ObjectStore) {
+  constructor(cluster: Cluster, client: StoreClient) {
     this.#cluster = cluster;
-    this.#store = store;
+    this.#client = client;
   }
 
   /**
-   * Undefined: the object is another node's by now, or nobody waits for it any more.
+   * Undefined: the object is another node's by now, or nobody waits for it any more. `full`: the node has no memory for it.
    *
    * @throws InvalidArgumentError for what cannot be in the store, however often it is tried
    */
@@ -45,66 +48,55 @@ export class Loader {
     id: ObjectId,
     token: bigint | undefined,
     { isAwaited, onFailed }: LoadWatch,
-  ): Promise<Claimed | undefined> {
-    const { clock, logger } = this.#cluster;
-    for (let failures = 0; isAwaited(); failures += 1) {
-      // Only for as long as the store is asked: an object whose `onStart` hangs must not keep others from starting.
-      await this.#places.enter();
-      // Who stood in line for long may not own the object any more, and would take it from the next owner.
-      if (!isAwaited()) {
-        this.#places.leave();
-        return undefined;
+  ): Promise<Claimed | "full" | undefined> {
+    const { clock, logger, memory } = this.#cluster;
+    const client = this.#client;
+    const text = textOfKey(id.key);
+    const late = new LateReply<Claimed | "superseded">();
+    let sent = 0;
+    let failures = 0;
+    while (isAwaited()) {
+      if (memory.isFull && !(await memory.untilRoom())) return "full";
+      const timeouts = this.#timeouts.get(text) ?? 0;
+      const asking = client.loads.ask({
+        isRetry: failures > 0 || timeouts > 0,
+        // A load that has waited for long may be of an object that has moved, and would take it from the next owner.
+        isWanted: () => late.reply === undefined && !memory.isFull && isAwaited(),
+        bytes: () => Math.ceil(this.#estimateBytes),
+        timeoutMs: () => readTimeoutMs(timeouts),
+        send: (request) => {
+          sent += 1;
+          return client.store.claim(id, token, request);
+        },
+        read: (reply) => this.#read(reply),
+      });
+      const asked = late.reply ?? (await (failures === 0 ? asking : late.or(asking)));
+      if (asked === undefined) continue;
+      if ("answer" in asked) {
+        if (late.reply === undefined) this.#timeouts.delete(text);
+        return asked.answer === "superseded" ? undefined : asked.answer;
       }
-      const asked = await this.#claim(id, token);
-      if ("answer" in asked) return asked.answer === "superseded" ? undefined : asked.answer;
       if (asked.failure instanceof InvalidArgumentError) throw asked.failure;
+      if (asked.late !== undefined) {
+        this.#timeouts.set(text, timeouts + 1);
+        forgetOldest(this.#timeouts, SLOW_OBJECTS);
+      }
+      // The next try makes the turn of this one invalid.
+      const tries = sent;
+      late.expect(asked, () => sent === tries);
       onFailed(asked.failure);
       const { key, type } = id;
       logger.warn({ object: type, key, error: messageOf(asked.failure) }, NOT_LOADED);
-      await pause(clock, doubled(AGAIN_MS, failures));
+      await late.pause(clock, client.backoffMs(AGAIN_MS, failures));
+      failures += 1;
     }
     return undefined;
   }
 
-  /** One try, which frees the slot that the caller has taken. */
-  async #claim(id: ObjectId, token: bigint | undefined): Promise<StoreAnswer<Claimed | "superseded">> {
-    const { clock } = this.#cluster;
-    const text = textOfKey(id.key);
-    const timeouts = this.#timeouts.get(text) ?? 0;
-    const claim = (request: StoreRequest) => this.#store.claim(id, token, request);
-    const asking = askStore(clock, readTimeoutMs(timeouts), claim, readClaim);
-    // A longer deadline does not keep other objects waiting any longer.
-    await (timeouts === 0 ? asking : within(clock, STORE_MS, asking));
-    this.#places.leave();
-    const asked = await asking;
-    if ("answer" in asked) this.#timeouts.delete(text);
-    else if (asked.late !== undefined) {
-      // Unlike that of a save, a late reply is of no use: the next try makes its turn invalid.
-      this.#timeouts.set(text, timeouts + 1);
-      forgetOldest(this.#timeouts, SLOW_OBJECTS);
-    }
-    return asked;
-  }
-}
-
-/** So many at once; the others stand in line. */
-class Places {
-  #free: number;
-  readonly #line: (() => void)[] = [];
-
-  constructor(places: number) {
-    this.#free = places;
-  }
-
-  enter(): Promise<void> | undefined {
-    if (this.#free === 0) return new Promise((resolve) => this.#line.push(resolve));
-    this.#free -= 1;
-    return undefined;
-  }
-
-  leave(): void {
-    const next = this.#line.shift();
-    if (next === undefined) this.#free += 1;
-    else next();
+  #read(reply: unknown): Claimed | "superseded" {
+    const claimed = readClaim(reply);
+    if (claimed !== "superseded")
+      this.#estimateBytes = Math.max(claimed.record?.state.length ?? 0, this.#estimateBytes * DECAY);
+    return claimed;
   }
 }

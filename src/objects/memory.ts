@@ -15,7 +15,7 @@ const SHARE = {
   handover: 3 / 2,
   /** Answers and effects that wait for the saves of one object. */
   backlog: 1 / 16,
-  /** States of one type that are being loaded. */
+  /** States that are being loaded from one store. */
   loads: 1 / 4,
 } as const;
 

@@ -12,7 +12,6 @@ import { FailedStarts } from "./failed-starts.ts";
 import { type HandedRecords, HandedStates } from "./handed-states.ts";
 import type { FailingObject } from "./host-report.ts";
 import { checkReturned, type LoadedState, loadState, type RunHook } from "./load-state.ts";
-import { LoadWindow } from "./load-window.ts";
 import { Loader } from "./loader.ts";
 import { OBJECT_BYTES } from "./memory-account.ts";
 import { type Answer, FULL, type Link, NOT_MINE, NOT_STARTED } from "./messages.ts";
@@ -21,6 +20,7 @@ import { hasRoom } from "./room.ts";
 import { SHARDS, textOfKey } from "./shards.ts";
 import { type Errand, Starting } from "./starting.ts";
 import type { Claimed, ObjectId, ObjectRecord } from "./store.ts";
+import { StoreAdmission } from "./store-admission.ts";
 import { callbackName, hookTurn, type Turn } from "./turn.ts";
 import type { StopReason } from "./types.ts";
 
@@ -51,7 +51,7 @@ export class ObjectTable {
   readonly #handed: HandedStates;
   /** Undefined: there is no store. */
   readonly #loader: Loader | undefined;
-  readonly #loads: LoadWindow;
+  readonly #admission: StoreAdmission | undefined;
   #size = 0;
   #active = 0;
   #cancelSweep: Cancel | undefined;
@@ -66,8 +66,8 @@ export class ObjectTable {
       bring: (id, errand) => this.bring(id, errand),
     });
     this.#handed = new HandedStates(host.cluster.memory);
-    this.#loads = new LoadWindow(host.cluster.memory.share("loads"));
     this.#loader = host.store && new Loader(host.cluster, host.store);
+    this.#admission = host.store && new StoreAdmission(host.store, host.cluster.clock, host.definition.calls);
   }
 
   get size(): number {
@@ -96,6 +96,8 @@ export class ObjectTable {
   bring(id: ObjectId, errand: Errand): void {
     const text = textOfKey(id.key);
     const found = this.#shards[id.shard]?.get(text);
+    // An object that is being started has its place in the store's queue. Its calls are looked at when it runs.
+    if (!(found instanceof Starting) && this.#admission?.refuses(errand, found) === true) return;
     if (found instanceof Activation) errand.perform(found);
     else if (found === undefined) this.#begin(id, text, errand);
     else {
@@ -352,8 +354,8 @@ export class ObjectTable {
       this.#handed.delete(id.shard, text);
     }
     for (const errand of starting.turns.splice(0)) {
-      if (activation !== undefined) errand.perform(activation);
-      else errand.refuse(refusal ?? [NOT_MINE, id.shard]);
+      if (activation === undefined) errand.refuse(refusal ?? [NOT_MINE, id.shard]);
+      else if (this.#admission?.refuses(errand, activation, true) !== true) errand.perform(activation);
     }
   }
 
@@ -395,32 +397,20 @@ export class ObjectTable {
       this.#alarmStarts.loaded(text);
       return { turn: 0n, record: this.#handed.get(id.shard, text)[0] };
     }
-    const { memory } = this.#host.cluster;
-    const entering = this.#loads.enter();
-    if (entering !== undefined) await entering;
-    let isInWindow = true;
-    // Also after a failed try: keys that the store cannot load must not block the others.
-    const leave = (bytes?: number): void => {
-      if (isInWindow) this.#loads.leave(bytes);
-      isInWindow = false;
-      this.#alarmStarts.loaded(text);
-    };
     try {
-      if (memory.isFull && !(await memory.untilRoom())) return "full";
       const claimed = await this.#loader.load(id, token, {
         isAwaited: () => starting.turns.some((errand) => errand.isAwaited()),
         onFailed: (error) => {
           starting.failure = error;
           this.#failures.failed(text, error, false);
-          leave();
+          // Keys that the store cannot load must not block the alarms of others.
+          this.#alarmStarts.loaded(text);
         },
       });
-      leave(claimed && (claimed.record?.state.length ?? 0));
-      return claimed?.record === undefined
-        ? claimed
-        : { turn: claimed.turn, record: ownCopy(claimed.record) };
+      if (claimed === "full" || claimed?.record === undefined) return claimed;
+      return { turn: claimed.turn, record: ownCopy(claimed.record) };
     } finally {
-      if (isInWindow) leave();
+      this.#alarmStarts.loaded(text);
     }
   }
 

@@ -17,6 +17,7 @@ import { Routes } from "./routes.ts";
 import { Search } from "./search.ts";
 import { checkKey, keyOfText, shardOf, shardOfObject } from "./shards.ts";
 import type { Key, ObjectStore } from "./store.ts";
+import { StoreClient } from "./store-client.ts";
 import type { Caller } from "./turn.ts";
 import type {
   AnyDefinition,
@@ -39,6 +40,7 @@ export class Objects {
   readonly #cluster: Cluster;
   readonly #hosts = new Map<string, TypeHost>();
   readonly #routes = new Map<string, Routes>();
+  readonly #clients = new WeakMap<ObjectStore, StoreClient>();
   readonly #missed: MissedTypes;
 
   constructor(cluster: Cluster) {
@@ -73,7 +75,7 @@ export class Objects {
     const host = new TypeHost(this.#cluster, this, {
       type: name,
       definition: definition as AnyDefinition,
-      store,
+      store: store && this.#clientOf(store),
       maxObjects,
       deployment,
     });
@@ -173,6 +175,15 @@ export class Objects {
       bytes: this.#cluster.memory.used,
       ...this.#cluster.counts,
     };
+  }
+
+  #clientOf(store: ObjectStore): StoreClient {
+    const { clock, memory, random, storeLimits } = this.#cluster;
+    const client =
+      this.#clients.get(store) ??
+      new StoreClient(store, clock, random.fork("store"), storeLimits, memory.share("loads"));
+    this.#clients.set(store, client);
+    return client;
   }
 
   #routesTo(type: string): Routes {

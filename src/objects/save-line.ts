@@ -47,9 +47,9 @@ export class SaveLine {
     return this.#waiting.length;
   }
 
-  /** Whether anything was ever saved, or may have been. */
-  get hasSaved(): boolean {
-    return this.#seq > 0;
+  /** Whether anything was ever changed: it is saved, or may be, or waits to be sent. */
+  get hasChanged(): boolean {
+    return this.#version > 0;
   }
 
   change(record: ObjectRecord | undefined): void {

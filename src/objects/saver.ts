@@ -1,10 +1,12 @@
-import { type Clock, pause } from "../kernel/clock.ts";
+import type { Clock } from "../kernel/clock.ts";
 import type { Outcome } from "../kernel/errors.ts";
-import { doubled } from "../kernel/random.ts";
-import { askStore, type StoreAnswer, saveTimeoutMs } from "./ask-store.ts";
+import { type StoreAnswer, saveTimeoutMs } from "./ask-store.ts";
 import type { ObjectCounts } from "./counts.ts";
+import { LateReply } from "./late-reply.ts";
 import { type Save, SaveLine } from "./save-line.ts";
-import type { Claimed, ObjectId, ObjectRecord, ObjectStore } from "./store.ts";
+import type { Claimed, ObjectId, ObjectRecord } from "./store.ts";
+import type { StoreJob } from "./store-backlog.ts";
+import type { StoreClient } from "./store-client.ts";
 import { readSave } from "./store-replies.ts";
 
 /** How long until a save that failed is tried again, at first and at last. */
@@ -18,7 +20,7 @@ export interface SaverOwner {
   readonly clock: Clock;
   readonly counts: ObjectCounts;
   /** Undefined: what is changed is saved at once, in memory. */
-  readonly store: ObjectStore | undefined;
+  readonly store: StoreClient | undefined;
   /** A save is through, and what waited for it has gone on. */
   onSaved(): void;
   /** A later owner has the object: nothing can be saved any more. */
@@ -41,6 +43,10 @@ export class Saver {
   readonly #line: SaveLine;
   #isOver = false;
   #isSaving = false;
+  /** The first try of a save, until it is sent. It takes all changes until then. */
+  #queued: StoreJob<SaveResult> | undefined;
+  /** When the last caller gives up, on the monotonic clock. */
+  #awaitedUntilMs = 0;
 
   constructor(owner: SaverOwner, { record, turn }: Claimed) {
     this.#owner = owner;
@@ -72,6 +78,18 @@ export class Saver {
     return this.#line.waiting;
   }
 
+  /** Set while a save waits in the store's queue that the next change would share. */
+  get place(): number | undefined {
+    return this.#queued?.place;
+  }
+
+  /** A call has come whose caller waits until then. */
+  awaitUntil(expiresAtMs: number): void {
+    if (expiresAtMs <= this.#awaitedUntilMs) return;
+    this.#awaitedUntilMs = expiresAtMs;
+    if (this.#queued !== undefined) this.#owner.store?.saves.resume(this.#queued);
+  }
+
   change(record: ObjectRecord | undefined): void {
     this.#line.change(record);
     const { store } = this.#owner;
@@ -98,7 +116,7 @@ export class Saver {
 
   /** An object without a state need not stay in the store, which has noted who took it over. */
   tidy(): void {
-    if (this.#owner.store !== undefined && this.saved === undefined && !this.#line.hasSaved)
+    if (this.#owner.store !== undefined && this.saved === undefined && !this.#line.hasChanged)
       this.change(undefined);
   }
 
@@ -114,17 +132,35 @@ export class Saver {
   }
 
   /** Never rejects. */
-  async #saveAll(store: ObjectStore): Promise<void> {
-    const { counts } = this.#owner;
-    for (let save = this.#line.begin(); save !== undefined && !this.#isOver; save = this.#line.begin()) {
-      const first = await this.#try(store, save, 0);
-      const result = "answer" in first ? first.answer : await this.#retry(store, save, first);
+  async #saveAll(client: StoreClient): Promise<void> {
+    const { clock, counts } = this.#owner;
+    const line = this.#line;
+    while (!line.isSaved && !line.isOver) {
+      let save: Save | undefined;
+      const sinceMs = clock.now().monotonicMs;
+      this.#queued = {
+        isRetry: false,
+        isWanted: () => !line.isOver,
+        // A change that no caller waited for, such as that of an alarm, keeps its place.
+        isAbandonedAt: (atMs) => sinceMs < this.#awaitedUntilMs && this.#awaitedUntilMs < atMs,
+        bytes: () => bytesOf(line.latest),
+        timeoutMs: () => saveTimeoutMs(0, bytesOf(line.latest)),
+        send: (request) => {
+          this.#queued = undefined;
+          save = line.begin();
+          return save && client.store.save(this.#owner.id, this.#turn, save.seq, save.record, request);
+        },
+        read: readSave,
+      };
+      const first = await client.saves.ask(this.#queued);
+      if (first === undefined || save === undefined) break;
+      const result = "answer" in first ? first.answer : await this.#retry(client, save, first);
       if (result === "saved") counts.saves += 1;
       else if (result === "superseded") counts.failedSaves += 1;
       if (this.#isOver) break;
       if (result === "saved") this.#confirm();
       else {
-        this.#line.abandon(true);
+        line.abandon(true);
         this.#owner.onSuperseded();
       }
     }
@@ -133,45 +169,39 @@ export class Saver {
 
   /** Repeats a save until the store replies to any of its tries, also one that has timed out. Undefined: the saver has ended. */
   async #retry(
-    store: ObjectStore,
-    save: Save,
+    client: StoreClient,
+    { record, seq }: Save,
     first: StoreAnswer<SaveResult>,
   ): Promise<SaveResult | undefined> {
-    const { clock, counts } = this.#owner;
-    let asked = first;
+    const { clock, counts, id } = this.#owner;
+    const late = new LateReply<SaveResult>();
     let timeouts = 0;
-    let late: StoreAnswer<SaveResult> | undefined;
-    let onLate: ((answered: StoreAnswer<SaveResult>) => void) | undefined;
-    const orLate = <T>(work: Promise<T>): Promise<T | StoreAnswer<SaveResult>> =>
-      new Promise((resolve) => {
-        onLate = resolve;
-        void work.then(resolve);
-      });
-    for (let failures = 0; "failure" in asked; failures += 1) {
+    const job: StoreJob<SaveResult> = {
+      isRetry: true,
+      isWanted: () => !this.#isOver && late.reply === undefined,
+      bytes: () => bytesOf(record),
+      timeoutMs: () => saveTimeoutMs(timeouts, bytesOf(record)),
+      send: (request) => {
+        this.#line.repeat();
+        return client.store.save(id, this.#turn, seq, record, request);
+      },
+      read: readSave,
+    };
+    let asked: StoreAnswer<SaveResult> | undefined = first;
+    for (let failures = 0; asked !== undefined && "failure" in asked; failures += 1) {
       counts.failedSaves += 1;
       this.#owner.onSaveFailed(asked.failure);
       if (this.#isOver) return undefined;
       if (asked.late !== undefined) timeouts += 1;
-      void asked.late?.then((answered) => {
-        late ??= answered;
-        onLate?.(answered);
-      });
-      if (late === undefined) await orLate(pause(clock, doubled(AGAIN_MS, failures)));
+      late.expect(asked);
+      await late.pause(clock, client.backoffMs(AGAIN_MS, failures));
       if (this.#isOver) return undefined;
-      if (late === undefined) this.#line.repeat();
-      asked = late ?? (await orLate(this.#try(store, save, timeouts)));
+      asked = late.reply ?? (await late.or(client.saves.ask(job)));
     }
-    return asked.answer;
+    return asked?.answer;
   }
+}
 
-  #try(store: ObjectStore, { record, seq }: Save, timeouts: number): Promise<StoreAnswer<SaveResult>> {
-    const { clock, id } = this.#owner;
-    const timeoutMs = saveTimeoutMs(timeouts, record?.state.length ?? 0);
-    return askStore(
-      clock,
-      timeoutMs,
-      (request) => store.save(id, this.#turn, seq, record, request),
-      readSave,
-    );
-  }
+function bytesOf(record: ObjectRecord | undefined): number {
+  return record?.state.length ?? 0;
 }

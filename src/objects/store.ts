@@ -28,7 +28,7 @@ export interface Claimed {
 
 /** The deadline of one request to a store. A store may ignore it. */
 export interface StoreRequest {
-  /** How long Rollcall waits for the reply. */
+  /** How long Rollcall waits for the reply. It waits longer while the store answers requests that were sent earlier. */
   readonly timeoutMs: number;
   /** Aborts when Rollcall stops waiting. Cancel the request then, and free its connection. */
   readonly signal: AbortSignal;

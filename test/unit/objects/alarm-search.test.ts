@@ -1,8 +1,10 @@
 import { expect, test } from "vitest";
 import { pause } from "../../../src/kernel/clock.ts";
+import { SeededRandom } from "../../../src/kernel/random.ts";
 import { AlarmSearch } from "../../../src/objects/alarm-search.ts";
 import { SHARDS } from "../../../src/objects/shards.ts";
 import type { ObjectStore } from "../../../src/objects/store.ts";
+import { StoreClient } from "../../../src/objects/store-client.ts";
 import { Shells } from "../../support/shells.ts";
 
 const ALL = Array.from({ length: SHARDS }, (_, shard) => shard);
@@ -37,7 +39,10 @@ function start(due: (shard: number) => unknown, dueShards?: () => unknown) {
       onSearchFailed: (error) => void seen.errors.push(String(error)),
     },
     "bell",
-    store as unknown as ObjectStore,
+    new StoreClient(store as unknown as ObjectStore, shells.clock, new SeededRandom("alarm search"), {
+      storeRequests: 4_096,
+      storeBytes: 2 ** 26,
+    }),
   );
   void search.run(new AbortController().signal);
   return { search, seen, shells };

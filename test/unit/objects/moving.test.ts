@@ -208,8 +208,8 @@ test("an object that cannot start leaves no process behind", async () => {
 });
 
 test("a node that has given a shard away does not load what stood in line there", async () => {
-  const { nodes, shells, store } = await startStage("late in line", "a", "b");
-  const [a, b] = nodes;
+  const { nodes, shells, store } = await startStage("late in line", "b");
+  const [a, b] = [await shells.start("a", { limits: { storeRequests: 8 } }), nodes[0]];
   const Together = defineObject("log", { ...Log.definition, together: () => "one shard" });
   const claims: string[] = [];
   const slow: ObjectStore = {
@@ -222,7 +222,7 @@ test("a node that has given a shard away does not load what stood in line there"
     due: (...given) => store.due(...given),
   };
   const first = a.host(Together, { store: slow });
-  const keys = Array.from({ length: 900 }, (_, index) => `log ${index}`);
+  const keys = Array.from({ length: 50 }, (_, index) => `log ${index}`);
   const calls = keys.map((key) => b.object(Together, key, { timeoutMs: 60_000 }).add("one"));
   await shells.run(1_000);
   const closed = first.close();

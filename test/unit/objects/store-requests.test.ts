@@ -89,6 +89,17 @@ test("a slow object starts, though each caller gives up before it has loaded", a
   expect(await shells.until(count())).toBe(0);
 });
 
+test("a late reply to a load counts if no retry has been sent", async () => {
+  let claims = 0;
+  const { counter, shells } = await start(
+    (inner, sleep): Partial<ObjectStore> => ({
+      claim: (...given) => (++claims > 1 ? NEVER : sleep(5_010).then(() => inner.claim(...given))),
+    }),
+  );
+  expect(await shells.until(counter.add())).toBe(1);
+  expect(claims).toBe(1);
+});
+
 test("a load whose reply keeps arriving is not given up", async () => {
   let claims = 0;
   const { counter, shells } = await start(

@@ -29,6 +29,19 @@ export class BoundedQueue<T> {
     return this.#length;
   }
 
+  /** The oldest item. */
+  get first(): T | undefined {
+    return this.#ring[this.#head];
+  }
+
+  /** Replaces each item with what the function returns for it. */
+  replace(replacement: (item: T) => T): void {
+    for (let index = 0; index < this.#length; index += 1) {
+      const place = (this.#head + index) & (this.#ring.length - 1);
+      this.#ring[place] = replacement(this.#ring[place] as T);
+    }
+  }
+
   /** False, and nothing taken, when the queue is full. */
   push(item: T): boolean {
     if (this.#length === this.capacity) return false;

@@ -15,10 +15,17 @@ export const LONGEST_MS = 2_147_483_647;
 /** The only source of time in the project: the real one in the shell, a virtual one in tests. */
 export interface Clock {
   now(): Now;
+  /** `now().monotonicMs` at half the cost. Use it through `monotonicNow`. */
+  readonly monotonicMs?: () => number;
   /** Runs once, `delayMs` from now at the earliest. Does not keep an OS process alive. */
   after(delayMs: number, run: () => void): Cancel;
   /** Runs once, after what is already waiting in this turn of the event loop. */
   endOfTurn(run: () => void): void;
+}
+
+/** The fastest way to read the monotonic clock. */
+export function monotonicNow(clock: Clock): () => number {
+  return clock.monotonicMs ?? (() => clock.now().monotonicMs);
 }
 
 /** Resolves after so long, or as soon as the signal aborts. */

@@ -3,6 +3,9 @@ import { ERRORS, VIEWS } from "./value-builtins.ts";
 import { NODE } from "./value-graph.ts";
 import { MAX_DEPTH, MAX_HOLES } from "./value-walk.ts";
 
+/** The average memory of a decoded node. An empty Map takes three times as much, a number nothing. */
+const NODE_BYTES = 64;
+
 export interface Rebuilt {
   value: unknown;
   /** Whether it is read-only through and through. Of what JavaScript has, plain objects and arrays can be made so. */
@@ -12,6 +15,8 @@ export interface Rebuilt {
    * it: thirty such levels are a thousand million comparisons. Objects in sets are compared each with each.
    */
   comparable: boolean;
+  /** An estimate of the memory of its objects, without the content of strings and byte arrays. */
+  objectBytes: number;
 }
 
 /**
@@ -24,7 +29,8 @@ export function rebuild(nodes: unknown, freezes = true): Rebuilt {
   const rebuilding = new Rebuilding(nodes, freezes);
   try {
     const value = rebuilding.node(0, 0);
-    return { value, frozen: rebuilding.frozen, comparable: rebuilding.comparable };
+    const { comparable, frozen } = rebuilding;
+    return { value, frozen, comparable, objectBytes: nodes.length * NODE_BYTES };
   } catch (error) {
     if (error instanceof MalformedError) throw error;
     // A regular expression or a typed array that the language itself refuses.

@@ -4,6 +4,9 @@ import { MAX_DEPTH, type ValueWalk } from "./value-walk.ts";
 /** What `copyTree` gives for a value that is not a plain tree, but may be a graph. */
 export const NOT_A_TREE: unique symbol = Symbol("not a tree");
 
+/** What V8 needs, roughly. A part is a pointer, and often the header of a string or a boxed number. */
+const MEMORY_BYTES = { object: 48, part: 16, byteArray: 192 } as const;
+
 const LEAST_INT64 = -(2n ** 63n);
 const MOST_UINT64 = 2n ** 64n - 1n;
 
@@ -109,26 +112,39 @@ function copyArray(array: readonly unknown[], walk: ValueWalk, seen: Seen): unkn
 
 /**
  * Makes a decoded tree read-only, and independent of the frame that it came in: bytes in it are copied. As those cannot be
- * made read-only, `found` tells whether there are any. Without `found`, the tree stays mutable.
+ * made read-only, `found` tells whether there are any. It also counts the memory. Without `found`, the tree stays mutable.
  */
-export function settleTree(tree: unknown, found: { frozen: boolean } | undefined, depth = 0): unknown {
+export function settleTree(
+  tree: unknown,
+  found: { frozen: boolean; objectBytes: number } | undefined,
+  depth = 0,
+): unknown {
   if (typeof tree !== "object" || tree === null) return tree;
   if (tree instanceof Uint8Array) {
-    if (found !== undefined) found.frozen = false;
+    if (found !== undefined) {
+      found.frozen = false;
+      found.objectBytes += MEMORY_BYTES.byteArray;
+    }
     return new Uint8Array(tree);
   }
   if (depth === MAX_DEPTH) throw new MalformedError(`a value nested more than ${MAX_DEPTH} deep`);
+  let parts: number;
   if (Array.isArray(tree)) {
+    parts = tree.length;
     for (let index = 0; index < tree.length; index += 1) {
       const item: unknown = tree[index];
       if (typeof item === "object" && item !== null) tree[index] = settleTree(item, found, depth + 1);
     }
   } else {
     const object = tree as Record<string, unknown>;
-    for (const key of Object.keys(object)) {
+    const keys = Object.keys(object);
+    parts = keys.length;
+    for (const key of keys) {
       const part = object[key];
       if (typeof part === "object" && part !== null) object[key] = settleTree(part, found, depth + 1);
     }
   }
-  return found === undefined ? tree : Object.freeze(tree);
+  if (found === undefined) return tree;
+  found.objectBytes += MEMORY_BYTES.object + parts * MEMORY_BYTES.part;
+  return Object.freeze(tree);
 }

@@ -84,7 +84,7 @@ export class Value {
     if (typeof input === "string") {
       if (input.length > limit.bytes || !input.isWellFormed()) return undefined;
       bytes = packText(input);
-      decoded = { value: input, frozen: true, comparable: true };
+      decoded = { value: input, frozen: true, comparable: true, objectBytes: 0 };
     } else {
       if (!isBytes(input) || input.length > limit.bytes) return undefined;
       bytes = packBytes(input);
@@ -117,6 +117,16 @@ export class Value {
   get isShared(): boolean {
     this.#decoded ??= decode(this.bytes);
     return this.#decoded.frozen;
+  }
+
+  /**
+   * An estimate of the memory of the decoded value, which can be 60 times its encoding.
+   *
+   * @throws MalformedError when the bytes are not a value
+   */
+  get decodedBytes(): number {
+    this.#decoded ??= decode(this.bytes);
+    return this.bytes.length + this.#decoded.objectBytes;
   }
 
   /**
@@ -181,10 +191,11 @@ function encodeGraph(input: unknown, walk: ValueWalk): Uint8Array {
 function decode(bytes: Uint8Array): Rebuilt {
   if (bytes[0] === GRAPH) return rebuild(unpack(bytes.subarray(1)));
   const text = readText(bytes, 0, bytes.length);
-  if (text !== undefined) return { value: text, frozen: true, comparable: true };
+  if (text !== undefined) return { value: text, frozen: true, comparable: true, objectBytes: 0 };
   const view = viewBytes(bytes, 0, bytes.length);
-  if (view !== undefined) return { value: new Uint8Array(view), frozen: false, comparable: true };
-  const decoded: Rebuilt = { value: undefined, frozen: true, comparable: true };
+  if (view !== undefined)
+    return { value: new Uint8Array(view), frozen: false, comparable: true, objectBytes: 0 };
+  const decoded: Rebuilt = { value: undefined, frozen: true, comparable: true, objectBytes: 0 };
   decoded.value = settleTree(unpack(bytes), decoded);
   return decoded;
 }

@@ -1,7 +1,8 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkPid, type Pid } from "../kernel/ids.ts";
 import { checkFunction, checkKeys, keysOf } from "../runtime/option-checks.ts";
-import { LocalProcess, type ProcessSettings } from "../runtime/process.ts";
+import { LocalProcess } from "../runtime/process.ts";
+import type { ProcessSettings } from "../runtime/process-types.ts";
 import type { Handler, PidLike, SpawnOptions, WaitingOptions, WatchOptions } from "../runtime/types.ts";
 import type { StrictRegisterOptions } from "./strict/types.ts";
 import type {

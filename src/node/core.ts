@@ -1,3 +1,4 @@
+import type { ByteBudget } from "../kernel/byte-budget.ts";
 import type { Clock } from "../kernel/clock.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Random } from "../kernel/random.ts";
@@ -10,11 +11,13 @@ import type { DrainDeadline } from "../runtime/drain-deadline.ts";
 import type { WatchQuota } from "../runtime/event-streams.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { MachineRequests } from "../runtime/machine-requests.ts";
-import type { LocalProcess, ProcessSettings } from "../runtime/process.ts";
+import type { LocalProcess } from "../runtime/process.ts";
 import type { ProcessTable } from "../runtime/process-table.ts";
+import type { ProcessSettings } from "../runtime/process-types.ts";
 import type { Pump } from "../runtime/pump.ts";
 import type { Refusals } from "../runtime/refusals.ts";
 import type { ResolverTable } from "../runtime/resolver-table.ts";
+import type { RunQueue } from "../runtime/run-queue.ts";
 import type { Waits } from "../runtime/waits.ts";
 import type { Outbox } from "../wire/outbox.ts";
 import type { Subjects } from "../wire/subjects.ts";
@@ -39,6 +42,9 @@ export interface NodeCore {
   readonly processes: ProcessTable;
   readonly calls: Calls;
   readonly callbacks: Callbacks;
+  readonly runQueue: RunQueue;
+  /** The memory of all messages that wait or are being handled. */
+  readonly inbound: ByteBudget;
   readonly drainDeadline: DrainDeadline;
   readonly requests: MachineRequests;
   /** Everyone who waits for anything but a call. */

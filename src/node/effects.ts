@@ -78,8 +78,10 @@ export class Effects {
       case "resolve": {
         const { clash, details, resolver } = effect;
         pump.afterwards(() =>
-          resolvers.run(resolver, details, (outcome) =>
-            pump.feed({ kind: "resolved", scope: details.scope, clash, outcome }),
+          core.runQueue.runTask(() =>
+            resolvers.run(resolver, details, (outcome) =>
+              pump.feed({ kind: "resolved", scope: details.scope, clash, outcome }),
+            ),
           ),
         );
         return;

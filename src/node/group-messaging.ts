@@ -1,12 +1,13 @@
 import { checkNodeId, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { Value } from "../kernel/value.ts";
 import type { GroupReader, NodeEffect, NodeInput } from "../machine/types.ts";
-import type { Delivery, LocalProcess } from "../runtime/process.ts";
+import { Delivery } from "../runtime/delivery.ts";
+import type { LocalProcess } from "../runtime/process.ts";
 import type { ProcessTable } from "../runtime/process-table.ts";
 import type { Pump } from "../runtime/pump.ts";
 import type { Stream } from "../wire/frame.ts";
 import { repeatedStream } from "../wire/message-wire.ts";
-import { copyOf, forManyHere, isShared } from "../wire/payload.ts";
+import { type Payload, payloadOf } from "../wire/payload.ts";
 import { checkFrom } from "./addressing.ts";
 import { toPid } from "./arguments.ts";
 import type { NodeCore } from "./core.ts";
@@ -18,8 +19,8 @@ import type { PublishOptions } from "./types.ts";
  */
 const FEW_NODES = 8;
 
-/** In place of the mailbox of a member that stands for others: gets the message as `readPayloadForMany` gives it. */
-type Tap = (group: string, message: unknown, from: Pid | undefined, except: Pid | undefined) => void;
+/** In place of the mailbox of a member that stands for others. */
+type Tap = (group: string, message: Payload, from: Pid | undefined, except: Pid | undefined) => void;
 
 /** What the processes of this node say to the groups of one scope, and what those here are told. */
 export class GroupMessaging {
@@ -47,16 +48,12 @@ export class GroupMessaging {
     const value = Value.encode(message, this.#core.message, "message");
     const route = this.#routes.of(group);
     if (route.remotes.length > 0) this.#sendToNodes(route.remotes, route.stream, value.bytes);
-    if (route.locals.length > 0) this.#deliver(group, route, forManyHere(value), undefined, undefined);
+    if (route.locals.length > 0) this.#deliver(group, route, payloadOf(value), undefined, undefined);
     return route.members;
   }
 
-  /**
-   * Into the mailboxes of the members on this node.
-   *
-   * @param message as `readPayloadForMany` gives it
-   */
-  receive(group: string, message: unknown, from: Pid | undefined, except: Pid | undefined): void {
+  /** Delivers to the members on this node. */
+  receive(group: string, message: Payload, from: Pid | undefined, except: Pid | undefined): void {
     this.#deliver(group, this.#routes.of(group), message, from, except);
   }
 
@@ -95,14 +92,14 @@ export class GroupMessaging {
       const stream = repeatedStream({ kind: "group", scope: this.#scope, group, from, except });
       this.#sendToNodes(remotes, stream, value.bytes);
     }
-    if (isForUs) this.receive(group, forManyHere(value), from, except);
+    if (isForUs) this.receive(group, payloadOf(value), from, except);
     return recipients;
   }
 
   #deliver(
     group: string,
     route: GroupRoute,
-    message: unknown,
+    message: Payload,
     from: Pid | undefined,
     except: Pid | undefined,
   ): void {
@@ -116,7 +113,7 @@ export class GroupMessaging {
         tap(group, message, from, except);
         continue;
       }
-      delivery ??= deliveryOf(message, from, route.locals.length);
+      delivery ??= Delivery.forMany(message, from, route.locals.length);
       processes.deliverTo(process, delivery);
     }
   }
@@ -142,33 +139,6 @@ export class GroupMessaging {
   #countPeers(): number {
     const { machine, self } = this.#core;
     return machine.nodes().filter((node) => node.id !== self && node.scopes.includes(this.#scope)).length;
-  }
-}
-
-/** One for all members on this node. */
-function deliveryOf(message: unknown, from: Pid | undefined, members: number): Delivery {
-  if (isShared(message)) return { message, from, reply: undefined };
-  if (members === 1) return { message: copyOf(message), from, reply: undefined };
-  return new CopiedDelivery(message, from);
-}
-
-/**
- * Gives each member a copy when its handler begins. Copies that wait in mailboxes take memory, and the time of the garbage
- * collector, for each member.
- */
-class CopiedDelivery implements Delivery {
-  readonly from: Pid | undefined;
-  readonly reply = undefined;
-  readonly #kept: unknown;
-
-  constructor(message: unknown, from: Pid | undefined) {
-    // The frame in which it came does not last as long.
-    this.#kept = message instanceof Value ? message.kept() : copyOf(message);
-    this.from = from;
-  }
-
-  get message(): unknown {
-    return copyOf(this.#kept);
   }
 }
 

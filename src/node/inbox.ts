@@ -4,6 +4,7 @@ import { livesOn, type NodeId, type Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import type { ClusterMessage } from "../machine/protocol.ts";
 import { Deadline, type Deadlines } from "../runtime/deadlines.ts";
+import { Delivery } from "../runtime/delivery.ts";
 import { PeerClocks } from "../runtime/peer-clocks.ts";
 import { callError, RemoteReply, type ReplyChannel } from "../runtime/reply.ts";
 import {
@@ -15,7 +16,7 @@ import {
 } from "../wire/frame.ts";
 import type { AdmittedFrame } from "../wire/frame-gate.ts";
 import { type Prelude, preludes, type UserMessage, userMessages } from "../wire/message-wire.ts";
-import { readPayload, readPayloadForMany } from "../wire/payload.ts";
+import { ownMessage, type Payload, readPayload } from "../wire/payload.ts";
 import type { Messages } from "../wire/schema.ts";
 import { traced } from "../wire/trace-wire.ts";
 import type { NodeCore } from "./core.ts";
@@ -138,11 +139,10 @@ export class Inbox {
       this.#malformed(new MalformedError(`messages of ${node} that claim to be from ${prelude.from}`));
       return;
     }
-    const read = prelude.kind === "group" ? readPayloadForMany : readPayload;
     const receive = this.#receiverOf(prelude);
     while (reader.next()) {
       try {
-        receive(read(content, reader.start, reader.end));
+        receive(readPayload(content, reader.start, reader.end));
       } catch (error) {
         this.#malformed(error);
       }
@@ -150,13 +150,13 @@ export class Inbox {
   }
 
   /** What takes each message of a repeated segment. */
-  #receiverOf(prelude: Prelude): (message: unknown) => void {
+  #receiverOf(prelude: Prelude): (message: Payload) => void {
     const { counts, processes } = this.#options.core;
     const { from } = prelude;
     if (prelude.kind === "send") {
       const strictKey = keyOfHolding(prelude.holding);
       return (message) => {
-        if (!processes.deliver(prelude.to, { message, from, reply: undefined, strictKey }))
+        if (!processes.deliver(prelude.to, new Delivery(message, from, strictKey)))
           counts.messages.undelivered += 1;
       };
     }
@@ -204,9 +204,9 @@ export class Inbox {
     const decoded = readPayload(payload, 0, payload.length);
     const arrived = { from: node, id: call, timeoutMs, atMs, lateMs: lateMs ?? 0 };
     const reply = new RemoteReply(this.#options.replies, arrived, this.#waitingOf(node));
-    const isLate = lateMs === undefined || lateMs > LATE_MS;
-    const strictKey = keyOfHolding(holding);
-    processes.deliver(to, { message: decoded, from, reply, strictKey, chain, isLate });
+    const delivery = new Delivery(decoded, from, keyOfHolding(holding), reply, chain);
+    delivery.isLate = lateMs === undefined || lateMs > LATE_MS;
+    processes.deliver(to, delivery);
   }
 
   #waitingOf(node: NodeId): HashTable<number, RemoteReply> {
@@ -223,11 +223,11 @@ export class Inbox {
     if (call === undefined) {
       counts.messages.lateReplies += 1;
     } else if (message.kind === "reply") {
-      call.resolve(readPayload(message.payload, 0, message.payload.length));
+      call.resolve(ownMessage(readPayload(message.payload, 0, message.payload.length)));
     } else {
-      const { cause, circle, mailbox, reason, trace } = message;
+      const { cause, circle, limit, mailbox, reason, trace } = message;
       const error = reason?.kind === "error" ? traced(reason.error, trace) : undefined;
-      call.reject(callError(call.callee, { cause, error, mailbox: mailbox ?? 0, circle }));
+      call.reject(callError(call.callee, { cause, error, limit, allowed: mailbox, circle }));
     }
   }
 

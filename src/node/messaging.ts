@@ -2,6 +2,7 @@ import { NodeDownError, NoSuchNameError, NoSuchProcessError } from "../kernel/er
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { Value } from "../kernel/value.ts";
 import type { PendingCall } from "../runtime/calls.ts";
+import { Delivery } from "../runtime/delivery.ts";
 import { waiting } from "../runtime/option-checks.ts";
 import { RemoteCall } from "../runtime/remote-call.ts";
 import { LocalReply } from "../runtime/reply.ts";
@@ -9,6 +10,7 @@ import type { PidLike } from "../runtime/types.ts";
 import type { WaitOptions } from "../runtime/waits.ts";
 import type { Stream } from "../wire/frame.ts";
 import { repeatedStream, userMessages } from "../wire/message-wire.ts";
+import { payloadOf } from "../wire/payload.ts";
 import { checkFrom, hintIfAlone, membersOf, nameIn, resolveAddress } from "./addressing.ts";
 import type { NodeCore } from "./core.ts";
 import { keyOf, type ScopedName } from "./strict/key.ts";
@@ -105,7 +107,7 @@ export class Messaging {
     const node = nodeOfPid(to);
     if (node === self) {
       const strictKey = holding === undefined ? undefined : keyOf(holding.scope, holding.name);
-      return processes.deliver(serialOfPid(to), { message: value.get(), from, reply: undefined, strictKey });
+      return processes.deliver(serialOfPid(to), new Delivery(payloadOf(value), from, strictKey));
     }
     if (!machine.isUp(node) || isMadeUp(to)) return false;
     const stream =
@@ -137,12 +139,12 @@ export class Messaging {
     if (node === self && process === undefined) throw new NoSuchProcessError(pid);
     if (!machine.isUp(node)) throw new NodeDownError(node);
     if (isMadeUp(pid)) throw new NoSuchProcessError(pid);
-    const call = calls.begin(pid, wait);
+    const call = calls.begin(pid, wait, process === undefined ? value.bytes.length : 0);
     if (process !== undefined) {
       const strictKey = holding === undefined ? undefined : keyOf(holding.scope, holding.name);
       const reply = new LocalReply(call, message);
       const { chain, from } = caller;
-      processes.deliverTo(process, { message: value.get(), from, reply, strictKey, chain });
+      processes.deliverTo(process, new Delivery(payloadOf(value), from, strictKey, reply, chain));
       return call.promise;
     }
     try {

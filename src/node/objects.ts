@@ -14,6 +14,8 @@ import type { ClusterNode } from "./types.ts";
 /** How long a host that leaves waits for each time that all others have taken note. */
 const SETTLED_MS = 2_000;
 
+const SHED = "Objects get more calls than they can answer in time. Some are refused before they begin.";
+
 export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts): Objects {
   const { clock, limits, machine, message, outbox, random } = core;
   const counts = new ObjectCounts();
@@ -31,7 +33,14 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
     mailbox: limits.mailbox,
     storeLimits: limits,
     answerBytes: limits.answerBytes,
+    mailboxBytes: limits.mailboxBytes,
+    pending: core.waits.budget,
     callbacks: core.callbacks,
+    runQueue: core.runQueue,
+    onShed: (type) => {
+      core.counts.messages.shedCalls += 1;
+      log.warn({ object: type }, SHED);
+    },
     drainDeadline: core.drainDeadline,
     spawn: (handler, options) =>
       spawnProcess(core, { ...checkSpawnOptions(handler, options, limits.mailbox), describe: "internal" }),

@@ -171,7 +171,7 @@ function makeCore(
     (effect) => late?.effects.carryOut(effect),
     bugListener(counts, log),
   );
-  const outbox = new Outbox({
+  const outbox: Outbox = new Outbox({
     connection,
     subjects,
     clock,
@@ -184,11 +184,10 @@ function makeCore(
     ...dropListeners(makings, counts, log),
     onCallDropped: (to, dropped, error) => failUnsent(core, to, dropped, error),
   });
-  const runQueue = new RunQueue(clock, () => turn.schedule(RUN));
-  const turn: Turn = new Turn(clock, [() => runQueue.endTurn(), () => outbox.flush()]);
-  const callbacks = new Callbacks(clock, deadlines, logger, limits.slowCallbackMs);
+  const { runQueue, turn } = makeTurn(clock, outbox);
+  const callbacks = new Callbacks(clock, deadlines, logger, limits.slowCallbackMs, runQueue);
   const host = new NodeProcessHost({
-    ...{ callbacks, clock, counts, deadlines, log, pump, runQueue },
+    ...{ callbacks, clock, counts, deadlines, limits, log, pump, runQueue },
     processes: () => processes,
     leases: () => late?.leases,
   });
@@ -201,7 +200,8 @@ function makeCore(
   const [refusals, queue] = [new Refusals(clock), new RequestQueue(clock, deadlines)];
   const core: NodeCore = {
     ...{ self: id, cluster: settings.cluster, clock, random, limits, metadata, message, logger, counts },
-    ...{ machine, pump, outbox, subjects, processes, callbacks, waits, refusals },
+    ...{ machine, pump, outbox, subjects, processes, callbacks, runQueue, waits, refusals },
+    inbound: host.inbound,
     drainDeadline: new DrainDeadline(clock, deadlines),
     calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
     requests: new MachineRequests({ waits, machine, pump, queue, refusals, registerMs: limits.registerMs }),
@@ -215,6 +215,20 @@ function makeCore(
     late = made;
   };
   return { core, log, turn, runQueue, use };
+}
+
+function makeTurn(clock: Clock, outbox: Outbox): Pick<CoreParts, "runQueue" | "turn"> {
+  const runQueue = new RunQueue(
+    clock,
+    () => turn.schedule(RUN),
+    () => turn.schedule(FLUSH),
+  );
+  const flush = (): void => {
+    runQueue.renew();
+    outbox.flush();
+  };
+  const turn: Turn = new Turn(clock, [() => runQueue.endTurn(), flush]);
+  return { runQueue, turn };
 }
 
 function bugListener(counts: Counts, log: LogLimiter): (error: unknown, input: { kind: string }) => void {
@@ -337,6 +351,8 @@ export function statsOf(parts: NodeParts, objects: Objects): NodeStats {
     leases: leases?.stats() ?? NO_LEASES,
     processes: processes.size,
     mailboxes: processes.waiting,
+    inboundBytes: core.inbound.used,
+    pendingBytes: waits.budget.used,
     pendingCalls: calls.size,
     pendingRequests: waits.size,
     awaitingNames: scopes.awaitingNames + (leases?.stats().waiting ?? 0),

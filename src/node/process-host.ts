@@ -1,4 +1,5 @@
-import type { Clock } from "../kernel/clock.ts";
+import { ByteBudget } from "../kernel/byte-budget.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { NodeEffect, NodeInput } from "../machine/types.ts";
@@ -6,11 +7,13 @@ import type { Callbacks } from "../runtime/callbacks.ts";
 import type { Counts } from "../runtime/counts.ts";
 import { Deadline, type Deadlines } from "../runtime/deadlines.ts";
 import type { LogLimiter } from "../runtime/log-limiter.ts";
-import type { LocalProcess, ProcessHost } from "../runtime/process.ts";
+import type { LocalProcess } from "../runtime/process.ts";
 import type { ProcessTable } from "../runtime/process-table.ts";
+import type { ProcessHost } from "../runtime/process-types.ts";
 import type { Pump } from "../runtime/pump.ts";
-import type { Budget, RunQueue } from "../runtime/run-queue.ts";
+import type { RunQueue } from "../runtime/run-queue.ts";
 import { exitReason } from "../wire/reason.ts";
+import type { Limits } from "./options.ts";
 import type { Leases } from "./strict/leases.ts";
 
 interface NodeProcessHostOptions {
@@ -18,6 +21,7 @@ interface NodeProcessHostOptions {
   readonly clock: Clock;
   readonly counts: Counts;
   readonly deadlines: Deadlines;
+  readonly limits: Limits;
   readonly log: LogLimiter;
   readonly pump: Pump<NodeInput, NodeEffect>;
   readonly runQueue: RunQueue;
@@ -27,29 +31,21 @@ interface NodeProcessHostOptions {
 }
 
 /** What a node does for its processes. */
-export class NodeProcessHost implements ProcessHost {
+export class NodeProcessHost implements ProcessHost<LocalProcess> {
   readonly callbacks: Callbacks;
+  readonly runQueue: RunQueue;
+  readonly inbound: ByteBudget;
+  readonly mailboxBytes: number;
+  readonly nowMs: () => number;
   readonly #options: NodeProcessHostOptions;
 
   constructor(options: NodeProcessHostOptions) {
     this.callbacks = options.callbacks;
+    this.runQueue = options.runQueue;
+    this.inbound = new ByteBudget("inboundBytes", options.limits.inboundBytes);
+    this.mailboxBytes = options.limits.mailboxBytes;
+    this.nowMs = monotonicNow(options.clock);
     this.#options = options;
-  }
-
-  get budget(): Budget {
-    return this.#options.runQueue.budget;
-  }
-
-  nowMs(): number {
-    return this.#options.clock.now().monotonicMs;
-  }
-
-  ready(process: LocalProcess): void {
-    this.#options.runQueue.add(process);
-  }
-
-  atEndOfTurn(run: () => void): void {
-    this.#options.runQueue.atEndOfTurn(run);
   }
 
   after(delayMs: number, run: () => void): void {
@@ -79,9 +75,18 @@ export class NodeProcessHost implements ProcessHost {
     this.#options.counts.messages.expiredCalls += 1;
   }
 
-  mailboxFull(process: LocalProcess): void {
+  shed(process: LocalProcess): void {
+    this.#options.counts.messages.shedCalls += 1;
     this.#options.log.warn(
-      { pid: process.pid, limit: "mailbox", allowed: process.capacity },
+      { pid: process.pid },
+      "A process gets more calls than it can answer in time. Some are refused before they begin.",
+    );
+  }
+
+  mailboxFull(process: LocalProcess, limit: string, allowed: number): void {
+    this.#options.counts.messages.mailboxFull += 1;
+    this.#options.log.warn(
+      { pid: process.pid, limit, allowed },
       "A mailbox is full. New messages for it are dropped until its handler catches up.",
     );
   }

@@ -145,7 +145,7 @@ export class Shell {
     inbox.take(frame);
     this.#reconnectWait.found(frame.from);
     // At once, and not at the end of the turn: before that a socket is read 32 times, which can fill any mailbox.
-    runQueue.runAtOnce();
+    runQueue.run();
   }
 
   onNoResponders(subject: string): void {

@@ -22,6 +22,9 @@ export interface NodeStats {
   readonly processes: number;
   /** Messages waiting in mailboxes. */
   readonly mailboxes: number;
+  /** What counts against `limits.inboundBytes` and `limits.pendingBytes`. */
+  readonly inboundBytes: number;
+  readonly pendingBytes: number;
   readonly pendingCalls: number;
   readonly pendingRequests: number;
   /** Those of them that wait until a name is free, strict or not, or has a holder. */

@@ -27,7 +27,7 @@ export function failUnsent(
       call: unsent.call,
       cause: "threw",
       reason: { kind: "error", error: cause },
-      ...{ mailbox: undefined, trace: undefined, circle: undefined },
+      ...{ mailbox: undefined, trace: undefined, circle: undefined, limit: undefined },
     });
     if (!outbox.sendBrief(to, failure)) counts.messages.repliesDropped += 1;
   }

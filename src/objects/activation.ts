@@ -4,39 +4,35 @@ import type { Pid } from "../kernel/ids.ts";
 import { abortInEmptyContext } from "../kernel/user-code.ts";
 import { Value } from "../kernel/value.ts";
 import type { BlockedCall, CallbackSite } from "../runtime/callbacks.ts";
+import type { Budget, Runnable, RunQueue } from "../runtime/run-queue.ts";
 import type { Process } from "../runtime/types.ts";
+import { type Deferred, deferred } from "../runtime/waits.ts";
 import type { ActivationHost } from "./activation-host.ts";
 import { answerWhenSaved, runWhenSaved } from "./after-save.ts";
 import { Alarm, type AlarmOwner } from "./alarm.ts";
 import { BEGUN, droppedAnswerError } from "./answers.ts";
 import { CircleWatch, type Waiting } from "./circles.ts";
 import type { ObjectCounts } from "./counts.ts";
+import { alarmTurn, lateStartTurn } from "./hook-turns.ts";
 import type { LoadedState } from "./load-state.ts";
 import { type AccountOwner, MemoryAccount } from "./memory-account.ts";
 import type { Link } from "./messages.ts";
 import { ObjectState } from "./object-state.ts";
+import { callerFor } from "./outgoing-calls.ts";
 import { NotSavedError, Saver, type SaverOwner } from "./saver.ts";
 import { ObjectSelf } from "./self.ts";
-import { textOfKey } from "./shards.ts";
 import type { Claimed, Key, ObjectId } from "./store.ts";
 import type { StoreClient } from "./store-client.ts";
-import { callbackName, hookTurn, type Turn } from "./turn.ts";
+import { callbackName, callersOf, hookTurn, type Turn } from "./turn.ts";
+import { nextTurn, type TurnBacklog } from "./turn-backlog.ts";
 import type { AnyObjectType, ObjectCallOptions, Remote, Self, StopReason } from "./types.ts";
+import { ABANDONED, DAMAGED, NO_ON_ALARM } from "./warnings.ts";
 
 /** How long a call may go on when its object has to stop, and then, when `self.signal` has told it so. */
 export const FINISH_MS = 10_000;
 const ABORTED_MS = 1_000;
 /** How long the last changes may take to be saved. */
 const LAST_SAVE_MS = 10_000;
-
-const DAMAGED =
-  "The schema refuses the stored state of an object. Only calls that repair or delete the state succeed.";
-const NO_ON_ALARM =
-  "An object has a stored alarm, but its type has no onAlarm. The alarm is kept, and does not ring.";
-const ABANDONED =
-  "An object had to stop while a callback was still running. Its unsaved changes are dropped.";
-
-const NOBODY_WAITS = { chain: [], end: () => undefined } as const;
 
 /** The present turn. */
 interface Running extends CallbackSite {
@@ -47,11 +43,13 @@ interface Running extends CallbackSite {
 }
 
 /** One object, for as long as this node runs it: one turn at a time, and answers leave when all that they tell of is saved. */
-export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting {
+export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting, Runnable {
   readonly id: ObjectId;
   readonly token: bigint | undefined;
   /** Queued calls and hooks, oldest first. */
   readonly turns: Turn[] = [];
+  backlog: TurnBacklog | undefined;
+  queued = false;
   /** On the monotonic clock. */
   usedAtMs = 0;
   readonly account: MemoryAccount;
@@ -60,12 +58,13 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
   readonly state: ObjectState;
   /** The calls to other objects that the present turn waits for. */
   asked: Map<Link, readonly [type: string, key: string]> | undefined;
+  callsMade = 0;
+  deferredEffects = 0;
   readonly #host: ActivationHost<Activation>;
   /** Made for the first call of another object that has to wait: most objects never have one. */
   #circles: CircleWatch | undefined;
-  #calls = 0;
   #running: Running | undefined;
-  #onQuiet: (() => void) | undefined;
+  #turnEnd: Deferred<void> | undefined;
   #phase: "starting" | "running" | "stopping" | "over" = "starting";
   #stopped: Promise<void> | undefined;
   /** What `self.end` said. */
@@ -93,6 +92,10 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
 
   get clock(): Clock {
     return this.#host.cluster.clock;
+  }
+
+  get runQueue(): RunQueue {
+    return this.#host.cluster.runQueue;
   }
 
   get hasOnAlarm(): boolean {
@@ -163,6 +166,15 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     return this.isQuiet && this.saver.isSaved && !this.isEnding;
   }
 
+  /** Its state is still the object's: it has not ended, and the node has its shard. */
+  get isCurrent(): boolean {
+    return !this.#isOver && this.#host.owns(this);
+  }
+
+  get turn(): Turn | undefined {
+    return this.#running?.turn;
+  }
+
   get isRunningHook(): boolean {
     return this.#running !== undefined;
   }
@@ -179,7 +191,8 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     const { damage } = this.state;
     this.#hasStarted = onStart === undefined && damage === undefined;
     if (damage !== undefined) this.warn(DAMAGED, damage);
-    else if (onStart !== undefined) await this.#alone("onStart", onStart);
+    else if (onStart !== undefined)
+      await this.runQueue.runOrWait(() => this.#phase === "starting" && this.#alone("onStart", onStart));
     if (this.#phase !== "starting") return;
     this.#phase = "running";
     if (this.hasOnAlarm) this.alarm.set(this.alarm.atMs);
@@ -189,6 +202,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
 
   /** Resolves when the present turn is over and saved, or, if the activation is ending, when it has ended. Never rejects. */
   async settled(): Promise<void> {
+    if (this.queued) await this.runQueue.nextRound();
     await this.#turnOver();
     await (this.#stopped ?? this.saver.allSaved().catch(() => undefined));
   }
@@ -232,7 +246,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     this.account.close();
     this.abort();
     this.#process?.exit();
-    this.#onQuiet?.();
+    this.#turnEnd?.resolve();
   }
 
   get #isOver(): boolean {
@@ -240,7 +254,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
   }
 
   async #stop(why: StopReason, finishMs: number): Promise<void> {
-    const { drainDeadline } = this.#host.cluster;
+    const { drainDeadline, runQueue } = this.#host.cluster;
     const isStored = this.store !== undefined;
     this.#phase = "stopping";
     this.alarm.stop();
@@ -256,10 +270,13 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     if (this.#isOver) return;
     const { onStop } = this.#host.definition;
     if (onStop !== undefined && this.#hasStarted && this.#running === undefined) {
-      const stopped = this.#alone("onStop", (self) => onStop(self, why)).catch((error: unknown) =>
-        this.warn("onStop of an object threw an error.", error),
-      );
-      await drainDeadline.wait(isStored ? "storedStop" : "stopCallbacks", FINISH_MS, stopped);
+      await runQueue.runOrWait(() => {
+        if (this.#isOver) return undefined;
+        const stopped = this.#alone("onStop", (self) => onStop(self, why)).catch((error: unknown) =>
+          this.warn("onStop of an object threw an error.", error),
+        );
+        return drainDeadline.wait(isStored ? "storedStop" : "stopCallbacks", FINISH_MS, stopped);
+      });
     }
     if (this.#isOver) return;
     if (this.#running !== undefined) this.warn(ABANDONED, `${this.#running.turn.name} has not finished`);
@@ -269,6 +286,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     }
     if (!this.saver.isSaved && !this.saver.isOver)
       await drainDeadline.wait("saves", LAST_SAVE_MS, this.saver.allSaved());
+    if (this.deferredEffects > 0) await runQueue.runOrWait(() => undefined);
     this.abandon();
   }
 
@@ -296,40 +314,36 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     options: ObjectCallOptions | undefined,
   ): Remote<D> {
     const turn = this.#running?.self === self ? this.#running.turn : undefined;
-    return this.#host.object(type, key, options, {
-      // Save before calling out, so that no other object sees state that could be rolled back.
-      ready: () => {
-        const { damage, isInUse } = this.state;
-        if (damage !== undefined) return Promise.reject(damage);
-        if (turn !== undefined && isInUse) this.state.keep();
-        return this.saver.allSaved();
-      },
-      begin: (callee) => {
-        // What it asks for when it is over, nobody waits for.
-        if (turn === undefined || this.#running?.turn !== turn) return NOBODY_WAITS;
-        this.#host.checkReachable(this.id, callee);
-        this.#calls += 1;
-        const isStopping = turn.caller === undefined && turn.name === "onStop";
-        const link: Link = [this.id.type, textOfKey(this.id.key), this.pid, this.#calls, isStopping];
-        this.asked ??= new Map();
-        this.asked.set(link, [callee.type, textOfKey(callee.key)]);
-        return { chain: [...turn.chain, link], end: () => void this.asked?.delete(link) };
-      },
-    });
+    return this.#host.object(type, key, options, callerFor(this, this.#host, turn));
+  }
+
+  runSome(budget: Budget): boolean {
+    while (this.#hasNext) {
+      if (this.#ending !== undefined || !this.#host.owns(this)) {
+        this.#host.leave(this, this.#ending === undefined ? "moved" : "ended");
+        return false;
+      }
+      if (!this.account.mayRun()) return false;
+      if (!budget.take()) return true;
+      const turn = this.#mustStart
+        ? lateStartTurn(this, this.#host.definition)
+        : nextTurn(this, this.#host.cluster);
+      if (turn !== undefined) this.#take(turn);
+    }
+    return false;
+  }
+
+  get #mustStart(): boolean {
+    return !this.#hasStarted && this.state.damage === undefined;
+  }
+
+  get #hasNext(): boolean {
+    if (this.#phase !== "running" || this.#running !== undefined) return false;
+    return this.#ending !== undefined || this.turns.length > 0 || this.#mustStart;
   }
 
   #next(): void {
-    while (this.#phase === "running" && this.#running === undefined) {
-      const mustStart = !this.#hasStarted && this.state.damage === undefined;
-      if (this.#ending === undefined && this.turns.length === 0 && !mustStart) return;
-      if (this.#ending !== undefined || !this.#host.owns(this)) {
-        this.#host.leave(this, this.#ending === undefined ? "moved" : "ended");
-        return;
-      }
-      if (!this.account.mayRun()) return;
-      const turn = mustStart ? this.#lateStart() : this.turns.shift();
-      if (turn?.isAwaited() === true) this.#take(turn);
-    }
+    if (this.#hasNext) this.runQueue.runOrAdd(this);
   }
 
   /** Whoever calls it goes on with the next turn, and not the turn itself: thousands may follow each other at once. */
@@ -357,19 +371,12 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     try {
       const result = this.#host.cluster.callbacks.run(this.#running, () => turn.run(self as Self<unknown>));
       if (result instanceof Promise) {
-        result.then(
-          (value) => {
-            this.#returned(turn, value);
-            this.#next();
-          },
-          (error: unknown) => {
-            this.#threw(turn, error);
-            this.#next();
-          },
-        );
-        return;
-      }
-      this.#returned(turn, result);
+        const settle = (end: (turn: Turn, outcome: unknown) => void) => (outcome: unknown) => {
+          end.call(this, turn, outcome);
+          this.#next();
+        };
+        result.then(settle(this.#returned), settle(this.#threw));
+      } else this.#returned(turn, result);
     } catch (error) {
       this.#threw(turn, error);
     }
@@ -423,9 +430,8 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     this.state.release();
     this.alarm.endTurn();
     this.#touch();
-    const onQuiet = this.#onQuiet;
-    this.#onQuiet = undefined;
-    onQuiet?.();
+    this.#turnEnd?.resolve();
+    this.#turnEnd = undefined;
   }
 
   /** Outside the queue: before its first turn, and after its last one. */
@@ -436,37 +442,15 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     });
   }
 
-  /** `onStart`, once a call has repaired the state. */
-  #lateStart(): Turn {
-    const { onStart } = this.#host.definition;
-    const fail = (error: unknown): void => {
-      this.warn("onStart of an object threw an error.", error);
-      this.end(false);
-    };
-    return hookTurn("onStart", { run: (self) => onStart?.(self), fail });
-  }
-
   onAlarm(): void {
     const { onAlarm } = this.#host.definition;
-    if (onAlarm === undefined) return;
-    const run: Turn["run"] = (self) => {
-      if (this.state.damage !== undefined) throw this.state.damage;
-      return onAlarm(self);
-    };
-    // The next activation has a timer of its own.
-    const isAwaited = (): boolean => this.#phase === "running";
-    this.add(this.alarm.turn(run, isAwaited, (message, error) => this.warn(message, error)));
+    if (onAlarm !== undefined) this.add(alarmTurn(this, onAlarm));
   }
 
   #turnOver(): Promise<void> {
     if (this.#running === undefined && !this.account.isPaused) return Promise.resolve();
-    return new Promise((resolve) => {
-      const before = this.#onQuiet;
-      this.#onQuiet = () => {
-        before?.();
-        resolve();
-      };
-    });
+    this.#turnEnd ??= deferred();
+    return this.#turnEnd.promise;
   }
 
   #touch(): void {
@@ -486,8 +470,4 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     const { key, type } = this.id;
     this.#host.cluster.logger.warn({ object: type, key, error: messageOf(error) }, message);
   }
-}
-
-function* callersOf(turns: readonly Turn[]): Iterable<BlockedCall> {
-  for (const { caller } of turns) if (caller !== undefined) yield caller;
 }

@@ -1,5 +1,6 @@
 import { runCaught } from "../kernel/user-code.ts";
 import type { Value } from "../kernel/value.ts";
+import type { RunQueue } from "../runtime/run-queue.ts";
 import type { MemoryAccount } from "./memory-account.ts";
 import type { Saver } from "./saver.ts";
 import type { Snapshot } from "./snapshot.ts";
@@ -17,13 +18,17 @@ type Effect = (state: never) => unknown;
 interface Owner {
   readonly saver: Saver;
   readonly account: MemoryAccount;
+  readonly runQueue: RunQueue;
+  /** Effects whose changes are saved, and that wait for the time budget. Answers wait behind them. */
+  deferredEffects: number;
   runBeside(name: string, callback: () => unknown): unknown;
   warn(message: string, error: unknown): void;
 }
 
 /** Answers the turn when all changes until now are saved. */
-export function answerWhenSaved({ account, saver }: Owner, turn: Turn, answer: Value): void {
-  if (saver.isSaved) {
+export function answerWhenSaved(owner: Owner, turn: Turn, answer: Value): void {
+  const { account, saver } = owner;
+  if (saver.isSaved && owner.deferredEffects === 0) {
     turn.answer(answer);
     return;
   }
@@ -31,11 +36,12 @@ export function answerWhenSaved({ account, saver }: Owner, turn: Turn, answer: V
   const kept = answer.kept();
   const bytes = WAITING_BYTES + kept.bytes.length;
   account.addBacklog(bytes);
+  const send = (): void => {
+    account.releaseBacklog(bytes);
+    turn.answer(kept);
+  };
   saver.whenSaved(
-    () => {
-      account.addBacklog(-bytes);
-      turn.answer(kept);
-    },
+    () => (owner.deferredEffects === 0 ? send() : defer(owner, send)),
     (outcome) => turn.lose(outcome),
   );
 }
@@ -43,19 +49,29 @@ export function answerWhenSaved({ account, saver }: Owner, turn: Turn, answer: V
 /** Runs the effects of `self.after` when all changes until now are saved. */
 export function runWhenSaved(owner: Owner, effects: readonly Effect[], snapshot: Snapshot): void {
   const state = effects.every(ignoresState) ? undefined : snapshot;
-  const bytes = owner.saver.isSaved ? 0 : WAITING_BYTES * effects.length + (state?.bytes.length ?? 0);
+  const bytes = WAITING_BYTES * effects.length + (state?.bytes.length ?? 0);
   owner.account.addBacklog(bytes);
   owner.saver.whenSaved(
     () => {
-      owner.account.addBacklog(-bytes);
-      for (const effect of effects)
-        runCaught(
-          () => owner.runBeside("after", () => effect(state?.readOnly() as never)),
-          (error) => owner.warn(THREW, error),
-        );
+      for (const [index, effect] of effects.entries())
+        defer(owner, () => {
+          runCaught(
+            () => owner.runBeside("after", () => effect(state?.readOnly() as never)),
+            (error) => owner.warn(THREW, error),
+          );
+          if (index === effects.length - 1) owner.account.releaseBacklog(bytes);
+        });
     },
     () => undefined,
   );
+}
+
+function defer(owner: Owner, run: () => void): void {
+  owner.deferredEffects += 1;
+  owner.runQueue.runTask(() => {
+    owner.deferredEffects -= 1;
+    run();
+  });
 }
 
 function ignoresState(effect: Effect): boolean {

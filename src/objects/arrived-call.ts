@@ -2,6 +2,7 @@ import { Envelope, type Value } from "../kernel/value.ts";
 import type { BlockedCall } from "../runtime/callbacks.ts";
 import type { Activation } from "./activation.ts";
 import { readArguments } from "./arguments.ts";
+import type { Cluster } from "./cluster.ts";
 import {
   type Answer,
   type CallQuestion,
@@ -15,6 +16,7 @@ import {
 } from "./messages.ts";
 import type { Errand } from "./starting.ts";
 import type { Turn } from "./turn.ts";
+import { refusalOf, tooLate } from "./turn-backlog.ts";
 import type { AnyDefinition, Self } from "./types.ts";
 
 /** The array header and the kind in front of the result of a read, whose size is checked only with the reply. */
@@ -33,17 +35,17 @@ export class ArrivedCall implements Errand, Turn {
   readonly #definition: AnyDefinition;
   readonly #args: Uint8Array;
   readonly #onSentBack: () => void;
-  /** How many may wait for one object. */
-  readonly #mailbox: number;
+  readonly #cluster: Cluster;
+  readonly #type: string;
   #activation: Activation | undefined;
   #resolve: (answer: Answer | Envelope<Answer>) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
 
   constructor(
-    definition: AnyDefinition,
+    { cluster, definition }: { readonly cluster: Cluster; readonly definition: AnyDefinition },
     [, , method, args, id, chain]: CallQuestion,
     { answerByMs, caller, isAwaited }: Pick<Errand & Turn, "answerByMs" | "caller" | "isAwaited">,
-    mailbox: number,
+    type: string,
     onSentBack: () => void,
   ) {
     // One name may stand for two steps of the same job: `pay` and `refund`.
@@ -55,7 +57,8 @@ export class ArrivedCall implements Errand, Turn {
     this.name = method;
     this.caller = caller;
     this.#args = args;
-    this.#mailbox = mailbox;
+    this.#cluster = cluster;
+    this.#type = type;
     this.#onSentBack = onSentBack;
     this.answered = new Promise((resolve, reject) => {
       this.#resolve = resolve;
@@ -63,13 +66,18 @@ export class ArrivedCall implements Errand, Turn {
     });
   }
 
+  get bytes(): number {
+    return this.#args.length;
+  }
+
   perform(activation: Activation): void {
+    const { runQueue } = this.#cluster;
     this.#activation = activation;
     // A read of a deleted state waits in the queue, from which the next activation gets it.
-    if (!Object.hasOwn(this.#definition.calls, this.name) && !activation.state.isDeleted)
-      this.#read(activation);
-    else if (activation.waiting < this.#mailbox) activation.add(this);
-    else this.refuse([FULL, "mailbox", this.#mailbox]);
+    if (Object.hasOwn(this.#definition.calls, this.name) || activation.state.isDeleted)
+      this.#queue(activation);
+    else if (runQueue.tryTake()) this.#read(activation);
+    else runQueue.addOnce(() => this.#readLater(activation));
   }
 
   run(self: Self<unknown>): unknown {
@@ -95,7 +103,23 @@ export class ArrivedCall implements Errand, Turn {
 
   refuse(answer: Answer): void {
     if (answer[0] === NOT_MINE) this.#onSentBack();
+    if (answer[0] === FULL && answer[1] === "timeoutMs" && this.isAwaited()) this.#cluster.onShed(this.#type);
     this.#resolve(answer);
+  }
+
+  #queue(activation: Activation): void {
+    const refusal = refusalOf(this, activation, this.#cluster);
+    if (refusal === undefined) activation.add(this);
+    else this.refuse(refusal);
+  }
+
+  /** The read has waited for the time budget. */
+  #readLater(activation: Activation): void {
+    const { caller } = this;
+    if (!this.isAwaited() || (caller !== undefined && !this.#cluster.runQueue.mayBegin(caller)))
+      this.refuse(tooLate(this));
+    else if (activation.isCurrent && !activation.state.isDeleted) this.#read(activation);
+    else this.refuse([NOT_MINE, activation.id.shard]);
   }
 
   /** Answers from the last saved state, without waiting for calls. */

@@ -1,3 +1,4 @@
+import type { ByteBudget } from "../kernel/byte-budget.ts";
 import type { Clock } from "../kernel/clock.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Random } from "../kernel/random.ts";
@@ -6,6 +7,7 @@ import type { Resolver } from "../resolve/types.ts";
 import type { Callbacks } from "../runtime/callbacks.ts";
 import type { DrainDeadline } from "../runtime/drain-deadline.ts";
 import type { Logger } from "../runtime/logger.ts";
+import type { RunQueue } from "../runtime/run-queue.ts";
 import type { Handler, Process, SpawnOptions, WaitingOptions } from "../runtime/types.ts";
 import type { ObjectCounts } from "./counts.ts";
 import type { ObjectMemory } from "./memory.ts";
@@ -61,7 +63,13 @@ export interface Cluster {
   readonly mailbox: number;
   readonly storeLimits: StoreLimits;
   readonly answerBytes: number;
+  readonly mailboxBytes: number;
+  /** The memory of calls that this node has made. */
+  readonly pending: ByteBudget;
   readonly callbacks: Callbacks;
+  readonly runQueue: RunQueue;
+  /** Counts a call that was refused because it would have been answered too late. */
+  onShed(type: string): void;
   readonly drainDeadline: DrainDeadline;
   spawn(handler: Handler, options: SpawnOptions): Process;
   scope(

@@ -50,10 +50,16 @@ export class MemoryAccount implements Evictable {
     this.#add(this.#fixedBytes + stateBytes + unsaved - this.#bytes, unsaved - this.#unsavedBytes);
   }
 
-  /** Counts what waits for a save. @param bytes negative to release them */
+  /** Counts what waits for a save. */
   addBacklog(bytes: number): void {
     this.#backlogBytes += bytes;
     this.#add(bytes, bytes);
+  }
+
+  releaseBacklog(bytes: number): void {
+    this.addBacklog(-bytes);
+    // Effects that waited for the time budget release their memory after the save.
+    if (this.#backlogBytes === 0 && this.isPaused) this.onSaved();
   }
 
   /** Objects with a store may always grow: others are evicted, or calls wait for saves. @throws LimitExceededError */

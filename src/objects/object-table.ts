@@ -22,6 +22,7 @@ import { type Errand, Starting } from "./starting.ts";
 import type { Claimed, ObjectId, ObjectRecord } from "./store.ts";
 import { StoreAdmission } from "./store-admission.ts";
 import { callbackName, hookTurn, type Turn } from "./turn.ts";
+import { tooLate } from "./turn-backlog.ts";
 import type { StopReason } from "./types.ts";
 
 /** Idle objects are looked for in so many steps, so that thousands do not end at once. */
@@ -182,6 +183,7 @@ export class ObjectTable {
       if (turn.caller !== undefined && !this.#host.accepts(id.shard, turn.chain))
         turn.refuse([NOT_MINE, id.shard]);
       else if (turn.isAwaited() && !this.#host.isWithdrawn(id.shard)) this.bring(id, errandOf(turn));
+      else if (turn.caller !== undefined) turn.refuse(tooLate(turn));
     }
     // It was evicted, ended by its own wish, or its last save came too late: the alarm is still to ring.
     this.#alarmStarts.cancelTimer(id);
@@ -372,7 +374,8 @@ export class ObjectTable {
     const { cluster, definition } = this.#host;
     const run: RunHook = (name, hook) => {
       starting.enter(name);
-      return cluster.callbacks.run({ describe: () => callbackName(starting.id, name) }, hook);
+      const site = { describe: () => callbackName(starting.id, name) };
+      return cluster.runQueue.runOrWait(() => cluster.callbacks.run(site, hook));
     };
     // `upgrade` may take long.
     const bytes = record?.state.length ?? 0;

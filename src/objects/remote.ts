@@ -19,6 +19,7 @@ import type { Cluster } from "./cluster.ts";
 import { TOGETHER_DIFFERS } from "./host-meta.ts";
 import {
   type Answer,
+  CALL,
   CIRCLE,
   FULL,
   MOVED,
@@ -26,6 +27,7 @@ import {
   NOT_STARTED,
   PARTLY_SAVED,
   type Question,
+  REPORT,
   RETURNED,
   VALUE,
 } from "./messages.ts";
@@ -41,6 +43,11 @@ export interface CallSettings {
   readonly id: string | undefined;
 }
 
+/** The memory of a call besides its arguments: promises, closures and its place in a queue. */
+const CALL_BYTES = 1_024;
+
+const NO_QUESTION: Question = [REPORT];
+
 /** What errors call it. */
 export function nameOfCall({ key, method, type }: Pick<CallSettings, "key" | "method" | "type">): string {
   return `${type}(${quote(key)}).${method}()`;
@@ -50,7 +57,7 @@ export function nameOfCall({ key, method, type }: Pick<CallSettings, "key" | "me
 export class ObjectCall implements RoutedCall {
   shard: number;
   corrections = 0;
-  readonly question: Question;
+  question: Question;
   readonly promise: Promise<unknown>;
   readonly signal: AbortSignal | undefined;
   readonly #cluster: Cluster;
@@ -59,6 +66,8 @@ export class ObjectCall implements RoutedCall {
   readonly #endsAtMs: number;
   #resolve: (value: unknown) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
+  /** What it counts against `limits.pendingBytes` until it is over. */
+  #bytes = 0;
   #isOver = false;
   /** It may have begun. */
   #wasSent = false;
@@ -79,6 +88,13 @@ export class ObjectCall implements RoutedCall {
       this.#resolve = resolve;
       this.#reject = reject;
     });
+    const bytes = CALL_BYTES + (question[0] === CALL ? question[3].length : 0);
+    if (!cluster.pending.hasRoom(bytes)) {
+      this.fail(cluster.pending.error("Waiting requests take too much memory"));
+      return;
+    }
+    this.#bytes = bytes;
+    cluster.pending.take(bytes);
     routes.submit(this);
     // Most are under way by now, and have their end from there.
     if (!this.#wasSent && !this.#isOver) this.#wait();
@@ -121,10 +137,7 @@ export class ObjectCall implements RoutedCall {
         this.fail(new CallFailedError(by, answer[1], this.#name), "unknown");
         break;
       case FULL:
-        this.fail(
-          new LimitExceededError(answer[1], answer[2], FULL_OF[answer[1]] ?? "The node is full"),
-          "none",
-        );
+        this.fail(this.#refusal(answer[1], answer[2]), "none");
         break;
       case CIRCLE: {
         const circle = [...answer[1], ...answer[1].slice(0, 1)];
@@ -178,6 +191,14 @@ export class ObjectCall implements RoutedCall {
     return error;
   }
 
+  #refusal(limit: string, allowed: number): LimitExceededError {
+    if (limit !== "timeoutMs")
+      return new LimitExceededError(limit, allowed, FULL_OF[limit] ?? "The node is full");
+    const { timeoutMs } = this.#settings;
+    const what = `${this.#name} has not begun: the object is too busy to answer it in time`;
+    return new LimitExceededError(limit, timeoutMs, what, `timeoutMs is ${timeoutMs}`);
+  }
+
   #timeout(hint: string, blockedBy?: string): TimeoutError {
     const together = this.corrections > 1 ? ` ${TOGETHER_DIFFERS}` : "";
     return new TimeoutError(this.#name, this.#settings.timeoutMs, [], hint + together, blockedBy);
@@ -215,6 +236,10 @@ export class ObjectCall implements RoutedCall {
   #end(): void {
     this.#isOver = true;
     this.#stopWaiting();
+    this.#cluster.pending.release(this.#bytes);
+    this.#bytes = 0;
+    // The call may stay in a queue for some more seconds. Its arguments must not.
+    this.question = NO_QUESTION;
   }
 
   readonly #abort = (): void => {
@@ -234,6 +259,7 @@ export class ObjectCall implements RoutedCall {
 const FULL_OF: Readonly<Record<string, string>> = {
   mailbox: "Too many calls wait for the object or its owner",
   objectBytes: "Objects take too much memory on their node, and none can be evicted",
+  mailboxBytes: "The calls that wait for the object take too much memory",
   maxObjects: "Too many objects are active on their node",
 };
 

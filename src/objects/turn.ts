@@ -14,6 +14,8 @@ export interface Turn {
   readonly caller?: BlockedCall | undefined;
   /** Names the call: its answer is kept with the state. */
   readonly id?: string | undefined;
+  /** The size of its arguments. */
+  readonly bytes?: number;
   /** Who waits for its answer. */
   readonly chain: readonly Link[];
   run(self: Self<unknown>): unknown;
@@ -55,4 +57,8 @@ export function hookTurn(name: string, parts: Pick<Turn, "run" | "fail"> & Parti
 /** How warnings name a call or hook of an object. */
 export function callbackName({ key, type }: ObjectId, name: string): CallbackName {
   return { callback: `${type}.${name}`, subject: `key ${quote(key)}`, details: { object: type, key } };
+}
+
+export function* callersOf(turns: readonly Turn[]): Iterable<BlockedCall> {
+  for (const { caller } of turns) if (caller !== undefined) yield caller;
 }

@@ -1,7 +1,9 @@
 import type { Clock } from "../kernel/clock.ts";
 import { inEmptyContext, isInEmptyContext, isThenable } from "../kernel/user-code.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
+import type { CallDeadline } from "./load-shedder.ts";
 import type { Logger } from "./logger.ts";
+import type { RunQueue } from "./run-queue.ts";
 import type { Handler, HandlerContext } from "./types.ts";
 
 /** How often pending callbacks are checked. A younger callback does not count as blocking its callers. */
@@ -12,9 +14,7 @@ const EXPLAIN_AHEAD_MS = 600;
 const WARNINGS = { count: 10, windowMs: 60_000 } as const;
 
 /** A call that waits for a callback. */
-export interface BlockedCall {
-  /** When its caller times out, on the monotonic clock. */
-  readonly expiresAtMs: number;
+export interface BlockedCall extends CallDeadline {
   /** Gives the caller a sentence for its `TimeoutError`. Only the first one is sent. */
   explain(reason: string): void;
 }
@@ -50,6 +50,7 @@ interface Pending {
 export class Callbacks {
   readonly #clock: Clock;
   readonly #logger: Logger;
+  readonly #runQueue: RunQueue;
   readonly #slowMs: number;
   readonly #timer: Deadline;
   /** Callbacks whose promise has not settled, oldest first. */
@@ -58,7 +59,8 @@ export class Callbacks {
   readonly #blocking = new Map<CallbackSite, Pending>();
   readonly #warnings = new Map<string, { sinceMs: number; given: number; suppressed: number }>();
 
-  constructor(clock: Clock, deadlines: Deadlines, logger: Logger, slowMs: number) {
+  constructor(clock: Clock, deadlines: Deadlines, logger: Logger, slowMs: number, runQueue: RunQueue) {
+    this.#runQueue = runQueue;
     this.#clock = clock;
     this.#logger = logger;
     this.#slowMs = slowMs;
@@ -106,6 +108,7 @@ export class Callbacks {
     const settled = (): void => void this.#pending.delete(pending);
     this.#pending.add(pending);
     promise.then(settled, settled);
+    this.#runQueue.startedAsync();
     if (!this.#timer.isSet) this.#timer.set(CHECK_EVERY_MS);
   }
 

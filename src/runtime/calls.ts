@@ -11,14 +11,16 @@ import { Wait, type WaitOptions, Waits } from "./waits.ts";
 export class PendingCall extends Wait<unknown> {
   readonly id: number;
   readonly callee: Pid;
+  readonly timeoutMs: number;
   /** Undefined: the callee lives on this node. */
   remote: RemoteCall | undefined;
   /** The slow callback that it waits for, if the callee has reported one. */
   blocker: string | undefined;
   readonly #calls: Calls;
 
-  constructor(calls: Calls, waits: Waits, id: number, callee: Pid, options: WaitOptions) {
-    super(waits, options);
+  constructor(calls: Calls, waits: Waits, id: number, callee: Pid, options: WaitOptions, bytes: number) {
+    super(waits, options, bytes);
+    this.timeoutMs = options.timeoutMs;
     this.#calls = calls;
     this.id = id;
     this.callee = callee;
@@ -69,12 +71,13 @@ export class Calls {
   }
 
   /**
+   * @param bytes of the message, if the call keeps it
    * @throws LimitExceededError when too many are under way
    * @throws BusClosedError after the stop
    */
-  begin(callee: Pid, options: WaitOptions): PendingCall {
+  begin(callee: Pid, options: WaitOptions, bytes = 0): PendingCall {
     this.#lastId += 1;
-    const call = new PendingCall(this, this.#waits, this.#lastId, callee, options);
+    const call = new PendingCall(this, this.#waits, this.#lastId, callee, options, bytes);
     this.#byId.set(call.id, call);
     return call;
   }

@@ -8,8 +8,10 @@ export interface MessageCounts {
   undelivered: number;
   /** Not sent, and told to `onRefused`: too large, too much waits for the bus, or the node has stopped. */
   refused: number;
-  /** Dropped, or refused if calls, because the mailbox was full. */
+  /** Dropped, or refused if calls, at `limits.mailbox`, `mailboxBytes` or `inboundBytes`. */
   mailboxFull: number;
+  /** Calls to processes and objects that were refused because they would not have been answered in time. */
+  shedCalls: number;
   /** Throws of handlers where nobody waited for an answer, and of `onNotice`. */
   handlerErrors: number;
   /** Calls that were not begun because their caller had given up. */
@@ -40,6 +42,7 @@ export class Counts {
     undelivered: 0,
     refused: 0,
     mailboxFull: 0,
+    shedCalls: 0,
     handlerErrors: 0,
     expiredCalls: 0,
     lateReplies: 0,

@@ -1,24 +1,20 @@
 import { LimitExceededError, NoSuchProcessError, NotLocalError } from "../kernel/errors.ts";
 import { livesOn, makePid, type NodeId, type Pid, serialOfPid } from "../kernel/ids.ts";
 import type { Counts } from "./counts.ts";
-import {
-  causeOfLoss,
-  type Delivery,
-  LocalProcess,
-  type ProcessHost,
-  type ProcessSettings,
-} from "./process.ts";
+import type { Delivery } from "./delivery.ts";
+import { causeOfLoss, LocalProcess } from "./process.ts";
+import type { ProcessHost, ProcessSettings } from "./process-types.ts";
 
 /** The processes of one node. */
 export class ProcessTable {
   readonly #self: NodeId;
-  readonly #host: ProcessHost;
+  readonly #host: ProcessHost<LocalProcess>;
   readonly #counts: Counts;
   readonly #allowed: number;
   readonly #bySerial = new Map<number, LocalProcess>();
   #serial = 0;
 
-  constructor(self: NodeId, host: ProcessHost, counts: Counts, allowed: number) {
+  constructor(self: NodeId, host: ProcessHost<LocalProcess>, counts: Counts, allowed: number) {
     this.#self = self;
     this.#host = host;
     this.#counts = counts;
@@ -83,7 +79,6 @@ export class ProcessTable {
   /** Into a mailbox. When that is full the message is dropped, and counted, or the call refused. */
   deliverTo(process: LocalProcess, delivery: Delivery): void {
     if (process.deliver(delivery)) this.#counts.messages.delivered += 1;
-    else this.#refuse(process, delivery);
   }
 
   /** Undefined for a pid of another node, and for a dead one. */
@@ -99,12 +94,6 @@ export class ProcessTable {
     const process = this.#bySerial.get(serialOfPid(pid));
     if (process === undefined) throw new NoSuchProcessError(pid);
     return process;
-  }
-
-  #refuse(process: LocalProcess, delivery: Delivery): void {
-    this.#counts.messages.mailboxFull += 1;
-    delivery.reply?.fail({ cause: "mailboxFull", mailbox: process.capacity });
-    this.#host.mailboxFull(process);
   }
 
   all(): LocalProcess[] {

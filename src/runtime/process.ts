@@ -1,72 +1,25 @@
 import type { Notice } from "../global/types.ts";
-import { BoundedQueue } from "../kernel/bounded-queue.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { abortInEmptyContext, runCaught } from "../kernel/user-code.ts";
 import { type CallChain, chainOf, circleOf } from "../wire/call-chain.ts";
 import type { FailureCause } from "../wire/message-wire.ts";
-import type { BlockedCall, CallbackName, CallbackSite, Callbacks } from "./callbacks.ts";
+import type { BlockedCall, CallbackName, CallbackSite } from "./callbacks.ts";
+import type { Delivery } from "./delivery.ts";
+import { Context } from "./handler-context.ts";
+import { LoadShedder } from "./load-shedder.ts";
+import { EXPIRED, Mailbox, SWEEP_MS } from "./mailbox.ts";
+import type { ProcessHost, ProcessSettings } from "./process-types.ts";
 import type { ReplyTo } from "./reply.ts";
-import type { Budget, Runnable } from "./run-queue.ts";
-import type { Handler, HandlerContext, Process } from "./types.ts";
+import { type Budget, type Runnable, WEIGHT } from "./run-queue.ts";
+import type { Process } from "./types.ts";
 import { type Deferred, deferred } from "./waits.ts";
 
-/** One message on its way into a handler. */
-export interface Delivery {
-  /** Decoded, read-only. */
-  readonly message: unknown;
-  readonly from: Pid | undefined;
-  /** Undefined: nobody waits for an answer. */
-  readonly reply: ReplyTo | undefined;
-  /** What lease servers know the strict name by that it was sent to: it is for whoever holds that when the handler begins. */
-  readonly strictKey?: string | undefined;
-  /** Who may wait for the answer. */
-  readonly chain?: CallChain | undefined;
-  /** It came so late that its caller may have taken it back meanwhile, in a message that has come too, and is not read yet. */
-  readonly isLate?: boolean;
-}
+/** A mailbox is filling up when it has reached this part of a limit. */
+const FILLING = 1 / 16;
 
-export interface ProcessSettings {
-  readonly handler: Handler | undefined;
-  readonly concurrency: number;
-  readonly mailbox: number;
-  readonly onError: "continue" | "exit";
-  readonly onNotice: ((notice: Notice, context: { readonly self: Process }) => void) | undefined;
-  /** Names the handler in warnings, where its pid would say nothing. `"internal"`: its callbacks are never reported as slow. */
-  readonly describe?: (() => CallbackName) | "internal";
-}
-
-/** What a process needs of its node. */
-export interface ProcessHost {
-  readonly budget: Budget;
-  readonly callbacks: Callbacks;
-  nowMs(): number;
-  /** It has messages to handle. */
-  ready(process: LocalProcess): void;
-  /** Runs when what has come in this turn of the event loop is read. */
-  atEndOfTurn(run: () => void): void;
-  after(delayMs: number, run: () => void): void;
-  /** It has ended: everybody else must hear of it. */
-  ended(process: LocalProcess, reason: ExitReason): void;
-  /** The handler failed on a message that nobody waits for an answer to, or `onNotice` failed. */
-  failed(process: LocalProcess, error: unknown): void;
-  /** Messages that were never handled. */
-  undelivered(messages: number): void;
-  /** A call was not begun, because its caller had given up. */
-  expired(): void;
-  mailboxFull(process: LocalProcess): void;
-  checkReason(reason: ExitReason): ExitReason;
-  /** Tells of leases that have run out. Users' code may run, and this process end. */
-  beforeHandler(): void;
-  /** By which it holds that strict name now. */
-  tokenOf(process: LocalProcess, strictKey: string): bigint | undefined;
-}
-
-/** Messages that are missing in front of the one of this number: no more gaps than there are messages in a full mailbox. */
-interface Gap {
-  readonly before: number;
-  missed: number;
-}
+/** A message with so many receivers on the node is cheap to deliver, and weighs less in the time budget. */
+const MANY_RECEIVERS = 16;
 
 /** Messages that one process handles before the others have their turn. */
 const MESSAGES_AT_ONCE = 64;
@@ -86,11 +39,16 @@ export class LocalProcess implements Process, Runnable {
   readonly pid: Pid;
   readonly serial: number;
   queued = false;
-  readonly #host: ProcessHost;
+  readonly #host: ProcessHost<LocalProcess>;
   readonly #settings: ProcessSettings;
   #reason: ExitReason | undefined;
   // A process that only holds a name needs none of these, and there may be a million of that kind.
-  #mailbox: BoundedQueue<Delivery> | undefined;
+  #mailbox: Mailbox | undefined;
+  /** Exists from when a call first has to wait. */
+  #shedder: LoadShedder | undefined;
+  /** Messages that have begun since the shedder was last told. */
+  #begun = 0;
+  #isSweepDue = false;
   /** Deliveries whose handler gave a promise that is not settled. */
   #running: Set<Delivery> | undefined;
   /** The one whose handler has the event loop. */
@@ -100,19 +58,14 @@ export class LocalProcess implements Process, Runnable {
   #exited: Deferred<ExitReason> | undefined;
   /** What this library keeps for it elsewhere, and lets go of when it ends. */
   #onEnd: Set<() => void> | undefined;
-  /** Where messages were dropped, as its mailbox was full. */
-  #gaps: Gap[] | undefined;
-  /** Messages ever taken into the mailbox, and out of it. */
-  #accepted = 0;
-  #taken = 0;
   #controller: AbortController | undefined;
   #site: CallbackSite | undefined;
-  /** How many of the messages in the mailbox are calls. */
-  #queuedCalls = 0;
+  /** Notices that wait for the time budget. They run before any message. */
+  #notices: (() => void)[] | undefined;
   /** The promise of the latest `onNotice`, until it settles. */
   #notice: Promise<unknown> | undefined;
 
-  constructor(host: ProcessHost, pid: Pid, serial: number, settings: ProcessSettings) {
+  constructor(host: ProcessHost<LocalProcess>, pid: Pid, serial: number, settings: ProcessSettings) {
     this.#host = host;
     this.pid = pid;
     this.serial = serial;
@@ -129,17 +82,12 @@ export class LocalProcess implements Process, Runnable {
   }
 
   get isInNotice(): boolean {
-    return this.#notice !== undefined;
+    return this.#notice !== undefined || this.#notices !== undefined;
   }
 
   /** Nothing waits, and nothing is being handled. */
   get idle(): boolean {
     return this.waiting === 0 && this.#handling === 0;
-  }
-
-  /** How many messages may wait. */
-  get capacity(): number {
-    return this.#settings.mailbox;
   }
 
   get waiting(): number {
@@ -181,22 +129,25 @@ export class LocalProcess implements Process, Runnable {
     this.#onEnd?.delete(run);
   }
 
-  /** False: the mailbox is full. */
+  /** False: the message is dropped and counted, or the call refused. */
   deliver(delivery: Delivery): boolean {
-    this.#mailbox ??= new BoundedQueue({ name: "mailbox", items: this.#settings.mailbox });
-    if (!this.#mailbox.push(delivery)) {
-      this.#noteGap();
+    const { inbound, mailboxBytes, runQueue } = this.#host;
+    const { mailbox: capacity } = this.#settings;
+    const { reply } = delivery;
+    this.#mailbox ??= new Mailbox(capacity, inbound);
+    const mailbox = this.#mailbox;
+    if (mailbox.limitReached(delivery, mailboxBytes) !== undefined && !this.#makeRoom(mailbox, delivery))
       return false;
+    if (reply !== undefined && !this.#admits(mailbox, reply)) return false;
+    mailbox.push(delivery);
+    if (reply !== undefined) {
+      if (this.#site !== undefined) this.#host.callbacks.queued(this.#site, reply);
+      if (delivery.isLate && !this.#isHeld) this.#hold();
+      if (delivery.chain !== undefined) this.#lookForCircle(reply, delivery.chain);
     }
-    this.#accepted += 1;
-    if (delivery.reply !== undefined) {
-      this.#queuedCalls += 1;
-      if (this.#site !== undefined) this.#host.callbacks.queued(this.#site, delivery.reply);
-    }
-    if (delivery.isLate && !this.#isHeld) this.#hold();
-    if (delivery.chain !== undefined && delivery.reply !== undefined)
-      this.#lookForCircle(delivery.reply, delivery.chain);
-    if (this.#handling < this.#settings.concurrency) this.#host.ready(this);
+    if (this.#handling >= this.#settings.concurrency) return true;
+    if (!this.queued) this.#schedule();
+    if (mailbox.length > capacity * FILLING || mailbox.queuedBytes > mailboxBytes * FILLING) runQueue.hurry();
     return true;
   }
 
@@ -209,32 +160,40 @@ export class LocalProcess implements Process, Runnable {
   callChain(): CallChain | undefined {
     const [first, second] = this.#current === undefined ? (this.#running ?? []) : [this.#current];
     if (first === undefined || second !== undefined) return undefined;
-    const caller = { pid: this.pid, message: this.#taken };
+    const caller = { pid: this.pid, message: this.#mailbox?.taken ?? 0 };
     return chainOf(first.chain, caller, this.#current !== undefined);
   }
 
-  /** Gives a promise if its own code does, which never rejects. */
+  /** Runs `onNotice`. Returns a promise, which never rejects, if that is async or has to wait for the time budget. */
   notify(notice: Notice): Promise<unknown> | undefined {
-    const { describe, onNotice } = this.#settings;
-    if (onNotice === undefined || !this.alive) return undefined;
-    const site = describe === undefined ? { describe: () => this.#nameOf("onNotice") } : undefined;
-    const handled = runCaught(
-      () => this.#host.callbacks.run(site, () => onNotice(notice, { self: this })),
-      (error) => this.#host.failed(this, error),
-    );
-    this.#notice = handled ?? this.#notice;
-    return handled?.then(() => {
-      if (this.#notice === handled) this.#notice = undefined;
+    if (this.#settings.onNotice === undefined || !this.alive) return undefined;
+    const { runQueue } = this.#host;
+    if (this.isInternal || (this.#notices === undefined && runQueue.tryTake()))
+      return this.#runNotice(notice);
+    return new Promise((resolve) => {
+      this.#notices ??= [];
+      this.#notices.push(() => resolve(this.#runNotice(notice)));
+      runQueue.add(this);
     });
   }
 
   runSome(budget: Budget): boolean {
     for (let run = 0; run < MESSAGES_AT_ONCE; run += 1) {
-      if (!this.#canRun() || !budget.take()) break;
-      const delivery = this.#mailbox?.shift();
-      if (delivery !== undefined) this.#handle(delivery, this.#takeGap());
+      if (this.#notices !== undefined) {
+        if (!budget.take()) return true;
+        const notices = this.#notices;
+        if (notices.length === 1) this.#notices = undefined;
+        notices.shift()?.();
+        continue;
+      }
+      const mailbox = this.#mailbox;
+      if (mailbox === undefined || !this.#canRun()) return false;
+      const isShared = (mailbox.first as Delivery).holders >= MANY_RECEIVERS;
+      if (!budget.take(isShared ? WEIGHT.shared : WEIGHT.normal)) return true;
+      const delivery = mailbox.shift() as Delivery;
+      if (delivery !== EXPIRED && !this.#handle(mailbox, delivery)) mailbox.release(delivery);
     }
-    return this.#canRun();
+    return this.#canRun() || this.#notices !== undefined;
   }
 
   /** From here on it is dead: calls that wait for it fail. For the host, which tells everyone else. */
@@ -243,10 +202,19 @@ export class LocalProcess implements Process, Runnable {
     const onEnd = this.#onEnd ?? [];
     this.#onEnd = undefined;
     for (const run of onEnd) run();
-    for (const delivery of this.#running ?? []) delivery.reply?.fail({ cause: "noSuchProcess" });
+    for (const notice of this.#notices ?? []) notice();
+    this.#notices = undefined;
+    const mailbox = this.#mailbox;
+    if (mailbox === undefined) return;
+    for (const delivery of this.#running ?? []) {
+      delivery.reply?.fail({ cause: "noSuchProcess" });
+      mailbox.release(delivery);
+    }
     this.#running = undefined;
     let lost = 0;
-    for (let delivery = this.#mailbox?.shift(); delivery !== undefined; delivery = this.#mailbox?.shift()) {
+    for (let delivery = mailbox.shift(); delivery !== undefined; delivery = mailbox.shift()) {
+      if (delivery === EXPIRED) continue;
+      mailbox.release(delivery);
       if (delivery.reply === undefined) lost += 1;
       else delivery.reply.fail({ cause: causeOfLoss(delivery) });
     }
@@ -260,67 +228,148 @@ export class LocalProcess implements Process, Runnable {
     if (this.#controller !== undefined) this.#abort(this.#controller);
   }
 
+  #runNotice(notice: Notice): Promise<unknown> | undefined {
+    const { describe, onNotice } = this.#settings;
+    if (!this.alive) return undefined;
+    const site = describe === undefined ? { describe: () => this.#nameOf("onNotice") } : undefined;
+    const handled = runCaught(
+      () => this.#host.callbacks.run(site, () => onNotice?.(notice, { self: this })),
+      (error) => this.#host.failed(this, error),
+    );
+    this.#notice = handled ?? this.#notice;
+    return handled?.then(() => {
+      if (this.#notice === handled) this.#notice = undefined;
+    });
+  }
+
+  #schedule(): void {
+    if (this.isInternal) this.#host.runQueue.addInternal(this);
+    else this.#host.runQueue.add(this);
+  }
+
   #hold(): void {
     this.#isHeld = true;
-    this.#host.atEndOfTurn(() => {
+    this.#host.runQueue.atEndOfTurn(() => {
       this.#isHeld = false;
-      if (this.#canRun()) this.#host.ready(this);
+      if (this.#canRun()) this.#schedule();
+    });
+  }
+
+  /** For a full mailbox. False: there is still no room, and the message is dropped or the call refused. */
+  #makeRoom(mailbox: Mailbox, delivery: Delivery): boolean {
+    const { inbound, mailboxBytes } = this.#host;
+    // Callers mostly give up in the order in which they came, so the first one tells whether a search is worth it.
+    if (mailbox.first?.reply?.isOver(this.#host.nowMs()) === true) this.#removeExpired(mailbox);
+    const limit = mailbox.limitReached(delivery, mailboxBytes);
+    if (limit === undefined) return true;
+    const allowed = { mailbox: this.#settings.mailbox, mailboxBytes, inboundBytes: inbound.allowed }[limit];
+    mailbox.noteDropped();
+    delivery.reply?.fail({ cause: "mailboxFull", limit, allowed });
+    this.#host.mailboxFull(this, limit, allowed);
+    return false;
+  }
+
+  /** False: the call is refused, because it would wait too long. */
+  #admits(mailbox: Mailbox, reply: ReplyTo): boolean {
+    // Rollcall's own processes only pass calls on. The queues of objects have their own shedders.
+    if (this.isInternal) return true;
+    const { calls, length } = mailbox;
+    const isBusy = length > 0 || this.#handling >= this.#settings.concurrency;
+    if (isBusy) this.#shedder ??= new LoadShedder();
+    const isAdmitted =
+      this.#host.runQueue.admits(reply) &&
+      (!isBusy || this.#shedder?.admits(reply, this.#host.nowMs(), calls, length - calls) === true);
+    if (!isAdmitted) this.#shed(reply);
+    else if (isBusy) this.#sweepLater();
+    return isAdmitted;
+  }
+
+  /** Whether a call that has reached the front of the mailbox begins. If not, it is refused or has expired. */
+  #mayBegin(mailbox: Mailbox, reply: ReplyTo): boolean {
+    const nowMs = this.#host.nowMs();
+    const shedder = this.#shedder;
+    const parallel = this.#handling + 1;
+    let mayBegin = !this.#expire(reply, nowMs);
+    if (mayBegin && !this.isInternal) {
+      mayBegin = shedder?.mayBegin(reply, nowMs, parallel) !== false && this.#host.runQueue.mayBegin(reply);
+      if (!mayBegin) this.#shed(reply);
+    }
+    if (mayBegin) {
+      shedder?.started(nowMs, this.#begun, parallel);
+      this.#begun = 0;
+    }
+    if (mailbox.calls === 0) shedder?.emptied(nowMs);
+    return mayBegin;
+  }
+
+  #shed(reply: ReplyTo): void {
+    reply.fail({ cause: "mailboxFull", limit: "timeoutMs", allowed: Math.ceil(reply.timeoutMs) });
+    this.#host.shed(this);
+  }
+
+  /** True: its caller has given up, and the call is counted as expired. */
+  #expire(reply: ReplyTo, nowMs: number): boolean {
+    if (reply.begin(nowMs)) return false;
+    this.#shedder?.expired(reply, nowMs);
+    this.#host.expired();
+    return true;
+  }
+
+  #removeExpired(mailbox: Mailbox): void {
+    const nowMs = this.#host.nowMs();
+    mailbox.removeCalls(({ reply }) => reply !== undefined && this.#expire(reply, nowMs));
+  }
+
+  #sweepLater(): void {
+    if (this.#isSweepDue) return;
+    this.#isSweepDue = true;
+    this.#host.after(SWEEP_MS, () => {
+      this.#isSweepDue = false;
+      const mailbox = this.#mailbox;
+      if (mailbox === undefined || mailbox.calls === 0) return;
+      this.#removeExpired(mailbox);
+      this.#sweepLater();
     });
   }
 
   /** Refuses a call that this process cannot answer before it has the answer. */
   #lookForCircle(reply: ReplyTo, chain: CallChain): void {
-    const message = this.#taken;
+    const message = this.#mailbox?.taken ?? 0;
     const circle = this.#settings.concurrency === 1 ? circleOf(chain, this.pid, message) : undefined;
     if (circle === undefined) return;
     const shareMs = (reply.expiresAtMs - this.#host.nowMs()) * CIRCLE_SHARE;
     this.#host.after(Math.min(CIRCLE_MS[chain.isCertain ? "certain" : "uncertain"], shareMs), () => {
-      if (this.#handling > 0 && this.#taken === message) reply.fail({ cause: "circle", circle });
+      if (this.#handling > 0 && this.#mailbox?.taken === message) reply.fail({ cause: "circle", circle });
     });
-  }
-
-  #noteGap(): void {
-    this.#gaps ??= [];
-    const last = this.#gaps.at(-1);
-    if (last?.before === this.#accepted) last.missed += 1;
-    else this.#gaps.push({ before: this.#accepted, missed: 1 });
-  }
-
-  /** Of the message that has just been taken out: how many are missing in front of it. */
-  #takeGap(): number {
-    this.#taken += 1;
-    return this.#gaps?.[0]?.before === this.#taken - 1 ? (this.#gaps.shift()?.missed ?? 0) : 0;
   }
 
   #canRun(): boolean {
     if (this.waiting === 0 || this.#handling >= this.#settings.concurrency) return false;
     // What else comes in this turn must find room.
-    return !this.#isHeld || this.waiting > this.capacity / 2;
+    return !this.#isHeld || this.waiting > this.#settings.mailbox / 2;
   }
 
-  #handle(delivery: Delivery, missed: number): void {
+  /** True: the handler is still running. */
+  #handle(mailbox: Mailbox, delivery: Delivery): boolean {
     const { handler } = this.#settings;
     const { reply } = delivery;
-    if (reply !== undefined) this.#queuedCalls -= 1;
-    if (reply !== undefined && !reply.begin(this.#host.nowMs())) {
-      this.#host.expired();
-      return;
-    }
+    if (reply !== undefined && !this.#mayBegin(mailbox, reply)) return false;
+    this.#begun += 1;
     this.#host.beforeHandler();
     const token = delivery.strictKey === undefined ? undefined : this.#host.tokenOf(this, delivery.strictKey);
     if (!this.alive || (delivery.strictKey !== undefined && token === undefined)) {
       if (reply === undefined) this.#host.undelivered(1);
       else reply.fail({ cause: causeOfLoss(delivery) });
-      return;
+      return false;
     }
     if (handler === undefined) {
       if (reply === undefined) this.#host.undelivered(1);
       else reply.fail({ cause: "threw", error: new Error("The process has no handler.") });
-      return;
+      return false;
     }
     this.#current = delivery;
     try {
-      const context = new Context(this, delivery, token, missed);
+      const context = new Context(this, delivery, token, mailbox.takeMissed());
       const result = this.#host.callbacks.runHandler(
         this.#site ?? this.#handlerSite(),
         handler,
@@ -328,13 +377,14 @@ export class LocalProcess implements Process, Runnable {
         context,
       );
       this.#current = undefined;
-      if (result instanceof Promise) this.#await(delivery, result);
-      else if (this.alive) reply?.answer(result);
+      if (result instanceof Promise) return this.#await(mailbox, delivery, result);
+      if (this.alive) reply?.answer(result);
       else reply?.fail({ cause: "noSuchProcess" });
     } catch (error) {
       this.#current = undefined;
       this.#fail(delivery, error);
     }
+    return false;
   }
 
   #handlerSite(): CallbackSite | undefined {
@@ -355,11 +405,12 @@ export class LocalProcess implements Process, Runnable {
     // The call that a singleton has taken up may wait for its `start`.
     if (this.#settings.describe !== undefined)
       for (const { reply } of this.#running ?? []) if (reply !== undefined) yield reply;
-    const isBlocked = this.#queuedCalls > 0 && this.#handling >= this.#settings.concurrency;
+    const isBlocked = (this.#mailbox?.calls ?? 0) > 0 && this.#handling >= this.#settings.concurrency;
     for (const { reply } of (isBlocked && this.#mailbox) || []) if (reply !== undefined) yield reply;
   }
 
-  #await(delivery: Delivery, result: Promise<unknown>): void {
+  /** False: the process has ended, and does not wait for the handler. */
+  #await(mailbox: Mailbox, delivery: Delivery, result: Promise<unknown>): boolean {
     if (this.alive) {
       this.#running ??= new Set();
       this.#running.add(delivery);
@@ -371,15 +422,18 @@ export class LocalProcess implements Process, Runnable {
     result.then(
       (value) => {
         if (this.#running?.delete(delivery) !== true) return;
+        mailbox.release(delivery);
         delivery.reply?.answer(value);
         this.#goOn();
       },
       (error: unknown) => {
         if (this.#running?.delete(delivery) !== true) return;
+        mailbox.release(delivery);
         this.#fail(delivery, error);
         this.#goOn();
       },
     );
+    return this.alive;
   }
 
   #fail(delivery: Delivery, error: unknown): void {
@@ -391,8 +445,9 @@ export class LocalProcess implements Process, Runnable {
 
   /** A handler has settled, maybe in the middle of a turn: if the turn has room, the next message need not wait for another. */
   #goOn(): void {
-    if (!this.#canRun() || this.queued) return;
-    if (this.runSome(this.#host.budget)) this.#host.ready(this);
+    if (!this.#canRun()) return;
+    if (this.isInternal) this.#schedule();
+    else this.#host.runQueue.runOrAdd(this);
   }
 
   #abort(controller: AbortController): void {
@@ -403,42 +458,6 @@ export class LocalProcess implements Process, Runnable {
     );
   }
 }
-
-class Context implements HandlerContext {
-  readonly self: LocalProcess;
-  readonly from: Pid | undefined;
-  readonly token: bigint | undefined;
-  readonly missed: number;
-  readonly #reply: ReplyTo | undefined;
-
-  constructor(self: LocalProcess, delivery: Delivery, token: bigint | undefined, missed: number) {
-    this.self = self;
-    this.from = delivery.from;
-    this.token = token;
-    this.missed = missed;
-    this.#reply = delivery.reply;
-  }
-
-  get isCall(): boolean {
-    return this.#reply !== undefined;
-  }
-
-  /** Handlers take their context apart. */
-  get isAwaited(): () => boolean {
-    return () => this.self.isAwaited(this.#reply);
-  }
-
-  get signal(): AbortSignal {
-    return this.self.signal;
-  }
-
-  /** The caller that waits for what a handler returns. Undefined: the message is no call. */
-  static callerOf(context: HandlerContext): BlockedCall | undefined {
-    return #reply in context ? context.#reply : undefined;
-  }
-}
-
-export const { callerOf } = Context;
 
 /** Why a message was not begun. Whoever called a strict name may look for another holder. */
 export function causeOfLoss({ strictKey }: Pick<Delivery, "strictKey">): FailureCause {

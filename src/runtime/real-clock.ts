@@ -26,6 +26,7 @@ function realOf<F extends object>(name: string, found: F): F {
  */
 export const realClock: Clock = {
   now: () => ({ monotonicMs: monotonicNow(), wallMs: wallNow() }),
+  monotonicMs: monotonicNow,
   after: startTimer,
   endOfTurn(run) {
     setImmediate(run);

@@ -24,8 +24,9 @@ export interface Failure {
   readonly cause: FailureCause;
   /** What the handler threw, for `threw`. */
   readonly error?: unknown;
-  /** How many may wait in the mailbox, for `mailboxFull`. */
-  readonly mailbox?: number;
+  /** The name and value of the limit, for `mailboxFull`. */
+  readonly limit?: string | undefined;
+  readonly allowed?: number | undefined;
   /** Who waits for whom, for `circle`. */
   readonly circle?: readonly Pid[] | undefined;
 }
@@ -52,6 +53,10 @@ export class LocalReply implements ReplyTo {
 
   get expiresAtMs(): number {
     return this.#call.dueAtMs;
+  }
+
+  get timeoutMs(): number {
+    return this.#call.timeoutMs;
   }
 
   begin(nowMs: number): boolean {
@@ -115,6 +120,10 @@ export class RemoteReply implements ReplyTo {
     waiting.set(call.id, this);
   }
 
+  get timeoutMs(): number {
+    return this.#call.timeoutMs;
+  }
+
   /** The caller has given up. */
   takeBack(): void {
     this.#waiting.delete(this.#call.id);
@@ -160,10 +169,10 @@ export class RemoteReply implements ReplyTo {
 
   fail(failure: Failure): void {
     if (this.#isOver) return;
-    const { cause, circle, error, mailbox } = failure;
+    const { allowed, cause, circle, error, limit } = failure;
     this.#waiting.delete(this.#call.id);
     this.#isOver = true;
-    const told = { kind: "failure", call: this.#call.id, cause, mailbox, circle } as const;
+    const told = { kind: "failure", call: this.#call.id, cause, mailbox: allowed, circle, limit } as const;
     if (cause !== "threw") {
       this.#sendBrief({ ...told, reason: undefined, trace: undefined });
       return;
@@ -210,12 +219,29 @@ export function callError(callee: Pid, failure: Failure): RollcallError {
     case "noSuchProcess":
       return new NoSuchProcessError(callee);
     case "mailboxFull":
-      return new LimitExceededError("mailbox", failure.mailbox ?? 0, `The mailbox of ${callee} is full`);
+      return refusalError(callee, failure.limit ?? "mailbox", failure.allowed ?? 0);
     case "threw":
       return new CallFailedError(callee, failure.error);
     case "circle":
       return new CallCircleError(failure.circle ?? [callee, callee]);
   }
+}
+
+/** The error of a call that was refused before it began. @param callee a pid, or the words for an object */
+export function refusalError(callee: string, limit: string, allowed: number): LimitExceededError {
+  const what =
+    limit === "timeoutMs"
+      ? `The call has not begun: ${callee} is too busy to answer it in time`
+      : limit === "inboundBytes"
+        ? `The call has not begun: queued messages take too much memory on the node of ${callee}`
+        : `The call has not begun: the mailbox of ${callee} is full`;
+  const error = new LimitExceededError(
+    limit,
+    allowed,
+    what,
+    limit === "timeoutMs" ? `timeoutMs is ${allowed}` : undefined,
+  );
+  return Object.defineProperty(error, "outcome", { value: "none", enumerable: true, configurable: true });
 }
 
 function encodeAnswer(value: unknown, limit: ByteLimit): Value {

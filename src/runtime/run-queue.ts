@@ -1,155 +1,315 @@
-import type { Clock } from "../kernel/clock.ts";
+import { BoundedQueue } from "../kernel/bounded-queue.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { inEmptyContext } from "../kernel/user-code.ts";
+import { type CallDeadline, LoadShedder } from "./load-shedder.ts";
 
-/** Something that has work to do now and then, in portions. */
+/** A process, an object or a single task that has callbacks to run. */
 export interface Runnable {
-  /** Belongs to `RunQueue`. */
+  /** Set by `RunQueue`. */
   queued: boolean;
-  /** Does a portion of its work. True: there is more that it could do at once. */
+  /** Runs some callbacks, each after `budget.take()`. True: more are ready. */
   runSome(budget: Budget): boolean;
 }
 
-/** How long handlers keep the event loop before it goes round. */
-const RUN_MS = 20;
-
-/** And how many of them: on a clock that stands still, as virtual ones do, time alone is no bound. */
-const MESSAGES_PER_RUN = 65_536;
+/** How long users' code may run in one turn of the event loop. */
+const TURN_MS = 20;
 
 /**
- * How many handlers run between two looks at the clock, at most. A look costs as much as a fast handler; but if all of these
- * are slow, as they may be behind fast ones, they keep the loop together.
+ * The same while a mailbox is filling up: one turn reads a socket up to 32 times, which can overflow any mailbox. Slow handlers
+ * cannot keep up with a socket anyway, and get only the least.
  */
-const MESSAGES_PER_LOOK = 8;
+const URGENT_TURN_MS = { least: 100, most: 500 } as const;
 
-/** Where the handlers between two looks took longer than this, the next one is looked at alone. */
+/** The same in callbacks, because a virtual clock does not advance while they run. */
+const CALLBACKS_PER_TURN = 65_536;
+
+/**
+ * Reading the clock costs as much as a fast handler. So it is read after every second callback, and after every eighth one for a
+ * message that many processes share. That many slow callbacks can follow fast ones in one turn.
+ */
+const READ_CLOCK_AT = 8;
+export const WEIGHT = { normal: 4, shared: 1 } as const;
+
+/** After callbacks that took longer than this, the clock is read after each one. */
 const SLOW_MS = 1;
 
-/**
- * How long a turn of the event loop may have lasted for what arrives in it to be handled at once. Every message that a socket
- * brings is the beginning of a run, and one read of it can bring hundreds.
- */
-const TURN_MS = 500;
+/** After so many async callbacks, pending microtasks run, so that the code behind their first `await` counts as well. */
+const ASYNC_PER_TICK = 8;
 
-/** What may still be done in this run, by all processes of the node together. */
+/** The time that all users' code of a node may still use in this turn of the event loop. */
 export class Budget {
-  readonly #clock: Clock;
-  #left = MESSAGES_PER_RUN;
-  #endsAtMs = 0;
-  /** How many may be taken until the next look, and how many that were at the last one. */
-  #untilLook = 1;
-  #perLook = 1;
-  #lookedAtMs = 0;
+  readonly #now: () => number;
+  readonly #onFirstUse: () => void;
+  /** Undefined: nothing has run in this turn. */
+  #startMs: number | undefined;
+  #isUrgent = false;
+  #callbacks = 0;
+  #weight = READ_CLOCK_AT;
+  /** The last reading of the clock. */
+  nowMs = 0;
+  isPaused = false;
 
-  constructor(clock: Clock) {
-    this.#clock = clock;
+  constructor(now: () => number, onFirstUse: () => void) {
+    this.#now = now;
+    this.#onFirstUse = onFirstUse;
   }
 
   renew(): void {
-    const nowMs = this.#clock.now().monotonicMs;
-    this.#left = MESSAGES_PER_RUN;
-    this.#endsAtMs = nowMs + RUN_MS;
-    this.#lookedAtMs = nowMs;
-    this.#perLook = 1;
-    this.#untilLook = 1;
+    this.#startMs = undefined;
+    this.#isUrgent = false;
+    this.#callbacks = 0;
+    this.#weight = READ_CLOCK_AT;
   }
 
-  get hasLeft(): boolean {
-    return this.#left > 0;
+  extend(): void {
+    this.#isUrgent = true;
   }
 
-  /** Takes one message's worth. False: this run is over. */
-  take(): boolean {
-    if (this.#untilLook === 0) this.#look();
-    if (this.#left <= 0) return false;
-    this.#left -= 1;
-    this.#untilLook -= 1;
+  /** Makes the next `take` read the clock. */
+  interrupt(): void {
+    this.#weight = READ_CLOCK_AT;
+  }
+
+  /** Whether one more callback may run. */
+  check(): boolean {
+    return this.#weight < READ_CLOCK_AT || this.#readClock();
+  }
+
+  /** As `check`, and counts the callback. */
+  take(weight: number = WEIGHT.normal): boolean {
+    if (!this.check()) return false;
+    this.#weight += weight;
+    this.#callbacks += 1;
     return true;
   }
 
-  #look(): void {
-    const nowMs = this.#clock.now().monotonicMs;
-    const tookMs = nowMs - this.#lookedAtMs;
-    this.#lookedAtMs = nowMs;
-    this.#perLook = tookMs > SLOW_MS ? 1 : Math.min(2 * this.#perLook, MESSAGES_PER_LOOK);
-    this.#untilLook = this.#perLook;
-    if (nowMs >= this.#endsAtMs) this.#left = 0;
+  #readClock(): boolean {
+    if (this.isPaused || this.#callbacks >= CALLBACKS_PER_TURN) return false;
+    const lastMs = this.nowMs;
+    this.nowMs = this.#now();
+    const isFirst = this.#startMs === undefined;
+    this.#startMs ??= this.nowMs;
+    if (isFirst) this.#onFirstUse();
+    const { least, most } = URGENT_TURN_MS;
+    const limitMs = this.#isUrgent ? Math.min(most, least + this.#callbacks * SLOW_MS) : TURN_MS;
+    if (this.nowMs - this.#startMs >= limitMs) return false;
+    this.#weight = isFirst || this.nowMs - lastMs > SLOW_MS ? READ_CLOCK_AT - 1 : 0;
+    return true;
   }
 }
 
-/** The processes that have messages to handle, in turn; and a bound on how long they keep the event loop. */
+/** Schedules users' code: round robin, within one `Budget` for each turn of the event loop. */
 export class RunQueue {
-  readonly #clock: Clock;
+  readonly #now: () => number;
   readonly #budget: Budget;
-  readonly #onReady: () => void;
+  /** For Rollcall's own processes, which only pass work on. */
+  readonly #unlimited = new Budget(
+    () => 0,
+    () => undefined,
+  );
+  readonly #scheduleTurn: () => void;
+  /** For calls that wait for the CPU, in many short queues. */
+  readonly #shedder = new LoadShedder();
   #ready: Runnable[] = [];
+  #internal: Runnable[] = [];
   #atEndOfTurn: (() => void)[] = [];
-  #running = false;
-  /** When something first arrived in the present turn. */
-  #turnBeganAtMs: number | undefined;
+  #isRunning = false;
+  /** Work was left over at the end of the last turn, and the queue has not been empty since. */
+  #isBacklogged = false;
+  /** Hooks and effects. They have a queue of their own, so that a call that needs several of them waits only once. */
+  readonly #tasks = new BoundedQueue<() => void>({ name: "tasks", items: Number.MAX_SAFE_INTEGER });
+  /** How much longer tasks have run than the rest, while both were waiting. Each gets half of the time. */
+  #tasksAheadMs = 0;
+  /** Whether the latest runnable has begun a call. False: it has only refused, which must not count as work done. */
+  #hasBegun: boolean | undefined;
+  #asyncCallbacks = 0;
 
-  /** @param onReady somebody has to call `endTurn` at the end of this turn */
-  constructor(clock: Clock, onReady: () => void) {
-    this.#clock = clock;
-    this.#budget = new Budget(clock);
-    this.#onReady = onReady;
+  /** @param scheduleTurn must have `endTurn` called at the end of this turn, and `renew` after the microtasks that follow it */
+  constructor(clock: Clock, scheduleTurn: () => void, scheduleRenewal = scheduleTurn) {
+    this.#now = monotonicNow(clock);
+    this.#budget = new Budget(this.#now, scheduleRenewal);
+    this.#scheduleTurn = scheduleTurn;
   }
 
   add(runnable: Runnable): void {
     if (runnable.queued) return;
     runnable.queued = true;
-    this.#ready.push(runnable);
-    if (this.#ready.length === 1) this.#onReady();
+    if (this.#ready.push(runnable) === 1) this.#scheduleTurn();
+  }
+
+  /** For Rollcall's own processes. They run before all others, and outside the budget. */
+  addInternal(runnable: Runnable): void {
+    if (runnable.queued) return;
+    runnable.queued = true;
+    if (this.#internal.push(runnable) === 1) this.#scheduleTurn();
+  }
+
+  /** Runs what it can right now, unless others have been waiting. The rest is queued. */
+  runOrAdd(runnable: Runnable): void {
+    if (runnable.queued) return;
+    // Callbacks may have run since the clock was read, such as the rest of an async one.
+    if (!this.#isRunning) this.#budget.interrupt();
+    if (this.#isBacklogged || runnable.runSome(this.#budget)) this.add(runnable);
+  }
+
+  /** Whether a callback may run right now, without a place in the queue. */
+  tryTake(): boolean {
+    return !this.#isBacklogged && this.#budget.take();
+  }
+
+  /** Runs a function that calls users' code, now or when there is time. Tasks run in order. They must not throw. */
+  runTask(run: () => void): void {
+    if (this.#tasks.length === 0 && this.tryTake()) run();
+    else this.#addTask(run);
+  }
+
+  /** As `runTask`, for a function that returns or throws something. A function that has to wait gives a promise. */
+  runOrWait<T>(run: () => T): T | Promise<Awaited<T>> {
+    if (this.#tasks.length === 0 && this.tryTake()) return run();
+    return new Promise((resolve, reject) =>
+      this.#addTask(() => {
+        try {
+          resolve(run() as Awaited<T>);
+        } catch (error) {
+          reject(error);
+        }
+      }),
+    );
+  }
+
+  /** Resolves when everything that is queued now has had its turn. */
+  nextRound(): Promise<void> {
+    return new Promise((resolve) => this.addOnce(resolve));
+  }
+
+  /** Runs a function behind everything that is queued now. It must not throw. */
+  addOnce(run: () => void): void {
+    const runSome = (budget: Budget): boolean => {
+      // This cannot fail, because the queue has just checked the budget.
+      budget.take();
+      run();
+      return false;
+    };
+    this.add({ queued: false, runSome });
+  }
+
+  /** A mailbox is filling up. */
+  hurry(): void {
+    this.#budget.extend();
+    this.#budget.isPaused = false;
+  }
+
+  /** A callback has returned a promise. */
+  startedAsync(): void {
+    this.#asyncCallbacks += 1;
+    if (this.#asyncCallbacks !== ASYNC_PER_TICK) return;
+    this.#budget.isPaused = true;
+    this.#budget.interrupt();
+    void Promise.resolve().then(this.#resume);
+  }
+
+  /** Whether a new call would get the CPU in time. */
+  admits(call: CallDeadline): boolean {
+    return !this.#isBacklogged || this.#shedder.admits(call, this.#now(), 0, this.#waiting);
+  }
+
+  /** Whether a call that may have waited for the CPU has enough time left. */
+  mayBegin(call: CallDeadline): boolean {
+    if (!this.#isBacklogged) return true;
+    const mayBegin = this.#shedder.mayBegin(call, this.#budget.nowMs, 1);
+    this.#hasBegun ||= mayBegin;
+    return mayBegin;
   }
 
   /** Runs when everything that arrives in this turn has arrived. */
   atEndOfTurn(run: () => void): void {
     this.#atEndOfTurn.push(run);
-    this.#onReady();
-  }
-
-  /** For one whose handler settled between turns: it may go on at once while the turn lasts. */
-  get budget(): Budget {
-    return this.#budget;
-  }
-
-  /** For what arrives in the midst of a turn. When that has lasted too long already, it is for the end of it. */
-  runAtOnce(): void {
-    if (this.#ready.length === 0) return;
-    const nowMs = this.#clock.now().monotonicMs;
-    this.#turnBeganAtMs ??= nowMs;
-    if (nowMs - this.#turnBeganAtMs < TURN_MS) this.#run();
+    this.#scheduleTurn();
   }
 
   endTurn(): void {
-    this.#turnBeganAtMs = undefined;
     const atEndOfTurn = this.#atEndOfTurn;
     this.#atEndOfTurn = [];
     for (const run of atEndOfTurn) run();
-    this.#run();
+    // A virtual clock may end a turn before its microtasks have run.
+    this.#resume();
   }
 
-  /** Lets everyone work who has something to do, or for as long as a run may last: then the rest is for the end of this turn. */
-  #run(): void {
-    if (this.#running || this.#ready.length === 0) return;
-    // Entered once for all handlers of the run, which is cheaper than once for each.
+  /** The turn is over. */
+  renew(): void {
+    this.#budget.renew();
+    if (this.#waiting === 0) return;
+    this.#isBacklogged = true;
+    this.#scheduleTurn();
+  }
+
+  /** Runs what is ready, while the budget lasts. */
+  run(): void {
+    if (this.#isRunning || this.#waiting + this.#internal.length === 0) return;
+    // Entered once for all callbacks of the run, which is cheaper than once for each.
     inEmptyContext(this.#runReady);
   }
 
+  get #waiting(): number {
+    return this.#ready.length + this.#tasks.length;
+  }
+
+  #addTask(run: () => void): void {
+    this.#tasks.push(run);
+    if (this.#tasks.length === 1) this.#scheduleTurn();
+  }
+
+  readonly #resume = (): void => {
+    this.#asyncCallbacks = 0;
+    this.#budget.isPaused = false;
+    this.run();
+  };
+
   readonly #runReady = (): void => {
-    this.#running = true;
-    this.#budget.renew();
-    // Those that become ready meanwhile stand behind, and have their turn too while the budget lasts.
+    this.#isRunning = true;
+    const budget = this.#budget;
+    budget.interrupt();
     const ready = this.#ready;
     let next = 0;
-    for (; next < ready.length && this.#budget.hasLeft; next += 1) {
-      const runnable = ready[next] as Runnable;
-      runnable.queued = false;
-      if (!runnable.runSome(this.#budget) || runnable.queued) continue;
-      runnable.queued = true;
-      ready.push(runnable);
+    for (;;) {
+      if (this.#internal.length > 0) this.#runInternal();
+      const runnable = ready[next];
+      const hasTasks = this.#tasks.length > 0;
+      // Checked here as well, so that a runnable keeps its place if it cannot run at all.
+      if ((runnable === undefined && !hasTasks) || !budget.check()) break;
+      if (this.#isBacklogged) this.#shedder.started(budget.nowMs, this.#hasBegun === false ? 0 : 1, 1);
+      this.#hasBegun = undefined;
+      const isShared = hasTasks && runnable !== undefined;
+      const isTask = runnable === undefined || (hasTasks && this.#tasksAheadMs <= 0);
+      const startMs = isShared ? this.#now() : 0;
+      if (isTask) {
+        budget.take();
+        this.#tasks.shift()?.();
+      } else {
+        next += 1;
+        runnable.queued = false;
+        if (runnable.runSome(budget)) this.add(runnable);
+      }
+      if (isShared) this.#tasksAheadMs += (this.#now() - startMs) * (isTask ? 1 : -1);
     }
     ready.splice(0, next);
-    this.#running = false;
-    if (ready.length > 0) this.#onReady();
+    this.#isRunning = false;
+    if (ready.length > 0) this.#scheduleTurn();
+    if (this.#waiting > 0 || !this.#isBacklogged) return;
+    this.#isBacklogged = false;
+    this.#tasksAheadMs = 0;
+    this.#shedder.emptied(this.#budget.nowMs);
   };
+
+  #runInternal(): void {
+    const internal = this.#internal;
+    this.#internal = [];
+    this.#unlimited.renew();
+    for (const runnable of internal) {
+      runnable.queued = false;
+      let hasMore = true;
+      while (hasMore && this.#unlimited.check()) hasMore = runnable.runSome(this.#unlimited);
+      if (hasMore) this.addInternal(runnable);
+    }
+  }
 }

@@ -21,6 +21,7 @@ import { trace } from "./trace-wire.ts";
 export type FailureCause =
   /** The process has ended, or ended before it answered. */
   | "noSuchProcess"
+  /** It was refused at a limit, and has not begun. */
   | "mailboxFull"
   /** It does not hold the strict name that was called: the handler was not run. */
   | "notHolder"
@@ -62,8 +63,8 @@ export const userMessages = defineMessages({
   ],
   reply: [92, { call: nat, payload: bytes }],
   /**
-   * `mailbox`: how many may wait there, for `mailboxFull`. `reason` and `trace`: what the handler threw, for `threw`. `circle`:
-   * who waits for whom, for `circle`.
+   * `limit` and `mailbox`: the name and value of the limit, for `mailboxFull`; nodes that do not know `limit` report every such
+   * refusal as a full mailbox. `reason` and `trace`: what the handler threw, for `threw`. `circle`: who waits for whom.
    */
   failure: [
     93,
@@ -74,6 +75,7 @@ export const userMessages = defineMessages({
       reason: optional(exitReason),
       trace: optional(trace),
       circle: circleField,
+      limit: optional(text),
     },
   ],
   /** Its caller has given up: not to be begun any more. */

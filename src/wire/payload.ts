@@ -1,31 +1,39 @@
 import { Value } from "../kernel/value.ts";
 import { readText, viewBytes } from "../kernel/value-flat.ts";
 
+/** A message that is decoded as far as all its readers can share it. */
+export interface Payload {
+  /** The message itself if `isShared`. Otherwise each reader gets `copyOf` it. */
+  readonly content: unknown;
+  /** An estimate of its memory. */
+  readonly bytes: number;
+}
+
 /**
- * Decodes a value that stands in a larger array of bytes, a text or a byte array right from where it stands.
+ * Decodes a value inside a larger array of bytes. A string or byte array is read in place.
  *
  * @throws MalformedError when the bytes are not a value
  */
-export function readPayload(bytes: Uint8Array, start: number, end: number): unknown {
-  const message = readPayloadForMany(bytes, start, end);
-  return isShared(message) ? message : copyOf(message);
+export function readPayload(bytes: Uint8Array, start: number, end: number): Payload {
+  const content = readText(bytes, start, end) ?? viewBytes(bytes, start, end);
+  if (content !== undefined) return { content, bytes: end - start };
+  return decoded(Value.fromBytes(bytes.subarray(start, end)));
 }
 
-/**
- * As `readPayload`, for many readers, at once: what all of them are given, or, where it is not shared, that of which each is
- * given a copy.
- */
-export function readPayloadForMany(bytes: Uint8Array, start: number, end: number): unknown {
-  return (
-    readText(bytes, start, end) ??
-    viewBytes(bytes, start, end) ??
-    Value.fromBytes(bytes.subarray(start, end)).forMany()
-  );
+/** As `readPayload`, for a value that this node has just encoded. */
+export function payloadOf(value: Value): Payload {
+  const { length } = value.bytes;
+  const content = viewBytes(value.bytes, 0, length);
+  return content === undefined ? decoded(value) : { content, bytes: length };
 }
 
-/** As `readPayloadForMany`, of what this node itself has just encoded. */
-export function forManyHere(value: Value): unknown {
-  return viewBytes(value.bytes, 0, value.bytes.length) ?? value.forMany();
+/** The message for its only reader. */
+export function ownMessage({ content }: Payload): unknown {
+  return isShared(content) ? content : copyOf(content);
+}
+
+function decoded(value: Value): Payload {
+  return { content: value.forMany(), bytes: value.decodedBytes };
 }
 
 /** Neither a value that is made anew for each reader, nor bytes: nobody is ever given a view of a frame. */

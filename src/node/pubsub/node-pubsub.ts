@@ -10,14 +10,14 @@ import type { AbortListeners } from "../../runtime/abort-listeners.ts";
 import { checkKeys, checkSignal, keysOf } from "../../runtime/option-checks.ts";
 import type { LocalProcess } from "../../runtime/process.ts";
 import type { PidLike } from "../../runtime/types.ts";
-import { copyOf, forManyHere, isShared } from "../../wire/payload.ts";
+import { ownMessage, type Payload, payloadOf } from "../../wire/payload.ts";
 import { checkFrom } from "../addressing.ts";
 import { checkSpawnOptions, toPid } from "../arguments.ts";
 import { spawnProcess } from "../core.ts";
 import type { GroupMessaging } from "../group-messaging.ts";
 import type { NodeParts } from "../parts.ts";
 import type { PublishOptions } from "../types.ts";
-import { type NodeTopics, REFUSED, type Subscriber } from "./node-topics.ts";
+import type { NodeTopics, Subscriber } from "./node-topics.ts";
 import type { Listener, PubSub, SubscribeOptions, Subscription } from "./types.ts";
 
 const SUBSCRIBING = keysOf<SubscribeOptions>({ signal: true, mailbox: true });
@@ -171,26 +171,25 @@ export class NodePubSub implements PubSub {
     return subscription;
   }
 
-  /** @param given as `readPayloadForMany` gives it */
-  readonly #read = (topic: string, given: unknown): unknown => {
+  readonly #read = (topic: string, given: Payload): Payload | undefined => {
     const judge = this.#judge;
     if (judge === undefined) return given;
-    const message = inEmptyContext(() => this.#judged(judge, topic, given));
-    if (message === REFUSED) this.parts.core.counts.messages.misfits += 1;
+    const message = inEmptyContext(() => this.#judged(judge, topic, given)) as Payload | undefined;
+    if (message === undefined) this.parts.core.counts.messages.misfits += 1;
     return message;
   };
 
-  #judged(judge: Judge, topic: string, given: unknown): unknown {
+  #judged(judge: Judge, topic: string, given: Payload): Payload | undefined {
     try {
-      const judgement = judge.judge(topic, () => thawed(isShared(given) ? given : copyOf(given)));
+      const judgement = judge.judge(topic, () => thawed(ownMessage(given)));
       if (judgement === undefined) return given;
-      if (!judgement.fits) return REFUSED;
+      if (!judgement.fits) return undefined;
       // A text or number that stays what it is. What else it gives may be changed, or still in the schema's hands.
-      if (Object.is(judgement.value, given)) return given;
-      return forManyHere(Value.encode(judgement.value, this.parts.core.message, judge.pathOf(topic)));
+      if (Object.is(judgement.value, given.content)) return given;
+      return payloadOf(Value.encode(judgement.value, this.parts.core.message, judge.pathOf(topic)));
     } catch (error) {
       this.parts.log.warn({ topic, error }, "A message schema failed. The message was dropped.");
-      return REFUSED;
+      return undefined;
     }
   }
 }

@@ -2,8 +2,9 @@ import type { Pid } from "../../kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import { subscriberGroups } from "../../pubsub/names.ts";
 import { Subscriptions } from "../../pubsub/subscriptions.ts";
+import { Delivery } from "../../runtime/delivery.ts";
 import type { LocalProcess } from "../../runtime/process.ts";
-import { copyOf, isShared } from "../../wire/payload.ts";
+import type { Payload } from "../../wire/payload.ts";
 import { checkSpawnOptions } from "../arguments.ts";
 import type { GroupMessaging } from "../group-messaging.ts";
 import type { NodeParts } from "../parts.ts";
@@ -12,11 +13,9 @@ import { checkRoomInGroup } from "../table-room.ts";
 /** Who gets what is said in a topic. */
 export interface Subscriber {
   readonly process: LocalProcess;
-  /** What the message is for those of the same kind; `REFUSED`: nothing. */
-  readonly read: (topic: string, message: unknown) => unknown;
+  /** Validates a message for all subscribers that share this function. Undefined: it is invalid. */
+  readonly read: (topic: string, message: Payload) => Payload | undefined;
 }
-
-export const REFUSED = Symbol("refused");
 
 /**
  * The topics of one name, on one node. A topic is a group: of one process for each node that has subscribers, whose only purpose
@@ -80,17 +79,24 @@ export class NodeTopics {
     member.exit();
   }
 
-  #deliver(topic: string, given: unknown, from: Pid | undefined, except: Pid | undefined): void {
+  #deliver(topic: string, given: Payload, from: Pid | undefined, except: Pid | undefined): void {
     const { processes } = this.#parts.core;
-    const read = new Map<Subscriber["read"], unknown>();
-    for (const subscriber of this.#subscriptions.of(topic)) {
-      const { process } = subscriber;
+    const receivers = this.#subscriptions.size;
+    const deliveries = new Map<Subscriber["read"], Delivery | undefined>();
+    /** Shared by all subscribers whose schema leaves the message as it is. */
+    let unchanged: Delivery | undefined;
+    for (const { process, read } of this.#subscriptions.of(topic)) {
       if (process.pid === except) continue;
-      if (!read.has(subscriber.read)) read.set(subscriber.read, subscriber.read(topic, given));
-      const message = read.get(subscriber.read);
-      if (message === REFUSED) continue;
-      const own = isShared(message) ? message : copyOf(message);
-      processes.deliverTo(process, { message: own, from, reply: undefined });
+      if (!deliveries.has(read)) {
+        const message = read(topic, given);
+        if (message === given) unchanged ??= Delivery.forMany(given, from, receivers);
+        deliveries.set(
+          read,
+          message === given ? unchanged : message && Delivery.forMany(message, from, receivers),
+        );
+      }
+      const delivery = deliveries.get(read);
+      if (delivery !== undefined) processes.deliverTo(process, delivery);
     }
   }
 }

@@ -8,8 +8,8 @@ export const INTERFACE: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "if (this.#handling < this.#settings.concurrency) this.#host.ready(this);",
-        replace: "if (this.#handling === 0) this.#host.ready(this);",
+        find: "if (this.#handling >= this.#settings.concurrency) return true;",
+        replace: "if (this.#handling > 0) return true;",
       },
     ],
     by: ["where there is room for a message it does not wait"],

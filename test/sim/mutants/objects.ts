@@ -44,7 +44,7 @@ export const OBJECTS: readonly Mutant[] = [
     [KEPT],
     600,
     "after-save.ts",
-    "  if (saver.isSaved) {",
+    "  if (saver.isSaved && owner.deferredEffects === 0) {",
     "  if (saver !== undefined) {",
   ),
   planted(

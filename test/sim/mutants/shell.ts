@@ -60,9 +60,9 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/process.ts",
-        find: "this.#gaps?.[0]?.before === this.#taken - 1",
-        replace: "this.#gaps?.[0]?.before === this.#taken",
+        file: "src/runtime/mailbox.ts",
+        find: "?? this.taken) < this.taken)",
+        replace: "?? this.taken) < this.taken - 1)",
       },
     ],
     by: ["what is missed comes before what is heard", "what is missed adds up"],
@@ -104,7 +104,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: 'for (const delivery of this.#running ?? []) delivery.reply?.fail({ cause: "noSuchProcess" });',
+        find: 'delivery.reply?.fail({ cause: "noSuchProcess" });\n      mailbox.release(delivery);',
         replace: "",
       },
     ],
@@ -378,7 +378,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "if (this.#handling > 0 && this.#taken === message)",
+        find: "if (this.#handling > 0 && this.#mailbox?.taken === message)",
         replace: "if (this.#handling > 0)",
       },
     ],

@@ -367,7 +367,7 @@ export const SLIPS: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/process.ts",
+        file: "src/runtime/mailbox.ts",
         find: "if (last?.before === this.#accepted) last.missed += 1;",
         replace: "if (last !== undefined) last.missed += 1;",
       },

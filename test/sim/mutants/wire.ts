@@ -89,8 +89,8 @@ export const WIRE: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/inbox.ts",
-        find: "const isLate = lateMs === undefined || lateMs > LATE_MS;",
-        replace: "const isLate = false;",
+        find: "delivery.isLate = lateMs === undefined || lateMs > LATE_MS;",
+        replace: "",
       },
     ],
     by: OVER,

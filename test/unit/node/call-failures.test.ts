@@ -123,6 +123,7 @@ describe("on the wire, the trace of a failure", () => {
       reason,
       trace: undefined,
       circle: undefined,
+      limit: undefined,
     });
     const [read] = userMessages.decodeAll(encoded);
     expect(read).toMatchObject({ kind: "failure", trace: undefined });
@@ -141,6 +142,7 @@ describe("on the wire, the trace of a failure", () => {
         reason,
         trace: { ...trace, causes },
         circle: undefined,
+        limit: undefined,
       });
     expect(userMessages.decodeAll(encode(trace.causes))).toHaveLength(1);
     const text = Buffer.from(encode(trace.causes)).toString("latin1");

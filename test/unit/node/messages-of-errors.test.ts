@@ -9,6 +9,7 @@ import { Callbacks } from "../../../src/runtime/callbacks.ts";
 import { Counts } from "../../../src/runtime/counts.ts";
 import { Deadlines } from "../../../src/runtime/deadlines.ts";
 import { ResolverTable } from "../../../src/runtime/resolver-table.ts";
+import { RunQueue } from "../../../src/runtime/run-queue.ts";
 import { Shells } from "../../support/shells.ts";
 
 async function refusal(act: () => unknown): Promise<InvalidArgumentError> {
@@ -107,7 +108,7 @@ describe("an error says what was given, and what to give", () => {
     };
     const clock = new VirtualClock();
     const table = new ResolverTable({
-      callbacks: new Callbacks(clock, new Deadlines(clock), logger, 10_000),
+      callbacks: new Callbacks(clock, new Deadlines(clock), logger, 10_000, new RunQueue(clock, () => {})),
       resolverMs: 5_000,
       metadata: { name: "metadataBytes", bytes: 100 },
       counts: new Counts(),

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import type { Pid } from "../../../src/kernel/ids.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { Value } from "../../../src/kernel/value.ts";
@@ -46,6 +47,7 @@ test.each([
     random: new SeededRandom("in order"),
     counts: new ObjectCounts(),
     mailbox: 10,
+    pending: new ByteBudget("pendingBytes", 2 ** 20),
     hosts: () => [HOST],
     watch: () => () => undefined,
     isUp: () => true,

@@ -1,12 +1,15 @@
 import { describe, expect, test } from "vitest";
+import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import type { ExitReason } from "../../../src/kernel/exit-reason.ts";
 import { makeIncarnation, makeNodeId, makePid } from "../../../src/kernel/ids.ts";
 import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import { checkReason } from "../../../src/node/process-host.ts";
 import { Callbacks } from "../../../src/runtime/callbacks.ts";
 import { Deadlines } from "../../../src/runtime/deadlines.ts";
+import { Delivery } from "../../../src/runtime/delivery.ts";
 import { warningsToStderr } from "../../../src/runtime/logger.ts";
-import { LocalProcess, type ProcessHost, type ProcessSettings } from "../../../src/runtime/process.ts";
+import { LocalProcess } from "../../../src/runtime/process.ts";
+import type { ProcessHost, ProcessSettings } from "../../../src/runtime/process-types.ts";
 import type { Failure, ReplyTo } from "../../../src/runtime/reply.ts";
 import { RunQueue } from "../../../src/runtime/run-queue.ts";
 import { Turn } from "../../../src/runtime/turn.ts";
@@ -16,6 +19,7 @@ const node = makeNodeId("n", makeIncarnation(1_700_000_000_000, [1, 2]));
 
 class Reply implements ReplyTo {
   expiresAtMs = Number.POSITIVE_INFINITY;
+  readonly timeoutMs = Number.POSITIVE_INFINITY;
   readonly outcomes: unknown[] = [];
 
   begin(nowMs: number): boolean {
@@ -42,13 +46,14 @@ function setUp() {
   const counts = { failed: 0, undelivered: 0, expired: 0, full: 0 };
   const ends: ExitReason[] = [];
   const queue = new RunQueue(clock, () => turn.schedule(0));
-  const turn: Turn = new Turn(clock, [() => queue.endTurn()]);
-  const host: ProcessHost = {
-    budget: queue.budget,
-    callbacks: new Callbacks(clock, new Deadlines(clock), warningsToStderr, 10_000),
+  const turn: Turn = new Turn(clock, [() => queue.endTurn(), () => queue.renew()]);
+  const host: ProcessHost<LocalProcess> = {
+    runQueue: queue,
+    inbound: new ByteBudget("inboundBytes", 2 ** 30),
+    mailboxBytes: 2 ** 30,
+    shed: () => {},
+    callbacks: new Callbacks(clock, new Deadlines(clock), warningsToStderr, 10_000, queue),
     nowMs: () => clock.now().monotonicMs,
-    ready: (process) => queue.add(process),
-    atEndOfTurn: (run) => queue.atEndOfTurn(run),
     after: (delayMs, run) => void clock.after(delayMs, run),
     ended(process, reason) {
       ends.push(reason);
@@ -80,7 +85,7 @@ function setUp() {
     });
   };
   const send = (process: LocalProcess, message: unknown, reply?: Reply) =>
-    process.deliver({ message, from: undefined, reply });
+    process.deliver(new Delivery({ content: message, bytes: 1 }, undefined, undefined, reply));
   return { clock, counts, ends, send, spawn };
 }
 

@@ -49,16 +49,14 @@ describe("how long handlers keep the event loop", () => {
   /** How long each run took, until there is nothing more to do. */
   function runAll(...loads: readonly [messages: number, msPerMessage: (message: number) => number][]) {
     const clock = new WorkClock();
-    let runs = 0;
-    const queue = new RunQueue(clock, () => {
-      runs += 1;
-    });
+    const queue = new RunQueue(clock, () => {});
     const workers = loads.map(([messages, ms]) => new Worker(clock, messages, ms));
     for (const worker of workers) queue.add(worker);
     const took: number[] = [];
-    for (let done = 0; done < runs; done += 1) {
+    while (workers.some(({ queued }) => queued)) {
       const beganAtMs = clock.ms;
       queue.endTurn();
+      queue.renew();
       took.push(clock.ms - beganAtMs);
     }
     loads.forEach(([messages], index) => {
@@ -75,40 +73,85 @@ describe("how long handlers keep the event loop", () => {
     for (const took of runAll([200, () => ms]).took) expect(took).toBeLessThan(20 + 2 * ms);
   });
 
-  test("slow messages behind fast ones, of the same process or another, do not add up to a stall", () => {
-    const mixed = runAll([1_000, (message) => (message < 500 ? 0.001 : 200)]);
-    const apart = runAll([640, () => 0.001], [100, () => 200]);
-    expect(Math.max(...mixed.took, ...apart.took)).toBeLessThan(2_000);
+  test.each([500, 501, 502, 503, 640])("at most two slow messages follow %i fast ones in a turn", (fast) => {
+    const mixed = runAll([1_000, (message) => (message < fast ? 0.001 : 200)]);
+    const apart = runAll([fast, () => 0.001], [100, () => 200]);
+    expect(Math.max(...mixed.took, ...apart.took)).toBeLessThan(3 * 200);
   });
 
-  test("fast messages cost few looks at the clock", () => {
+  test("fast messages read the clock every second time", () => {
     const { looks, took } = runAll([10_000, () => 0.001]);
-    expect(looks).toBeLessThan(10_000 / 7);
+    expect(looks).toBeLessThan(10_000 / 2 + 10);
     expect(took.length).toBe(1);
   });
 
-  test("slow messages that arrive one by one in a turn do not add up to a stall", () => {
+  test("messages that arrive one by one share the budget of their turn", () => {
     const clock = new WorkClock();
-    let ends = 0;
-    const queue = new RunQueue(clock, () => {
-      ends += 1;
-    });
+    const queue = new RunQueue(clock, () => {});
     const workers = Array.from({ length: 60 }, () => new Worker(clock, 1, () => 200));
     for (const worker of workers) {
       queue.add(worker);
-      queue.runAtOnce();
+      queue.run();
     }
-    expect(clock.ms).toBeGreaterThanOrEqual(200);
-    expect(clock.ms).toBeLessThan(1_000);
-    for (let done = 0; done < ends; done += 1) {
-      const beganAtMs = clock.ms;
+    for (let turn = 1; turn <= 60; turn += 1) {
       queue.endTurn();
-      expect(clock.ms - beganAtMs).toBeLessThan(1_000);
+      queue.renew();
+      expect(workers.filter(({ handled }) => handled === 1).length).toBe(turn);
     }
-    expect(workers.filter(({ handled }) => handled === 1).length).toBe(60);
-    const late = new Worker(clock, 1, () => 200);
-    queue.add(late);
-    queue.runAtOnce();
-    expect(late.handled).toBe(1);
+  });
+
+  test.each([
+    [0.1, 500],
+    [50, 150],
+  ])("a mailbox that fills up with messages of %d ms extends the turn to %d ms", (ms, turnMs) => {
+    const clock = new WorkClock();
+    const queue = new RunQueue(clock, () => {});
+    queue.add(new Worker(clock, 10_000, () => ms));
+    queue.hurry();
+    queue.run();
+    expect(clock.ms).toBeCloseTo(turnMs, 0);
+  });
+
+  test("the work of async callbacks behind their first await counts", async () => {
+    const clock = new WorkClock();
+    const queue = new RunQueue(clock, () => {});
+    for (let count = 0; count < 100; count += 1)
+      queue.addOnce(() => {
+        void Promise.resolve().then(() => (clock.ms += 10));
+        queue.startedAsync();
+      });
+    queue.run();
+    await new Promise((resolve) => setImmediate(resolve));
+    expect(clock.ms).toBe(80);
+  });
+
+  test("tasks and messages get half of the time each", () => {
+    const clock = new WorkClock();
+    const queue = new RunQueue(clock, () => {});
+    const worker = new Worker(clock, 1_000, () => 5);
+    queue.add(worker);
+    for (let count = 0; count < 100; count += 1) queue.runTask(() => (clock.ms += 50));
+    while (clock.ms < 4_000) {
+      queue.endTurn();
+      queue.renew();
+    }
+    expect((worker.handled * 5) / clock.ms).toBeCloseTo(0.5, 1);
+  });
+
+  test("tasks wait for the next turn when the budget is spent, and keep their order", () => {
+    const clock = new WorkClock();
+    const queue = new RunQueue(clock, () => {});
+    const ran: number[] = [];
+    const add = (task: number) =>
+      queue.runTask(() => {
+        clock.ms += 15;
+        ran.push(task);
+      });
+    for (const task of [0, 1, 2, 3, 4]) add(task);
+    expect(ran).toEqual([0, 1]);
+    queue.renew();
+    add(5);
+    queue.endTurn();
+    expect(ran).toEqual([0, 1, 2, 3]);
   });
 });

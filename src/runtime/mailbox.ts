@@ -1,0 +1,122 @@
+import { BoundedQueue } from "../kernel/bounded-queue.ts";
+import type { ByteBudget } from "../kernel/byte-budget.ts";
+import { Delivery } from "./delivery.ts";
+
+/** Takes the place of a call that has expired in the middle of the queue. */
+export const EXPIRED = new Delivery({ content: undefined, bytes: 0 }, undefined);
+
+/** How often expired calls are removed from a queue that does not move. */
+export const SWEEP_MS = 500;
+
+/** The memory of one place in a queue. */
+const SLOT_BYTES = 8;
+
+/** Messages that were dropped in front of the message with this number. There are no more gaps than queued messages. */
+interface Gap {
+  readonly before: number;
+  missed: number;
+}
+
+/** The queued messages of one process, and the memory of these and of those that it is handling. */
+export class Mailbox {
+  readonly #queue: BoundedQueue<Delivery>;
+  readonly #inbound: ByteBudget;
+  #gaps: Gap[] | undefined;
+  #accepted = 0;
+  /** How many messages have left the queue. */
+  taken = 0;
+  /** How many of the queued messages are calls. */
+  calls = 0;
+  queuedBytes = 0;
+  #heldBytes = 0;
+
+  constructor(capacity: number, inbound: ByteBudget) {
+    this.#queue = new BoundedQueue({ name: "mailbox", items: capacity });
+    this.#inbound = inbound;
+  }
+
+  get length(): number {
+    return this.#queue.length;
+  }
+
+  get first(): Delivery | undefined {
+    return this.#queue.first;
+  }
+
+  /** The limit that leaves no room for this message, if there is one. */
+  limitReached(
+    { bytes }: Delivery,
+    mailboxBytes: number,
+  ): "mailbox" | "mailboxBytes" | "inboundBytes" | undefined {
+    if (this.#queue.length === this.#queue.capacity) return "mailbox";
+    if (this.queuedBytes + bytes > mailboxBytes && this.queuedBytes > 0) return "mailboxBytes";
+    // A process gets at most twice what is still free. So slow processes, however many, leave room for those that keep up.
+    const freeBytes = this.#inbound.allowed - this.#inbound.used;
+    const fits = this.#heldBytes === 0 ? freeBytes > 0 : this.#heldBytes + bytes <= 2 * freeBytes;
+    return fits ? undefined : "inboundBytes";
+  }
+
+  /** After `limitReached`. */
+  push(delivery: Delivery): void {
+    const { bytes } = delivery;
+    this.#queue.push(delivery);
+    this.#accepted += 1;
+    if (delivery.reply !== undefined) this.calls += 1;
+    this.queuedBytes += bytes;
+    this.#heldBytes += bytes;
+    this.#inbound.take(delivery.holders === 0 ? bytes + SLOT_BYTES : SLOT_BYTES);
+    delivery.holders += 1;
+  }
+
+  /** The memory of the message stays counted until `release`. */
+  shift(): Delivery | undefined {
+    const delivery = this.#queue.shift();
+    if (delivery === undefined) return undefined;
+    this.taken += 1;
+    if (delivery !== EXPIRED) this.#dequeued(delivery);
+    return delivery;
+  }
+
+  release(delivery: Delivery): void {
+    const { bytes } = delivery;
+    this.#heldBytes -= bytes;
+    delivery.holders -= 1;
+    this.#inbound.release(delivery.holders === 0 ? bytes + SLOT_BYTES : SLOT_BYTES);
+  }
+
+  /** Removes and releases the calls for which `isExpired` is true. */
+  removeCalls(isExpired: (delivery: Delivery) => boolean): void {
+    this.#queue.replace((delivery) => {
+      if (delivery.reply === undefined || !isExpired(delivery)) return delivery;
+      this.#dequeued(delivery);
+      this.release(delivery);
+      return EXPIRED;
+    });
+    while (this.#queue.first === EXPIRED) this.shift();
+  }
+
+  noteDropped(): void {
+    this.#gaps ??= [];
+    const last = this.#gaps.at(-1);
+    if (last?.before === this.#accepted) last.missed += 1;
+    else this.#gaps.push({ before: this.#accepted, missed: 1 });
+  }
+
+  /** How many messages were dropped in front of the one that was taken last, and not yet reported. */
+  takeMissed(): number {
+    const gaps = this.#gaps;
+    if (gaps === undefined) return 0;
+    let missed = 0;
+    while ((gaps[0]?.before ?? this.taken) < this.taken) missed += gaps.shift()?.missed ?? 0;
+    return missed;
+  }
+
+  [Symbol.iterator](): IterableIterator<Delivery> {
+    return this.#queue[Symbol.iterator]();
+  }
+
+  #dequeued(delivery: Delivery): void {
+    if (delivery.reply !== undefined) this.calls -= 1;
+    this.queuedBytes -= delivery.bytes;
+  }
+}

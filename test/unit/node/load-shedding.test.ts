@@ -1,0 +1,139 @@
+import { describe, expect, test } from "vitest";
+import { type ClusterNode, defineObject, LimitExceededError } from "../../../src/index.ts";
+import { pause } from "../../../src/kernel/clock.ts";
+import { BusyClock } from "../../support/busy-clock.ts";
+import { Shells } from "../../support/shells.ts";
+
+type Job = (number: number) => unknown;
+type Call = (number: number, timeoutMs: number) => Promise<unknown>;
+type Callee = (server: ClusterNode, client: ClusterNode, job: Job) => Call;
+
+const processes =
+  (count: number, concurrency = 1): Callee =>
+  (server, client, job) => {
+    const pids = Array.from({ length: count }, () => server.spawn(job, { concurrency }).pid);
+    return (number, timeoutMs) => client.call(pids[number % count] as never, number, { timeoutMs });
+  };
+
+const objects =
+  (count: number, method: "call" | "read" = "call"): Callee =>
+  (server, client, job) => {
+    const type = defineObject("worker", {
+      state: () => 0,
+      calls: { call: (_self, number: number) => job(number) },
+      reads: { read: (_state, number: number) => job(number) },
+    });
+    server.host(type);
+    return (number, timeoutMs) => client.object(type, `${number % count}`, { timeoutMs })[method](number);
+  };
+
+async function setUp(callee: Callee, costMs: (number: number) => number, usesCpu = false) {
+  const shells = new Shells("late calls");
+  const cpu = new BusyClock(shells.clock);
+  const server = await shells.start("server", {}, cpu);
+  const client = await shells.start("client");
+  const begun: number[] = [];
+  const call = callee(server, client, (number) => {
+    begun.push(number);
+    return usesCpu ? cpu.work(costMs(number)) : pause(shells.clock, costMs(number));
+  });
+  await shells.run(500);
+  const ended: { number: number; atMs: number; tookMs: number; error: unknown }[] = [];
+  const nowMs = () => shells.clock.now().monotonicMs;
+  const startMs = nowMs();
+  let sent = 0;
+  const send = (count: number, timeoutMs: number): Promise<unknown> =>
+    Promise.all(
+      Array.from({ length: count }, async () => {
+        const [number, sentMs] = [sent++, nowMs()];
+        const error = await call(number, timeoutMs).then(
+          () => undefined,
+          (thrown: unknown) => thrown,
+        );
+        ended.push({ number, atMs: nowMs() - startMs, tookMs: nowMs() - sentMs, error });
+      }),
+    );
+  return { begun, ended, send, server, shells };
+}
+
+const isRefusal = (error: unknown) => error instanceof LimitExceededError && error.limit === "timeoutMs";
+
+describe.each([3, 10])("at %i times its capacity", (load) => {
+  test.each([
+    ["a process", processes(1), 20, 50, false],
+    ["a process with concurrency", processes(1, 5), 100, 50, false],
+    ["a process that uses the CPU", processes(1), 20, 50, true],
+    ["a node with many processes that use the CPU", processes(400), 20, 50, true],
+    ["an object", objects(1), 20, 50, false],
+    ["an object that uses the CPU", objects(1), 20, 50, true],
+    ["a node with many objects that use the CPU", objects(400), 20, 50, true],
+    ["an object with reads that use the CPU", objects(1, "read"), 20, 50, true],
+  ])("%s keeps answering, and refuses the rest early", async (name, callee, costMs, perSecond, usesCpu) => {
+    const { begun, ended, send, server, shells } = await setUp(callee, () => costMs, usesCpu);
+    for (let tick = 0; tick < 125; tick += 1) {
+      void send((load * perSecond) / 25, 1_000);
+      await shells.run(40);
+    }
+    await shells.run(2_000);
+    const steady = ended.filter(({ atMs }) => atMs >= 3_000 && atMs < 5_000);
+    const failed = steady.filter(({ error }) => error !== undefined);
+    expect(steady.length - failed.length).toBeGreaterThanOrEqual(0.9 * 2 * perSecond);
+    expect(failed.filter(({ error }) => !isRefusal(error))).toEqual([]);
+    expect(failed.filter(({ tookMs }) => tookMs < 100).length).toBeGreaterThan(0.7 * failed.length);
+    const refused = ended.filter(({ error }) => isRefusal(error));
+    expect(refused.filter(({ number }) => begun.includes(number))).toEqual([]);
+    expect(refused[0]?.error).toMatchObject({ outcome: "none", allowed: 1_000 });
+    expect(String(refused[0]?.error)).toMatch(/has not begun.*too busy.*timeoutMs is 1000/);
+    if (!name.includes("many")) expect(begun).toEqual(begun.toSorted((one, other) => one - other));
+    expect(server.stats()).toMatchObject({ inboundBytes: 0 });
+    expect(server.stats().messages.shedCalls).toBeGreaterThanOrEqual(refused.length);
+  });
+});
+
+describe.each([
+  ["a process", processes(1)],
+  ["an object", objects(1)],
+])("%s", (_name, callee) => {
+  test("refuses the rest of a burst before it times out", async () => {
+    const { ended, send, shells } = await setUp(callee, () => 40);
+    await shells.until(send(300, 5_000));
+    expect(ended.filter(({ error }) => error === undefined).length).toBeGreaterThan(115);
+    expect(ended.filter(({ error }) => error !== undefined && !isRefusal(error))).toEqual([]);
+  });
+
+  test.each([
+    ["one slow call in front of fast ones", (number: number) => (number === 0 ? 4_000 : 1)],
+    ["some slow calls in front of fast ones", (number: number) => (number < 20 ? 100 : 1)],
+    ["calls that use 90 % of their timeout", () => 9],
+  ])("refuses nothing with %s", async (_what, costMs) => {
+    const { ended, send, shells } = await setUp(callee, costMs);
+    const caller = async () => {
+      for (let round = 0; round < 2; round += 1) await send(1, 5_000);
+    };
+    await shells.until(Promise.all(Array.from({ length: 500 }, caller)));
+    expect(ended.map(({ error }) => error)).toEqual(Array(1_000).fill(undefined));
+  });
+
+  test("answers a call with a long timeout while it refuses short ones", async () => {
+    const { ended, send, shells } = await setUp(callee, () => 40);
+    for (let tick = 0; tick < 75; tick += 1) {
+      void send(5, 1_000);
+      await shells.run(40);
+    }
+    await shells.until(send(1, 3_000));
+    expect(ended.some(({ error }) => isRefusal(error))).toBe(true);
+    expect(ended.at(-1)).toMatchObject({ number: 375, error: undefined });
+  });
+
+  test("releases expired calls behind a handler that hangs", async () => {
+    const { send, server, shells } = await setUp(callee, () => 60_000);
+    void send(1, 100_000);
+    await shells.run(100);
+    const { inboundBytes } = server.stats();
+    void send(100, 1_000);
+    await shells.run(500);
+    expect(server.stats().inboundBytes).toBeGreaterThan(50 * inboundBytes);
+    await shells.run(1_500);
+    expect(server.stats()).toMatchObject({ inboundBytes, mailboxes: 0 });
+  });
+});

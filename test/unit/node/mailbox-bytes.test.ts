@@ -1,0 +1,97 @@
+import { expect, test } from "vitest";
+import { createPubSub, defineObject, type Limits } from "../../../src/index.ts";
+import { deferred } from "../../../src/runtime/waits.ts";
+import { Shells } from "../../support/shells.ts";
+import { failureOf } from "../objects/stage.ts";
+
+const KB_10 = "x".repeat(10_000);
+const never = (): Promise<never> => new Promise(() => undefined);
+
+async function setUp(limits: Partial<Limits>) {
+  const shells = new Shells("mailbox bytes");
+  return { shells, a: await shells.start("a", { limits }), b: await shells.start("b", { limits }) };
+}
+
+test("a mailbox drops messages beyond mailboxBytes, and reports them as missed", async () => {
+  const { a, b, shells } = await setUp({ mailboxBytes: 55_000 });
+  const [open, missed] = [deferred<void>(), [] as number[]];
+  const { pid } = a.spawn((_message, context) => {
+    missed.push(context.missed);
+    return open.promise;
+  });
+  b.send(pid, "first");
+  await shells.run(100);
+  for (let sent = 0; sent < 20; sent += 1) b.send(pid, KB_10);
+  const refusal = await shells.until(failureOf(b.call(pid, KB_10)));
+  expect(refusal).toMatchObject({ limit: "mailboxBytes", allowed: 55_000, outcome: "none" });
+  expect(a.stats()).toMatchObject({ mailboxes: 5, messages: { mailboxFull: 16 } });
+  open.resolve();
+  await shells.until(b.call(pid, "last"));
+  expect([missed, a.stats().inboundBytes]).toEqual([[0, 0, 0, 0, 0, 0, 16], 0]);
+});
+
+test("a message counts with its decoded size", async () => {
+  const { a } = await setUp({});
+  a.send(
+    a.spawn(never),
+    Array.from({ length: 10_000 }, () => ({})),
+  );
+  expect(a.stats().inboundBytes).toBeGreaterThan(600_000);
+});
+
+test("slow processes stay within inboundBytes, and leave room for one that keeps up", async () => {
+  const { a, b, shells } = await setUp({ inboundBytes: 1_000_000 });
+  const slow = Array.from({ length: 10 }, (_, index) =>
+    a.spawn(never, { concurrency: 1 + 1_000 * (index % 2) }),
+  );
+  for (let sent = 0; sent < 500; sent += 1) b.send(slow[sent % 10]?.pid as never, KB_10);
+  const refusal = await shells.until(failureOf(b.call(slow[0]?.pid as never, KB_10)));
+  expect(refusal).toMatchObject({ limit: "inboundBytes", allowed: 1_000_000 });
+  expect(a.stats().inboundBytes).toBeLessThan(1_000_000);
+  expect(await shells.until(b.call(a.spawn(() => "fine").pid, KB_10))).toBe("fine");
+  for (const process of slow) process.exit();
+  expect(a.stats().inboundBytes).toBe(0);
+});
+
+test.each([
+  ["text", KB_10],
+  ["bytes", new Uint8Array(10_000)],
+  ["a Map", new Map([[1, KB_10]])],
+])("%s that many subscribers get counts once", async (_what, message) => {
+  const { a, b, shells } = await setUp({ inboundBytes: 100_000 });
+  const received: unknown[] = [];
+  for (let count = 0; count < 200; count += 1)
+    createPubSub(a).subscribe("t", (each) => void received.push(each));
+  await shells.until(a.settled());
+  createPubSub(b).broadcast("t", message);
+  await shells.run(100);
+  expect([received.length, received[199], a.stats().inboundBytes]).toEqual([200, message, 0]);
+});
+
+const Stuck = defineObject("stuck", { state: () => 0, calls: { wait: (_self, _text: string) => never() } });
+
+test("the queue of an object refuses calls beyond mailboxBytes", async () => {
+  const { a, b, shells } = await setUp({ mailboxBytes: 55_000 });
+  a.host(Stuck);
+  const calls = [];
+  for (let sent = 0; sent < 7; sent += 1) {
+    calls.push(failureOf(b.object(Stuck, "x").wait(KB_10)));
+    await shells.run(100);
+  }
+  const failures = await shells.until(Promise.all(calls));
+  expect(failures[5]).toMatchObject({ code: "TIMEOUT" });
+  expect(failures[6]).toMatchObject({ limit: "mailboxBytes", allowed: 55_000, outcome: "none" });
+});
+
+test.each(["a process", "an object without a host"])(
+  "calls to %s are refused beyond pendingBytes",
+  async (to) => {
+    const { a, b, shells } = await setUp({ pendingBytes: 60_000 });
+    const { pid } = a.spawn(never);
+    const call = () => (to === "a process" ? b.call(pid, KB_10) : b.object(Stuck, "x").wait(KB_10));
+    const failures = await shells.until(Promise.all(Array.from({ length: 6 }, () => failureOf(call()))));
+    expect(failures[4]).toMatchObject({ code: "TIMEOUT" });
+    expect(failures[5]).toMatchObject({ limit: "pendingBytes", allowed: 60_000 });
+    expect(b.stats().pendingBytes).toBe(0);
+  },
+);

@@ -1,0 +1,83 @@
+import { expect, test } from "vitest";
+import { type ClusterNode, defineObject } from "../../../src/index.ts";
+import { pause } from "../../../src/kernel/clock.ts";
+import { SeededRandom } from "../../../src/kernel/random.ts";
+import { SimulatedObjects } from "../../../src/testing/memory-objects.ts";
+import { BusyClock } from "../../support/busy-clock.ts";
+import { Shells } from "../../support/shells.ts";
+
+const COUNT = 100;
+const all = (action: (index: number) => unknown) =>
+  Promise.all(Array.from({ length: COUNT }, (_, index) => action(index)));
+
+interface Stage {
+  readonly node: ClusterNode;
+  readonly shells: Shells;
+  /** Uses the CPU for 10 ms. */
+  readonly work: () => void;
+}
+
+/** Hosts a type with these parts, and gives the object of a key. */
+function hosted({ node, shells }: Stage, parts: object) {
+  const type = defineObject("t", { state: () => ({ n: 0 }), calls: { touch: () => 1 }, ...parts });
+  node.host(type, { store: new SimulatedObjects(shells.clock, new SeededRandom("budget")) });
+  return (key: unknown) =>
+    node.object(type, `${key}`) as unknown as Record<"touch" | "first", () => Promise<unknown>>;
+}
+
+const CASES: Record<string, (stage: Stage) => unknown> = {
+  "calls queued at one object": (stage) => {
+    const of = hosted(stage, { calls: { first: () => pause(stage.shells.clock, 500), touch: stage.work } });
+    void of("x").first();
+    return all(() => of("x").touch());
+  },
+  "reads that waited for a start": (stage) => {
+    const of = hosted(stage, { calls: {}, reads: { touch: stage.work } });
+    return all(() => of("x").touch());
+  },
+  "alarms that are due together": (stage) => {
+    const touch = (self: { alarm(afterMs: number): void }) => self.alarm(2_000);
+    const of = hosted(stage, { calls: { touch }, onAlarm: stage.work });
+    return all((key) => of(key).touch());
+  },
+  "effects of one save": (stage) => {
+    const touch = (self: { state: { n: number }; after(effect: () => void): void }) => {
+      self.state.n += 1;
+      self.after(stage.work);
+    };
+    const of = hosted(stage, { calls: { touch } });
+    return all(() => of("x").touch());
+  },
+  "first states": (stage) => {
+    const of = hosted(stage, { state: () => [stage.work()] });
+    return all((key) => of(key).touch());
+  },
+  onStart: (stage) => {
+    const of = hosted(stage, { onStart: stage.work });
+    return all((key) => of(key).touch());
+  },
+  onStop: async (stage) => {
+    const of = hosted(stage, { onStop: stage.work, together: () => "one shard" });
+    await all((key) => of(key).touch());
+    await stage.node.drain();
+  },
+  onNotice: async ({ node, work }) => {
+    await all(() => node.spawn(undefined, { onNotice: work }));
+    await node.drain();
+  },
+};
+
+test.each(Object.entries(CASES))("the event loop turns between %s", async (_what, run) => {
+  const shells = new Shells("time budget");
+  const cpu = new BusyClock(shells.clock);
+  const node = await shells.start("a", {}, cpu);
+  let worked = 0;
+  const work = () => {
+    worked += 1;
+    cpu.work(10);
+  };
+  await shells.until(Promise.resolve(run({ node, shells, work })));
+  await shells.run(4_000);
+  expect(worked).toBeGreaterThanOrEqual(COUNT);
+  expect(cpu.longestTurnMs).toBeLessThan(250);
+});

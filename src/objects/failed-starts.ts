@@ -8,11 +8,13 @@ import { keyOfText } from "./shards.ts";
 const REST_MS = { first: 100, last: 30_000 } as const;
 /** Of how many of these is known how often they have failed. */
 const KEPT = 10_000;
+/** For how many the error itself is kept. It may refer to a whole state, so of the others only the start of its message is. */
+const CAUSES = 100;
 /** How long they are told of, after the time in which they refuse calls. */
 const TOLD_MS = 300_000;
 
 interface Failure {
-  readonly cause: unknown;
+  readonly reason: string;
   readonly untilMs: number;
   readonly times: number;
   /** How many of these times it has rested. */
@@ -23,6 +25,7 @@ interface Failure {
 export class FailedStarts {
   readonly #clock: Clock;
   readonly #failures = new Map<string, Failure>();
+  readonly #causes = new Map<string, unknown>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -31,7 +34,8 @@ export class FailedStarts {
   /** Why it is not to be started now. Undefined: it may be. */
   resting(text: string): { readonly cause: unknown } | undefined {
     const failure = this.#failures.get(text);
-    return failure !== undefined && failure.untilMs > this.#nowMs ? failure : undefined;
+    if (failure === undefined || failure.untilMs <= this.#nowMs) return undefined;
+    return { cause: this.#causes.has(text) ? this.#causes.get(text) : new Error(failure.reason) };
   }
 
   /** @param rests false: it is the store that fails, and the object can start as soon as that answers */
@@ -40,16 +44,20 @@ export class FailedStarts {
     const untilMs = this.#nowMs + (rests ? doubled(REST_MS, former.rests) : 0);
     this.#failures.delete(text);
     this.#failures.set(text, {
-      cause,
+      // A copy, because a slice keeps the whole message alive.
+      reason: Buffer.from(reasonOf(cause)).toString(),
       untilMs,
       times: former.times + 1,
       rests: former.rests + (rests ? 1 : 0),
     });
     forgetOldest(this.#failures, KEPT);
+    this.#causes.delete(text);
+    this.#causes.set(text, cause);
+    forgetOldest(this.#causes, CAUSES);
   }
 
   succeeded(text: string): void {
-    this.#failures.delete(text);
+    if (this.#failures.delete(text)) this.#causes.delete(text);
   }
 
   /** Those that have failed not long ago. */
@@ -59,7 +67,7 @@ export class FailedStarts {
       .filter(([, { untilMs }]) => untilMs > afterMs)
       .sort(([, one], [, other]) => other.times - one.times)
       .slice(0, MOST_FAILING)
-      .map(([text, { cause, times }]) => ({ key: keyOfText(text), times, reason: reasonOf(cause) }));
+      .map(([text, { reason, times }]) => ({ key: keyOfText(text), times, reason }));
   }
 
   get #nowMs(): number {

@@ -190,19 +190,26 @@ export class ObjectState {
 
   #save(alarmMs: number | undefined, answer: RememberedCall | undefined, changed?: Value): void {
     const { cluster, definition } = this.#host;
-    const { answers, bytes, state } = packState(
-      (changed ?? this.#committed).bytes,
-      withAnswer(this.#answers, answer, cluster.answerBytes),
-    );
-    // Saving the state as it is cannot fail.
-    if (changed !== undefined || answer !== undefined) this.#account.checkGrowth(bytes.length - this.#bytes);
-    this.#extraBytes = 0;
-    if (changed === undefined) this.#committed.bytes = state;
-    else this.#committed = new Snapshot(state);
-    this.#answers = answers;
+    const answers = withAnswer(this.#answers, answer, cluster.answerBytes);
+    const isSame = changed === undefined && answers === this.#answers && this.#extraBytes === 0;
+    // If only the alarm has changed, the bytes are saved again without a copy.
+    const state = (isSame ? this.#saver.latest?.state : undefined) ?? this.#pack(changed, answers);
     this.#isUnsaved = false;
-    this.#saver.change({ version: definition.version ?? 1, alarmMs, state: bytes });
+    this.#saver.change({ version: definition.version ?? 1, alarmMs, state });
     this.#count();
+  }
+
+  /** Makes the bytes of the next record, and points the state and the answers at them. @throws LimitExceededError */
+  #pack(changed: Value | undefined, answers: Uint8Array | undefined): Uint8Array {
+    const packed = packState((changed ?? this.#committed).bytes, answers);
+    // Saving the state as it is cannot fail.
+    if (changed !== undefined || answers !== this.#answers)
+      this.#account.checkGrowth(packed.bytes.length - this.#bytes);
+    if (changed === undefined) this.#committed.bytes = packed.state;
+    else this.#committed = new Snapshot(packed.state);
+    this.#answers = packed.answers;
+    this.#extraBytes = 0;
+    return packed.bytes;
   }
 
   get #bytes(): number {

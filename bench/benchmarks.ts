@@ -6,7 +6,7 @@ import { idleCluster } from "./benchmarks/idle.ts";
 import { join } from "./benchmarks/join.ts";
 import { joins } from "./benchmarks/joins.ts";
 import { callLatency, registerLatencies } from "./benchmarks/latencies.ts";
-import { memberMemory, nameMemory } from "./benchmarks/memory.ts";
+import { memberMemory, nameMemory, objectMemories } from "./benchmarks/memory.ts";
 import { objectMoves } from "./benchmarks/moves.ts";
 import { overloads } from "./benchmarks/overload.ts";
 import { memberLists, whereis } from "./benchmarks/reads.ts";
@@ -32,6 +32,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   ...memberLists,
   nameMemory,
   memberMemory,
+  ...objectMemories,
   join,
   death,
   idleCluster,

@@ -1,4 +1,5 @@
-import type { ClusterNode, Process } from "../../src/index.ts";
+import { setImmediate } from "node:timers/promises";
+import { type ClusterNode, defineObject, type ObjectStore, type Process } from "../../src/index.ts";
 import { until } from "../arrivals.ts";
 import type { Benchmark, Contestant, Part, Place, Round } from "../contest.ts";
 import { fillNames } from "../filling.ts";
@@ -134,3 +135,90 @@ export const memberMemory: Benchmark = {
     (node) => node.groups.list().reduce((sum, group) => sum + node.groups.count(group), 0),
   ),
 };
+
+/** The encoded size of one row of a state. */
+const ROW_BYTES = 100;
+const CALLS_AT_ONCE = 200;
+
+/** Keeps nothing, so that only the host's memory is measured. */
+const forgetfulStore: ObjectStore = {
+  claim: async () => ({ turn: 1n }),
+  save: async () => "saved",
+  due: async () => [],
+};
+
+const rowsOf = (key: unknown, bytes: number): unknown[] =>
+  Array.from({ length: bytes / ROW_BYTES }, (_, id) => ({
+    id,
+    text: `${key} ${id}`.padEnd(82),
+    done: false,
+  }));
+
+const Cart = defineObject("cart", {
+  idleMs: 3_600_000,
+  state: () => ({ rows: [] as unknown[] }),
+  calls: {
+    fill(self, bytes: number) {
+      self.state.rows = rowsOf(self.key, bytes);
+    },
+    stop: (self) => self.end(),
+  },
+  reads: { count: (state) => state.rows.length },
+});
+
+function idleObjects(bytes: number): Contestant {
+  return {
+    name: "rollcall",
+    does: `the growth of heap and buffers by objects with ${bytes} bytes of state, each changed, saved and read once`,
+    async open({ index, node }: Place): Promise<Part> {
+      if (index !== 0) return { async prepare() {}, async send() {}, async arrived() {}, async clear() {} };
+      node.host(Cart, { store: forgetfulStore });
+      const cart = (item: number) => node.object(Cart, `cart-${item}`, { timeoutMs: 30_000 });
+      const forAll = async (items: number, use: (item: number) => Promise<unknown>): Promise<void> => {
+        for (let first = 0; first < items; first += CALLS_AT_ONCE)
+          await Promise.all(Array.from({ length: CALLS_AT_ONCE }, (_, item) => use(first + item)));
+        // Weakly held objects cannot be collected in the turn that used them.
+        await setImmediate();
+      };
+      const use = async (item: number): Promise<void> => {
+        await cart(item).fill(bytes);
+        await cart(item).count();
+      };
+      return growth(
+        ({ items }) => forAll(items, use),
+        async () => {
+          await forAll(node.stats().objects.active, (item) => cart(item).stop());
+          await until(() => node.stats().objects.active === 0, 20);
+        },
+      );
+    },
+  };
+}
+
+function decodedStates(bytes: number): Contestant {
+  return {
+    name: "Map",
+    does: "a Map of as many strings to the same states, as JSON.parse() gives them",
+    async open() {
+      const states = new Map<string, unknown>();
+      return growth(
+        async ({ items }) => {
+          for (let item = 0; item < items; item += 1)
+            states.set(`cart-${item}`, JSON.parse(JSON.stringify({ rows: rowsOf(`cart-${item}`, bytes) })));
+        },
+        async () => states.clear(),
+      );
+    },
+  };
+}
+
+export const objectMemories: readonly Benchmark[] = [1, 10].map((kb) => ({
+  ...common,
+  name: `object-memory-${kb}k`,
+  what: `the memory that an idle object with ${kb} KB of state takes`,
+  items: { full: 5_000, quick: 1_000 },
+  rounds: 3,
+  wanted: { figure: 2 * kb * 1_000 + 2_048 },
+  ours: idleObjects(kb * 1_000),
+  references: [decodedStates(kb * 1_000)],
+}));

@@ -2,7 +2,7 @@ import type { Evictable, ObjectMemory } from "./memory.ts";
 import { textOfKey } from "./shards.ts";
 import type { Key } from "./store.ts";
 
-/** The memory of an idle object besides its key and state, as the benchmark `object-memory` measures it. */
+/** The memory of an idle object besides its key and state, as the benchmark `object-memory-1k` measures it. */
 export const OBJECT_BYTES = 1_536;
 
 export interface AccountOwner {

@@ -104,6 +104,7 @@ test("metrics count objects", async () => {
   expect(metrics).toContain("\nrollcall_object_types 1\n");
   expect(metrics).toMatch(/\nrollcall_object_shards [1-9]/);
   expect(metrics).toMatch(/\nrollcall_objects [1-9]/);
+  expect(metrics).toMatch(/\nrollcall_object_bytes [1-9]/);
   expect(metrics).toMatch(/\nrollcall_object_starts_total [1-9]/);
   expect(metrics).toContain('\nrollcall_object_saves_total{outcome="failed"} 0\n');
 });

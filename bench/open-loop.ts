@@ -1,8 +1,10 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { processorMs } from "./event-loop.ts";
 
 const TICK_MS = 2;
-/** The most time that one tick may spend on starting operations. */
+/** The most processor time that one tick may spend on starting operations. It is checked once per batch. */
 const BUSY_MS = 25;
+const BATCH = 16;
 /** Operations that are later than this are skipped, and not made up for in one burst. */
 const BACKLOG_MS = 2_000;
 
@@ -18,7 +20,9 @@ export async function runOpenLoop(perSecond: number, durationMs: number, start: 
   let [next, started] = [0, 0];
   for (let nowMs = beganMs; nowMs < beganMs + durationMs; nowMs = performance.now()) {
     next = Math.max(next, dueAt(nowMs - BACKLOG_MS));
-    for (const due = dueAt(nowMs); next <= due && performance.now() < nowMs + BUSY_MS; next += 1) {
+    const busyUntilMs = processorMs() + BUSY_MS;
+    for (const due = dueAt(nowMs); next <= due; next += 1) {
+      if (started % BATCH === 0 && processorMs() > busyUntilMs) break;
       start();
       started += 1;
     }

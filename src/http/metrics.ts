@@ -156,6 +156,16 @@ function addTraffic({ node }: ServiceParts, gauge: Add, counter: Add): void {
   gauge("outbound_bytes", "Bytes that the bus has not confirmed", () => node.stats().outbound.queuedBytes);
   gauge("processes", "Processes of this node", () => node.stats().processes);
   gauge("mailbox_messages", "Messages waiting in mailboxes of this node", () => node.stats().mailboxes);
+  gauge(
+    "inbound_bytes",
+    "Memory of messages that wait or are being handled",
+    () => node.stats().inboundBytes,
+  );
+  gauge(
+    "pending_bytes",
+    "Memory of calls and requests that wait for an answer",
+    () => node.stats().pendingBytes,
+  );
   counter("bus_reconnects", "Reconnects of the bus", () => node.stats().reconnects);
   counter("resyncs", "Watches whose reader was too slow", () => node.stats().resyncs);
   counter("bugs", "Bugs of the library. Please report them", () => node.stats().bugs);

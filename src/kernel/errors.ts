@@ -7,7 +7,7 @@ import { quote } from "./quote.ts";
  */
 export abstract class RollcallError extends Error {
   abstract readonly code: string;
-  /** Of a failed call to an object: what became of the state. */
+  /** Of a failed call to an object: what became of the state. `none` also marks a call that a process refused before it began. */
   declare readonly outcome?: Outcome;
 
   constructor(message: string, options?: ErrorOptions) {
@@ -273,7 +273,12 @@ export class TimeoutError extends RollcallError {
   }
 }
 
-/** A named limit was reached. `limit` is the option under `limits` that sets it. The message is `what`, with the limit behind it. */
+/**
+ * A named limit was reached. `limit` is the option under `limits` that sets it, or `timeoutMs` for a call that was refused
+ * because it could not have been answered in time.
+ *
+ * The message is `what`, with the limit behind it.
+ */
 export class LimitExceededError extends RollcallError {
   readonly code = "LIMIT_EXCEEDED";
 

@@ -294,12 +294,14 @@ export class LocalProcess implements Process, Runnable {
       mayBegin = shedder?.mayBegin(reply, nowMs, parallel) !== false && this.#host.runQueue.mayBegin(reply);
       if (!mayBegin) this.#shed(reply);
     }
-    if (mayBegin) {
-      shedder?.started(nowMs, this.#begun, parallel);
-      this.#begun = 0;
-    }
-    if (mailbox.calls === 0) shedder?.emptied(nowMs);
+    if (mayBegin || mailbox.calls === 0) this.#measure(mailbox, nowMs);
     return mayBegin;
+  }
+
+  #measure(mailbox: Mailbox, nowMs: number): void {
+    this.#shedder?.started(nowMs, this.#begun, Math.max(1, this.#handling));
+    this.#begun = 0;
+    if (mailbox.calls === 0) this.#shedder?.emptied(nowMs);
   }
 
   #shed(reply: ReplyTo): void {
@@ -328,6 +330,8 @@ export class LocalProcess implements Process, Runnable {
       const mailbox = this.#mailbox;
       if (mailbox === undefined || mailbox.calls === 0) return;
       this.#removeExpired(mailbox);
+      // Behind many plain messages, no call ever reaches the front.
+      if (this.#begun > 0 || mailbox.calls === 0) this.#measure(mailbox, this.#host.nowMs());
       this.#sweepLater();
     });
   }

@@ -137,3 +137,17 @@ describe.each([
     expect(server.stats()).toMatchObject({ inboundBytes, mailboxes: 0 });
   });
 });
+
+test("calls behind a long queue of plain messages are refused at once", async () => {
+  const flooded: Callee = (server, client, job) => {
+    const { pid } = server.spawn(job);
+    for (let sent = 0; sent < 1_000; sent += 1) server.send(pid, -1);
+    return (number, timeoutMs) => client.call(pid, number, { timeoutMs });
+  };
+  const { ended, send, shells } = await setUp(flooded, () => 40);
+  for (let tick = 0; tick < 30; tick += 1) {
+    void send(1, 1_000);
+    await shells.run(100);
+  }
+  expect(ended.at(-1)).toMatchObject({ number: 29, error: { limit: "timeoutMs" } });
+});

@@ -139,15 +139,14 @@ export class NamesTable extends Table<Registration> {
 
 export class GroupsTable {
   readonly #rows = new PagedMap<PagedMap<TableRow<Member>>>();
+  #members = 0;
 
   get groups(): number {
     return this.#rows.size;
   }
 
   get members(): number {
-    let members = 0;
-    for (const group of this.#rows.values()) members += group.size;
-    return members;
+    return this.#members;
   }
 
   *rows(): Iterable<Row> {
@@ -165,18 +164,22 @@ export class GroupsTable {
   apply(event: GroupEvent, feed: Feed, tell: Tell): void {
     if ("groups" in event) {
       this.#rows.clear();
+      this.#members = 0;
       for (const [group, members] of event.groups) {
         const rows = new PagedMap<TableRow<Member>>();
         for (const member of members) rows.set(member.pid, rowOf(group, member));
         this.#rows.set(group, rows);
+        this.#members += rows.size;
       }
       feed.restart();
       return;
     }
     const { group, member } = event;
     const members = this.#rows.get(group) ?? new PagedMap<TableRow<Member>>();
+    this.#members -= members.size;
     if (event.kind === "left") members.delete(member.pid);
     else members.set(member.pid, rowOf(group, member));
+    this.#members += members.size;
     if (members.size === 0) this.#rows.delete(group);
     else this.#rows.set(group, members);
     const told =

@@ -3,6 +3,7 @@ import { NoLeasesError } from "../kernel/errors.ts";
 import { EvictingBudget } from "../kernel/evicting-budget.ts";
 import type { Pid } from "../kernel/ids.ts";
 import type { Random } from "../kernel/random.ts";
+import { tableBudgetOf } from "../node/running-node.ts";
 import type { ClusterNode, Scope } from "../node/types.ts";
 import type { Verdict } from "../resolve/types.ts";
 import type { Logger } from "../runtime/logger.ts";
@@ -19,6 +20,9 @@ const SCOPED_KINDS = ["names", "strict-names", "groups"] as const;
 /** In the order in which a stream of all of them tells them: who is there, then what they have, then what happens. */
 export const WATCH_KINDS = ["nodes", "lost-nodes", ...SCOPED_KINDS, "events"] as const;
 type WatchKind = (typeof WATCH_KINDS)[number];
+
+/** What the service's copy of a name, member or group counts against the node's `limits.tableBytes`. */
+const ROW_BYTES = 320;
 
 interface WatchingOptions {
   readonly node: ClusterNode;
@@ -60,6 +64,8 @@ export class Watching {
   /** Stories told to the timeline, and streams open. */
   #told = 0;
   #streams = 0;
+  /** What the copies of the tables count now. */
+  #rowBytes = 0;
 
   constructor(options: WatchingOptions) {
     this.#options = options;
@@ -148,6 +154,7 @@ export class Watching {
   /** Ends all streams. */
   stop(): void {
     this.#abort.abort();
+    this.#countRows();
     for (const feed of this.#feeds()) feed.end();
   }
 
@@ -203,7 +210,10 @@ export class Watching {
   /** @param feeds those that end with it, and the timeline, which would not tell everything any more */
   #follow<T>(watch: WatchIterator<T>, feeds: readonly Feed[], apply: (event: T) => void): void {
     const run = async (): Promise<void> => {
-      for await (const event of watch) apply(event);
+      for await (const event of watch) {
+        apply(event);
+        this.#countRows();
+      }
     };
     // It ends with an error only when the node was closed against its will, of which the node itself tells.
     run()
@@ -214,6 +224,15 @@ export class Watching {
           for (const feed of [...feeds, this.#timeline]) feed.end();
         });
       });
+  }
+
+  #countRows(): void {
+    let rows = 0;
+    if (!this.#abort.signal.aborted)
+      for (const { groupsTable, namesTable } of this.#scopes.values())
+        rows += namesTable.size + groupsTable.members + groupsTable.groups;
+    tableBudgetOf(this.#options.node)?.take(rows * ROW_BYTES - this.#rowBytes);
+    this.#rowBytes = rows * ROW_BYTES;
   }
 
   #tell(table: string, scope: string | undefined, story: Story): void {

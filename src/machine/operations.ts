@@ -61,7 +61,8 @@ const OPERATION_BYTES = 200;
 
 /** Roughly the memory that an operation holds, in bytes. */
 export function memoryOfOperation(held: Operation): number {
-  return OPERATION_BYTES + sizeOfOperation(held) + ("meta" in held ? memoryOfMeta(held.meta) : 0);
+  const meta = held.kind === "memberPut" || held.kind === "namePut" ? memoryOfMeta(held.meta) : 0;
+  return OPERATION_BYTES + sizeOfOperation(held) + meta;
 }
 
 function sizeOfSuccessor(successor: Successor | undefined): number {

@@ -260,8 +260,8 @@ export interface Limits {
   /** Registrations of the processes of one node, in all scopes. */
   readonly namesPerNode: number;
   /**
-   * Memory of the names and group members of all nodes, in the scopes that this node has open, and of its own strict names and
-   * monitors. Over it, the node adds no more of its own. Default: 1/3 of the heap limit.
+   * Memory of the names and group members of all nodes, in the scopes that this node has open, and of its own strict names,
+   * subscriptions and monitors. Over it, the node adds no more of its own. Default: 1/3 of the heap limit.
    */
   readonly tableBytes: number;
   /** Memory of the latest changes that are kept for nodes that missed them. A node that misses more gets a snapshot. Default: 32 MiB. */

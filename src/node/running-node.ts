@@ -1,3 +1,4 @@
+import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { LONGEST_MS } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkNodeId, type NodeId, nameOfNode } from "../kernel/ids.ts";
@@ -54,6 +55,11 @@ import type {
 const A_TARGET = "a pid, a process, { node }, or { name, scope? }";
 
 const partsOfNodes = new WeakMap<object, NodeParts>();
+
+/** For code that keeps a copy of the node's tables. Undefined for a node of another copy of this package. */
+export function tableBudgetOf(node: ClusterNode): ByteBudget | undefined {
+  return partsOfNodes.get(node)?.core.machine.budgets.tables;
+}
 
 /** @throws InvalidArgumentError for what no `startNode` gave */
 export function partsOf(node: ClusterNode): NodeParts {

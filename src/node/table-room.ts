@@ -3,7 +3,7 @@ import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { Value } from "../kernel/value.ts";
 import type { NodeCore } from "./core.ts";
 
-const TABLES_FULL = "Names, group members and monitors take too much memory";
+const TABLES_FULL = "Names, group members, subscriptions and monitors take too much memory";
 
 /** No join takes more, besides its metadata. While that fits, nothing has to be looked up. */
 const MOST_JOIN_BYTES = 2_048;

@@ -8,7 +8,10 @@ import type { Payload } from "../../wire/payload.ts";
 import { checkSpawnOptions } from "../arguments.ts";
 import type { GroupMessaging } from "../group-messaging.ts";
 import type { NodeParts } from "../parts.ts";
-import { checkRoomInGroup } from "../table-room.ts";
+import { tablesFull } from "../table-room.ts";
+
+/** What a subscription counts against `limits.tableBytes`, besides its topic. */
+const SUBSCRIPTION_BYTES = 768;
 
 /** Who gets what is said in a topic. */
 export interface Subscriber {
@@ -46,15 +49,16 @@ export class NodeTopics {
     });
   }
 
-  /** After `makeReady`. @throws LimitExceededError if the topic is new here, and the tables are full */
+  /** @throws LimitExceededError if the tables are full */
   checkRoom(topic: string): void {
-    if (this.#member !== undefined)
-      checkRoomInGroup(this.#parts.core, DEFAULT_SCOPE, this.groups + topic, [this.#member.pid], undefined);
+    const { core } = this.#parts;
+    if (!core.machine.budgets.tables.hasRoom(SUBSCRIPTION_BYTES + 2 * topic.length)) throw tablesFull(core);
   }
 
   /** After `makeReady`. */
   add(topic: string, subscriber: Subscriber): void {
-    const { counts, pump } = this.#parts.core;
+    const { counts, machine, pump } = this.#parts.core;
+    machine.budgets.tables.take(SUBSCRIPTION_BYTES + 2 * topic.length);
     counts.subscriptions += 1;
     if (!this.#subscriptions.add(topic, subscriber) || this.#member === undefined) return;
     const pids = [this.#member.pid];
@@ -62,7 +66,8 @@ export class NodeTopics {
   }
 
   remove(topic: string, subscriber: Subscriber): void {
-    const { counts, pump } = this.#parts.core;
+    const { counts, machine, pump } = this.#parts.core;
+    machine.budgets.tables.release(SUBSCRIPTION_BYTES + 2 * topic.length);
     counts.subscriptions -= 1;
     if (!this.#subscriptions.remove(topic, subscriber) || this.#member === undefined) return;
     const { pid } = this.#member;

@@ -1,6 +1,10 @@
 import { describe, expect, test } from "vitest";
-import type { ClusterNode, Limits } from "../../../src/index.ts";
+import { DEFAULT_LIMITS } from "../../../src/http/limits.ts";
+import { Watching } from "../../../src/http/watching.ts";
+import { type ClusterNode, createPubSub, type Limits } from "../../../src/index.ts";
+import { SeededRandom } from "../../../src/kernel/random.ts";
 import { REQUEST_WEIGHT, WINDOW } from "../../../src/runtime/request-queue.ts";
+import { simulate } from "../../../src/testing.ts";
 import { Shells } from "../../support/shells.ts";
 
 const KIB = 1_024;
@@ -88,6 +92,48 @@ describe("tableBytes", () => {
       { meta: large(0) },
     );
     expect(() => a.groups.join("h", a.spawn(), { meta: times(2_000, () => ({})) })).toThrow("tableBytes");
+  });
+
+  test("subscriptions count until they end", async () => {
+    const { a } = await cluster({ tableBytes: 20 * KIB });
+    const [pubsub, subscriber] = [createPubSub(a), a.spawn()];
+    expect(() => times(30, (index) => pubsub.subscribe(`t${index}`, subscriber))).toThrow("tableBytes");
+    subscriber.exit();
+    expect(used(a, "tableBytes")).toBe(0);
+  });
+
+  test("the HTTP service's copy of the tables counts until it stops", async () => {
+    const { shells, a } = await cluster();
+    a.groups.join("g", a.spawn());
+    const before = used(a, "tableBytes") ?? 0;
+    const watching = new Watching({
+      ...{
+        node: a,
+        scopes: [await shells.until(a.scope("default"))],
+        clock: shells.clock,
+        random: new SeededRandom("rows"),
+        limits: DEFAULT_LIMITS,
+      },
+      ...{ logger: console, isStrict: false, onFreed() {} },
+    });
+    await shells.run(1);
+    expect(used(a, "tableBytes")).toBe(before + 2 * 320);
+    watching.stop();
+    expect(used(a, "tableBytes")).toBe(before);
+  });
+
+  test("strict names count until they are released", async () => {
+    await simulate({
+      seeds: 1,
+      nodes: 1,
+      async workload({ nodes: [node] }) {
+        if (node === undefined) throw new Error("one node was asked for");
+        const lease = await node.strictNames.register("n", node.spawn(), { meta: large(0), wait: true });
+        expect(used(node, "tableBytes")).toBeGreaterThan(9_000);
+        await lease.release();
+        expect(used(node, "tableBytes")).toBe(0);
+      },
+    });
   });
 
   test("monitors beyond the first 10,000 need room in the tables", async () => {

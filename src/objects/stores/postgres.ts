@@ -50,10 +50,10 @@ class PostgresObjects implements ObjectStore {
     record: ObjectRecord | undefined,
     given?: StoreRequest,
   ): Promise<"saved" | "superseded"> {
-    const save = { id: writeId(id), turn, seq, record };
+    const written = writeId(id);
     const run = (request: StoreRequest) =>
       retryWhileLocked<"saved" | "superseded">(request, (wasLocked) =>
-        this.#saves.save({ ...save, wasLocked }, request),
+        this.#saves.save({ id: written, turn, seq, record, wasLocked }, request),
       );
     return withRequest(given, run, record?.state.length);
   }
@@ -93,26 +93,10 @@ class PostgresObjects implements ObjectStore {
     return claimed;
   }
 
-  /** The states go as one value: that is sent as it is, while lists are written as text. */
   async #sendSaves(saves: readonly Save[], request: StoreRequest): Promise<readonly SaveResult[]> {
-    const states = saves.map(({ record }) => record?.state);
-    let start = 1;
-    const starts = states.map((state) => {
-      const own = start;
-      start += state?.length ?? 0;
-      return own;
-    });
-    const values = [
-      ...fencesOf(saves),
-      saves.map(({ record }) => record?.version),
-      saves.map(({ record }) => record?.alarmMs),
-      starts,
-      states.map((state) => state?.length),
-      Buffer.concat(states.filter((state) => state !== undefined)),
-    ];
     const hasLocked = saves.some(({ wasLocked }) => wasLocked);
-    let rows = hasLocked ? LOCKED : await this.#run("save", values, request).catch(asLocked);
-    if (typeof rows === "symbol") rows = await this.#run("saveUnlocked", values, request);
+    let rows = hasLocked ? LOCKED : await this.#update(saves, request).catch(asLocked);
+    if (typeof rows === "symbol") rows = await this.#run("saveUnlocked", columnsOf(saves), request);
     const accepted = new Set(rows.map((row) => saves[numberOf(row, "place") - 1]));
     const others = saves.filter((save) => !accepted.has(save));
     // A missing row is not enough for "superseded": the database has to say so.
@@ -121,6 +105,18 @@ class PostgresObjects implements ObjectStore {
       if (accepted.has(save)) return "saved";
       return booleanOf(reasons[others.indexOf(save)], "acceptable") ? LOCKED : "superseded";
     });
+  }
+
+  #update(saves: readonly Save[], request: StoreRequest): Promise<readonly unknown[]> {
+    const [save] = saves;
+    if (save === undefined || saves.length > 1) return this.#run("save", columnsOf(saves), request);
+    const { id, record, seq, turn } = save;
+    const state = record && Buffer.from(record.state.buffer, record.state.byteOffset, record.state.length);
+    return this.#run(
+      "saveOne",
+      [id.type, id.key, turn, seq, record?.version, record?.alarmMs, state],
+      request,
+    );
   }
 
   /** Who reads keys that do not exist must not fill the table. */
@@ -138,6 +134,25 @@ class PostgresObjects implements ObjectStore {
   ): Promise<readonly unknown[]> {
     return withRequest(given, (request) => this.#database.run(this.#statements[name], values, request));
   }
+}
+
+/** The states go as one value: that is sent as it is, while lists are written as text. */
+function columnsOf(saves: readonly Save[]): unknown[] {
+  const states = saves.map(({ record }) => record?.state);
+  let start = 1;
+  const starts = states.map((state) => {
+    const own = start;
+    start += state?.length ?? 0;
+    return own;
+  });
+  return [
+    ...fencesOf(saves),
+    saves.map(({ record }) => record?.version),
+    saves.map(({ record }) => record?.alarmMs),
+    starts,
+    states.map((state) => state?.length),
+    Buffer.concat(states.filter((state) => state !== undefined)),
+  ];
 }
 
 /** The columns that decide whether a save is accepted. */

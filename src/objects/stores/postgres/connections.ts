@@ -63,8 +63,8 @@ export class Connections {
     signal.throwIfAborted();
     const pool = this.#pool;
     // At its `query_timeout`, a pool drops the connection, and a client removes the statement from its queue.
-    const limited = { ...statement, types: AS_TEXT, query_timeout: timeoutMs };
-    const result = isPlainPool(pool) ? queryOnClient(pool, statement, request) : pool.query(limited);
+    const limited = () => ({ ...statement, types: AS_TEXT, query_timeout: timeoutMs });
+    const result = isPlainPool(pool) ? queryOnClient(pool, statement, request) : pool.query(limited());
     return new Promise((resolve, reject) => {
       const onAbort = (): void => {
         reject(signal.reason);

@@ -57,13 +57,24 @@ export class SaveQueue {
     this.#send = send;
   }
 
-  save(save: Save, { timeoutMs }: StoreRequest): Promise<SaveResult> {
+  save({ id, record, seq, turn, wasLocked }: Save, { timeoutMs }: StoreRequest): Promise<SaveResult> {
     return new Promise((resolve, reject) => {
-      const object = `${save.id.type}\0${save.id.key}`;
+      const object = `${id.type}\0${id.key}`;
       const expiresAtMs = realClock.now().monotonicMs + timeoutMs;
-      this.#waiting.push({ ...save, object, timeoutMs, expiresAtMs, resolve, reject });
-      // Others may come in this turn of the event loop.
-      queueMicrotask(() => this.#sendWaiting());
+      this.#waiting.push({
+        id,
+        turn,
+        seq,
+        record,
+        wasLocked,
+        object,
+        timeoutMs,
+        expiresAtMs,
+        resolve,
+        reject,
+      });
+      // Others may come in this turn of the event loop. If some wait already, a statement's end sends them.
+      if (this.#waiting.length === 1) queueMicrotask(() => this.#sendWaiting());
     });
   }
 

@@ -31,6 +31,10 @@ WHERE $4::bigint IS NULL OR o.token <= $4::bigint
 RETURNING turn::text, version::text, alarm_ms::text AS alarm, encode(state, 'base64') AS state, octet_length(state)::text AS length`,
     token: `SELECT token::text FROM ${object} WHERE type = $1 AND key = $2`,
     save: `${update} FROM ${saves} WHERE ${accepts("o")} AND ${BRIEF_LOCK_WAIT} RETURNING s.place::text`,
+    // The server plans and runs this in half the time that it takes for a batch of one.
+    saveOne: `UPDATE ${object} SET seq = $4::bigint, version = $5::float8, alarm_ms = $6::float8, state = $7::bytea,
+  emptied_at = CASE WHEN $7::bytea IS NULL THEN now() END
+WHERE type = $1::text AND key = $2::text AND turn = $3::bigint AND seq <= $4::bigint AND ${BRIEF_LOCK_WAIT} RETURNING '1' AS place`,
     // Slower, so it is only used once a row was found locked.
     saveUnlocked: `${update} FROM (SELECT s.* FROM ${saves}
   JOIN ${object} AS l ON l.type = s.type AND l.key = s.key FOR NO KEY UPDATE OF l SKIP LOCKED) AS s

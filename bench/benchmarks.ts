@@ -9,6 +9,7 @@ import { callLatency, registerLatencies } from "./benchmarks/latencies.ts";
 import { memberMemory, nameMemory, objectMemories } from "./benchmarks/memory.ts";
 import { objectMoves } from "./benchmarks/moves.ts";
 import { overloads } from "./benchmarks/overload.ts";
+import { postgresRows } from "./benchmarks/postgres.ts";
 import { memberLists, whereis } from "./benchmarks/reads.ts";
 import { registrations } from "./benchmarks/registrations.ts";
 import { contenders, strictPairs, strictThroughput } from "./benchmarks/strict.ts";
@@ -23,6 +24,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   objectCalls,
   hotObject,
   objectStarts,
+  ...postgresRows,
   ...overloads,
   callLatency,
   ...registerLatencies,

@@ -45,6 +45,8 @@ export interface Servers {
   readonly natsConfig?: string;
   /** How many redis-servers, which others use too. The nodes keep their strict names there. */
   readonly redis?: number;
+  /** A database of its own, on a PostgreSQL server that others use too. */
+  readonly postgres?: boolean;
 }
 
 /** What a part has measured itself. */
@@ -98,6 +100,7 @@ export interface Place {
   /** Of the nats-server. */
   readonly url: string;
   readonly redisUrls: readonly string[];
+  readonly postgresUrl?: string | undefined;
   /** Whether it is only to be seen that this runs: no large tables then. */
   readonly quick: boolean;
   /** Disposes of it when the contest is over. */

@@ -6,6 +6,7 @@ export interface Setup {
   readonly index: number;
   readonly url: string;
   readonly redisUrls: readonly string[];
+  readonly postgresUrl?: string | undefined;
   /** A worker that is left alone ends the servers, for then nobody else can. */
   readonly serverPids: readonly number[];
   readonly benchmark: string;

@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { delimiter, resolve } from "node:path";
 import { NatsServer } from "../test/support/nats-server.ts";
+import { PostgresServer } from "../test/support/postgres-server.ts";
 import { type Build, buildWorkers } from "./build.ts";
 import { type Benchmark, PLACES } from "./contest.ts";
 import { type Row, runContest } from "./contest-run.ts";
@@ -9,7 +10,7 @@ import { Crew } from "./crew.ts";
 import { machineFacts } from "./machine.ts";
 import { type BenchOptions, readOptions, USAGE, UsageError } from "./options.ts";
 import { type BenchReport, replaceFigures, writeReport } from "./report.ts";
-import { RedisServers } from "./servers.ts";
+import { createDatabase, RedisServers } from "./servers.ts";
 import { SpareWorkers } from "./worker-process.ts";
 
 /** As a shell reports a program that was ended by Ctrl-C. */
@@ -42,6 +43,7 @@ interface Stage {
   readonly options: BenchOptions;
   readonly build: Build;
   readonly redis: RedisServers;
+  readonly postgres: PostgresServer | undefined;
   readonly interruption: Promise<never>;
 }
 
@@ -53,7 +55,9 @@ async function run(options: BenchOptions): Promise<BenchReport> {
   await using redis = await RedisServers.start(
     Math.max(0, ...options.benchmarks.map(({ servers }) => servers?.redis ?? 0)),
   );
-  const stage: Stage = { options, build, redis, interruption };
+  const needsPostgres = options.benchmarks.some(({ servers }) => servers?.postgres === true);
+  await using postgres = needsPostgres ? await PostgresServer.start() : undefined;
+  const stage: Stage = { options, build, redis, postgres, interruption };
   const waiting = [...options.benchmarks];
   const rows = new Map<Benchmark, Row>();
   const lane = async (): Promise<void> => {
@@ -78,7 +82,7 @@ async function run(options: BenchOptions): Promise<BenchReport> {
 /** With a nats-server and processes of its own, so that no benchmark finds what another has left in them. */
 async function runBenchmark(
   benchmark: Benchmark,
-  { options, build, redis, interruption }: Stage,
+  { options, build, redis, postgres, interruption }: Stage,
   spare: SpareWorkers | undefined,
 ): Promise<Row> {
   const { name, places = PLACES, servers = {} } = benchmark;
@@ -89,6 +93,8 @@ async function runBenchmark(
     spare,
     url: nats.url,
     redisUrls: redis.urls.slice(0, servers.redis ?? 0),
+    postgresUrl:
+      servers.postgres === true && postgres !== undefined ? await createDatabase(postgres, name) : undefined,
     serverPids: [...redis.pids, ...(nats.pid === undefined ? [] : [nats.pid])],
     benchmark: name,
     quick: options.quick,

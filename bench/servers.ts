@@ -1,4 +1,11 @@
+import type { PostgresServer } from "../test/support/postgres-server.ts";
 import { RedisServer } from "../test/support/redis-server.ts";
+
+/** @returns its URL */
+export async function createDatabase(server: PostgresServer, name: string): Promise<string> {
+  await server.ask(`CREATE DATABASE "${name}"`);
+  return new URL(name, server.url).href;
+}
 
 /** The lease servers of all contests that need some. Who has run for a while gives out leases at once. */
 export class RedisServers implements AsyncDisposable {

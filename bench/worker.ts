@@ -97,8 +97,11 @@ async function open(name: string): Promise<void> {
   const contestants = contestantsOf(benchmarkNamed(setup.benchmark));
   const contestant = contestants.find((each) => each.name === name);
   if (contestant === undefined) throw new Error(`no contestant is called ${name}`);
-  const { index, url, redisUrls, quick } = setup;
-  parts.set(name, await contestant.open({ index, node, connection, url, redisUrls, quick, keep }));
+  const { index, url, redisUrls, postgresUrl, quick } = setup;
+  parts.set(
+    name,
+    await contestant.open({ index, node, connection, url, redisUrls, postgresUrl, quick, keep }),
+  );
 }
 
 async function step({ contestant, step, round }: Extract<Command, { kind: "step" }>): Promise<Findings> {

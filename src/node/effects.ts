@@ -41,10 +41,12 @@ export class Effects {
     const { outbox, processes, pump, resolvers, subjects } = core;
     switch (effect.kind) {
       case "send":
-        outbox.sendTo(effect.to, STATE, clusterMessages.encode(effect.message));
+        if (isUrgent(effect.message)) outbox.sendUrgent(effect.to, clusterMessages.encode(effect.message));
+        else outbox.sendTo(effect.to, STATE, clusterMessages.encode(effect.message));
         return;
       case "broadcast":
-        outbox.broadcast(effect.scope, STATE, clusterMessages.encode(effect.message));
+        if (isUrgent(effect.message)) outbox.sendUrgent(undefined, clusterMessages.encode(effect.message));
+        else outbox.broadcast(effect.scope, STATE, clusterMessages.encode(effect.message));
         return;
       case "probe":
         connection.probe(subjects.node(effect.node));
@@ -109,15 +111,26 @@ export class Effects {
   #nodeEvent(event: NodeEvent): void {
     const { core, inbox, nodes, scopes } = this.#options;
     scopes.membershipChanged();
-    if (event.kind === "up") inbox.nodeUp(event.node.id);
+    core.outbox.flow.membershipChanged();
+    if (event.kind === "up") {
+      core.outbox.flow.silentNodes.delete(event.node.id);
+      inbox.nodeUp(event.node.id);
+    }
     if (event.kind === "down") {
       core.calls.nodeDown(event.node.id);
       core.outbox.forget(event.node.id);
+      if (event.reason.kind === "nodeDown" && event.reason.cause === "silent")
+        core.outbox.flow.silentNodes.add(event.node.id);
       inbox.nodeDown(event.node.id);
       this.#options.onDown(event.node.id);
     }
     nodes.emit(undefined, event);
   }
+}
+
+/** Failure detection needs these in time. They say nothing about logs or processes, so they may overtake anything. */
+function isUrgent({ kind }: ClusterMessage): boolean {
+  return kind === "pulse" || kind === "rumour";
 }
 
 function nameIn(event: NameEvent): string | undefined {

@@ -47,7 +47,8 @@ export class GroupMessaging {
     if (options !== undefined) return this.#publishWith(group, message, options);
     const value = Value.encode(message, this.#core.message, "message");
     const route = this.#routes.of(group);
-    if (route.remotes.length > 0) this.#sendToNodes(route.remotes, route.stream, value.bytes);
+    if (route.remotes.length > 0)
+      this.#sendToNodes(route.remotes, route.stream, value.bytes, route.locals.length > 0);
     if (route.locals.length > 0) this.#deliver(group, route, payloadOf(value), undefined, undefined);
     return route.members;
   }
@@ -90,7 +91,7 @@ export class GroupMessaging {
     }
     if (remotes.length > 0) {
       const stream = repeatedStream({ kind: "group", scope: this.#scope, group, from, except });
-      this.#sendToNodes(remotes, stream, value.bytes);
+      this.#sendToNodes(remotes, stream, value.bytes, isForUs);
     }
     if (isForUs) this.receive(group, payloadOf(value), from, except);
     return recipients;
@@ -118,15 +119,9 @@ export class GroupMessaging {
     }
   }
 
-  #sendToNodes(nodes: readonly NodeId[], stream: Stream, payload: Uint8Array): void {
-    const { outbox } = this.#core;
-    if (this.#isCheaperWide(nodes.length)) {
-      outbox.checkRoom(stream, payload, 1);
-      outbox.broadcast(this.#scope, stream, payload);
-      return;
-    }
-    outbox.checkRoom(stream, payload, nodes.length);
-    for (const node of nodes) outbox.sendTo(node, stream, payload);
+  #sendToNodes(nodes: readonly NodeId[], stream: Stream, payload: Uint8Array, isForUs: boolean): void {
+    const scope = this.#isCheaperWide(nodes.length) ? this.#scope : undefined;
+    this.#core.outbox.publish(nodes, scope, stream, payload, isForUs);
   }
 
   /** One broadcast in place of many messages, when more than half of those who would get it want it. */

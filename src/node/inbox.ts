@@ -8,6 +8,7 @@ import { Delivery } from "../runtime/delivery.ts";
 import { PeerClocks } from "../runtime/peer-clocks.ts";
 import { callError, RemoteReply, type ReplyChannel } from "../runtime/reply.ts";
 import {
+  FLOW_FAMILY,
   type RawSegment,
   REPEATED_FAMILY,
   RepeatedReader,
@@ -62,6 +63,7 @@ export class Inbox {
     if (frame.segments[0]?.family !== STATE_FAMILY) pump.feed({ kind: "frame", from, stamp, messages: [] });
     for (const segment of frame.segments) {
       if (segment.family === STATE_FAMILY) this.#takeState(frame, segment);
+      else if (segment.family === FLOW_FAMILY) this.#takeFlow(from, segment);
       else this.#takeFromProcesses(from, segment);
     }
   }
@@ -88,11 +90,22 @@ export class Inbox {
   #takeState(frame: AdmittedFrame, segment: RawSegment): void {
     const { core, clusterMessages, scopes } = this.#options;
     const messages = this.#decode(clusterMessages, segment.content);
-    if (messages.some(({ kind }) => OF_SCOPES.has(kind))) scopes.membershipChanged();
+    if (messages.some(({ kind }) => OF_SCOPES.has(kind))) {
+      scopes.membershipChanged();
+      core.outbox.flow.membershipChanged();
+    }
     core.pump.feed({ kind: "frame", from: frame.from, stamp: frame.stamp, messages });
     for (const message of messages) {
       if (message.kind === "beat") this.#heardClock(frame.from, message.clockMs);
       else if (message.kind === "snapshot") this.#tookEntries(message.entries.length);
+    }
+  }
+
+  #takeFlow(node: NodeId, segment: RawSegment): void {
+    try {
+      this.#options.core.outbox.flow.receive(node, segment.content);
+    } catch (error) {
+      this.#malformed(error);
     }
   }
 

@@ -114,7 +114,7 @@ export class Messaging {
       holding === undefined
         ? this.#streamTo(to, from)
         : repeatedStream({ kind: "send", to: serialOfPid(to), from, holding });
-    outbox.checkRoom(stream, value.bytes, 1);
+    outbox.checkRoom(stream, value.bytes, node);
     outbox.sendTo(node, stream, value.bytes);
     return true;
   }

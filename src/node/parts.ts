@@ -55,6 +55,8 @@ const FLUSH = 1;
 
 const STATE_HELD_UP =
   "Other nodes receive changes of this node late. Too much data is waiting for the bus (see limits.outboundBytes).";
+const SLOW_RECEIVER =
+  "Messages to a node were dropped, because it reads too slowly and too much data is waiting for it (see limits.outboundBytes).";
 const STATE_TOO_LARGE = `Other nodes do not receive changes of this node, because they are too large for the bus. ${RAISE_MAX_PAYLOAD}`;
 const STATE_TOO_LARGE_FOR_OLD = `A node of an earlier version does not receive changes of this node, because they are too large for the bus. Upgrade that node. ${RAISE_MAX_PAYLOAD}`;
 const MESSAGES_TOO_LARGE = `Messages were dropped, because the bus accepts only smaller messages since the reconnect. ${RAISE_MAX_PAYLOAD}`;
@@ -179,6 +181,8 @@ function makeCore(
     outboundBytes: limits.outboundBytes,
     stamp: () => machine.stamp(clock.now()),
     takesPieces: (node) => late?.gate.takesPieces(node) === true,
+    acknowledges: (node) => late?.gate.acknowledges(node) === true,
+    ...peersIn(machine, failureDetection.suspectAfterMs),
     onPending: () => turn.schedule(FLUSH),
     pump,
     ...dropListeners(makings, counts, log),
@@ -231,6 +235,18 @@ function makeTurn(clock: Clock, outbox: Outbox): Pick<CoreParts, "runQueue" | "t
   return { runQueue, turn };
 }
 
+function peersIn(
+  machine: NodeMachine,
+  stalledAfterMs: number,
+): Pick<OutboxOptions, "isUp" | "peersOf" | "stalledAfterMs"> {
+  return {
+    stalledAfterMs,
+    isUp: (node) => node !== machine.id && machine.isUp(node),
+    peersOf: (scope) =>
+      machine.nodes().flatMap(({ id, scopes }) => (scope === undefined || scopes.includes(scope) ? id : [])),
+  };
+}
+
 function bugListener(counts: Counts, log: LogLimiter): (error: unknown, input: { kind: string }) => void {
   return (error, input) => {
     counts.bugs += 1;
@@ -242,7 +258,7 @@ function dropListeners(
   { connection, settings }: NodeMakings,
   { messages: counts }: Counts,
   log: LogLimiter,
-): Pick<OutboxOptions, "onStateDropped" | "onUserDropped"> {
+): Pick<OutboxOptions, "onStateDropped" | "onUserDropped" | "onSkipped"> {
   const { outboundBytes } = settings.limits;
   return {
     onStateDropped(messages, why) {
@@ -250,6 +266,10 @@ function dropListeners(
       if (why === "full") log.warn({ outboundBytes }, STATE_HELD_UP);
       if (why === "large") log.warn({ maxPayload: connection.maxPayload }, STATE_TOO_LARGE);
       if (why === "largeForOld") log.warn({ maxPayload: connection.maxPayload }, STATE_TOO_LARGE_FOR_OLD);
+    },
+    onSkipped(node) {
+      counts.undelivered += 1;
+      log.warn({ node, outboundBytes }, SLOW_RECEIVER);
     },
     onUserDropped(messages, why) {
       counts.undelivered += messages;

@@ -153,6 +153,7 @@ export class Shell {
     const destination = core.subjects.parse(subject);
     if (destination?.kind === "name") this.#claim?.feed({ kind: "noResponders" });
     if (destination?.kind === "node" && this.#isJoined) {
+      core.outbox.flow.silentNodes.delete(destination.node);
       core.pump.feed({ kind: "noResponders", node: destination.node });
     }
   }

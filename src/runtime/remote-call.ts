@@ -21,7 +21,8 @@ export class RemoteCall {
 
   /** @throws LimitExceededError */
   send(): void {
-    this.#outbox.checkRoom(USER, this.#message, 1);
+    this.#outbox.checkCallable(this.#node);
+    this.#outbox.checkRoom(USER, this.#message, this.#node);
     this.#outbox.sendTo(this.#node, USER, this.#message);
   }
 

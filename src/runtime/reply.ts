@@ -160,7 +160,7 @@ export class RemoteReply implements ReplyTo {
       const { bytes: payload } = encodeAnswer(value, message);
       bytes = payload.length;
       const encoded = userMessages.encode({ kind: "reply", call: this.#call.id, payload });
-      outbox.checkRoom(USER, encoded, 1);
+      outbox.checkRoom(USER, encoded, this.#call.from);
       outbox.sendTo(this.#call.from, USER, encoded);
     } catch (error) {
       this.fail({ cause: "threw", error: bytes === undefined ? error : noRoom(error, bytes) });

@@ -1,11 +1,12 @@
 import type { BusConnection } from "../bus/port.ts";
 import type { Cancel, Clock } from "../kernel/clock.ts";
 import type { OutgoingFrame } from "./outgoing-frame.ts";
+import { SendWindow, type WindowSettings } from "./send-window.ts";
 
-/** With this much unconfirmed, the bus is asked at once. */
-const ASK_AT_BYTES = 256 * 1024;
+const BUS_WINDOW: WindowSettings = { minBytes: 64 * 1024, startBytes: 128 * 1024, delayMs: 100 };
+const MAX_WINDOW_BYTES = 4 * 1024 * 1024;
 
-/** With less, this much later: a node that says little does not double its traffic by asking. */
+/** Far from any limit, the bus is asked this much later: a node that says little does not double its traffic by asking. */
 const ASK_AFTER_MS = 100;
 
 /**
@@ -16,33 +17,52 @@ export class FlushWindow {
   readonly #connection: BusConnection;
   readonly #clock: Clock;
   readonly #askAtBytes: number;
-  /** Bytes ever published on this connection, and how many of them are confirmed. */
-  #sentBytes = 0;
-  #confirmedBytes = 0;
-  #askedBytes = 0;
+  readonly #onConfirmed: () => void;
+  readonly #window = new SendWindow(BUS_WINDOW);
   #frames: OutgoingFrame[] = [];
   /** Goes up when the connection drops: answers about the earlier one are void. */
   #generation = 0;
   #timer: Cancel | undefined;
 
-  constructor(connection: BusConnection, clock: Clock, limitBytes: number) {
+  constructor(connection: BusConnection, clock: Clock, limitBytes: number, onConfirmed: () => void) {
     this.#connection = connection;
     this.#clock = clock;
-    this.#askAtBytes = Math.min(ASK_AT_BYTES, Math.floor(limitBytes / 4));
+    this.#askAtBytes = Math.floor(limitBytes / 4);
+    this.#onConfirmed = onConfirmed;
   }
 
   get bytes(): number {
-    return this.#sentBytes - this.#confirmedBytes;
+    return this.#window.bytes;
+  }
+
+  /** Bytes ever published. */
+  get position(): number {
+    return this.#window.position;
+  }
+
+  /** False: more data would only wait in the socket, in front of the next heartbeat. */
+  get hasRoom(): boolean {
+    return this.#window.hasRoom;
+  }
+
+  /** How long the oldest unanswered request to the bus has waited. */
+  get waitedMs(): number {
+    const { askedAtMs } = this.#window;
+    return askedAtMs === undefined ? 0 : this.#clock.now().monotonicMs - askedAtMs;
+  }
+
+  /** See `SendWindow.resize`. */
+  resize(): void {
+    if (this.#window.hasProgress) this.#window.resize(this.#clock.now().monotonicMs, MAX_WINDOW_BYTES);
   }
 
   sent(frame: OutgoingFrame, bytes: number): void {
-    this.#sentBytes += bytes;
+    this.#window.add(bytes);
     if (frame.userMessages > 0) {
-      frame.sentUpTo = this.#sentBytes;
+      frame.sentUpTo = this.#window.position;
       this.#frames.push(frame);
     }
-    if (this.#sentBytes - Math.max(this.#askedBytes, this.#confirmedBytes) >= this.#askAtBytes)
-      void this.#ask();
+    if (this.#window.shouldAsk || this.#window.unaskedBytes >= this.#askAtBytes) void this.#ask();
     else this.#timer ??= this.#clock.after(ASK_AFTER_MS, this.#askLate);
   }
 
@@ -55,8 +75,7 @@ export class FlushWindow {
   takeUnconfirmed(): OutgoingFrame[] {
     const frames = this.#frames;
     this.#frames = [];
-    this.#confirmedBytes = this.#sentBytes;
-    this.#askedBytes = this.#sentBytes;
+    this.#window.reset();
     this.#generation += 1;
     return frames;
   }
@@ -70,8 +89,7 @@ export class FlushWindow {
   /** True: confirmed. */
   async #ask(): Promise<boolean> {
     const generation = this.#generation;
-    const upTo = this.#sentBytes;
-    this.#askedBytes = upTo;
+    const upTo = this.#window.ask(this.#clock.now().monotonicMs);
     try {
       await this.#connection.flush();
     } catch {
@@ -79,9 +97,10 @@ export class FlushWindow {
       return false;
     }
     if (generation !== this.#generation) return false;
-    this.#confirmedBytes = Math.max(this.#confirmedBytes, upTo);
+    this.#window.confirm(upTo, this.#clock.now().monotonicMs);
     const firstOpen = this.#frames.findIndex((frame) => frame.sentUpTo > upTo);
     this.#frames.splice(0, firstOpen === -1 ? this.#frames.length : firstOpen);
+    this.#onConfirmed();
     return true;
   }
 

@@ -2,12 +2,12 @@ import { isStamp, type Stamp } from "../kernel/hlc.ts";
 import { isNodeId, type NodeId, nameOfNode } from "../kernel/ids.ts";
 import {
   CLUSTER_BYTES,
+  isState,
   type RawFrame,
   type RawSegment,
   readFrame,
   readSegments,
   type Seal,
-  STATE_FAMILY,
 } from "./frame.ts";
 import { type Destination, nameToken, type Subjects } from "./subjects.ts";
 
@@ -61,6 +61,7 @@ interface Sender {
   readonly id: NodeId;
   readonly token: string;
   readonly takesPieces: boolean;
+  readonly acknowledges: boolean;
   epoch: number;
   /** The highest number so far of frames of state alone, and of frames with messages of users. */
   state: number;
@@ -95,6 +96,11 @@ export class FrameGate {
     return this.#senders.get(node)?.takesPieces === true;
   }
 
+  /** Whether this node, which was heard, acknowledges what it has read. */
+  acknowledges(node: NodeId): boolean {
+    return this.#senders.get(node)?.acknowledges === true;
+  }
+
   /** Undefined: dropped, and counted, unless it was the node's own. */
   admit(subject: string, data: Uint8Array): AdmittedFrame | undefined {
     const destination = this.#options.subjects.parse(subject);
@@ -109,11 +115,12 @@ export class FrameGate {
     if (known === undefined && !isNodeId(raw.sender)) return this.#drop("malformed", subject);
     const from = known?.id ?? (raw.sender as NodeId);
     if (from === this.#options.self) return undefined;
-    const { takesPieces } = raw;
+    const { acknowledges, takesPieces } = raw;
     const sender = known ?? {
       id: from,
       token: nameToken(nameOfNode(from)),
       takesPieces,
+      acknowledges,
       epoch: 0,
       state: -1,
       user: -1,
@@ -122,7 +129,7 @@ export class FrameGate {
     const segments = readSegments(raw.body);
     if (segments === undefined || !isStamp(raw.stamp)) return this.#drop("malformed", subject);
     if (raw.epoch < sender.epoch) return this.#drop("stale", subject);
-    const lane = segments.every(({ family }) => family === STATE_FAMILY) ? "state" : "user";
+    const lane = segments.every(({ family }) => isState(family)) ? "state" : "user";
     if (raw.sequence <= sender[lane]) return this.#drop("replayed", subject);
     sender.epoch = raw.epoch;
     sender[lane] = raw.sequence;

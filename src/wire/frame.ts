@@ -7,7 +7,8 @@ import type { NodeId } from "../kernel/ids.ts";
 //
 //    0  "RC"                     what it is
 //    2  version                  of this layout
-//    3  flags                    bit 0: signed; bit 1: the sender can put a message together that comes in pieces
+//    3  flags                    bit 0: signed; bit 1: the sender can put a message together that comes in pieces;
+//                              bit 2: the sender acknowledges what it has read, when asked
 //    4  8 bytes                  the start of the cluster's hash
 //   12  u32                      the connection epoch of the sender
 //   16  u32, u32                 the sequence number, high half first
@@ -19,7 +20,7 @@ import type { NodeId } from "../kernel/ids.ts";
 // The subject is signed too, so that a frame caught on one cannot be sent again on another.
 
 /** What a segment of a body holds. A receiver skips families that it does not know. */
-type Family = typeof STATE_FAMILY | typeof USER_FAMILY | typeof REPEATED_FAMILY;
+type Family = typeof STATE_FAMILY | typeof USER_FAMILY | typeof REPEATED_FAMILY | typeof FLOW_FAMILY;
 /** Messages between machines, one after another. */
 export const STATE_FAMILY = 0;
 /** Messages between processes, one after another. */
@@ -29,6 +30,8 @@ export const USER_FAMILY = 1;
  * payload, behind its length (u32).
  */
 export const REPEATED_FAMILY = 2;
+/** Acknowledgements, and requests for them. Such a segment has a frame to itself. */
+export const FLOW_FAMILY = 3;
 
 /** Messages that can stand in one segment are those of one stream. */
 export interface Stream {
@@ -39,6 +42,12 @@ export interface Stream {
 
 export const STATE: Stream = { family: STATE_FAMILY, prelude: new Uint8Array(0) };
 export const USER: Stream = { family: USER_FAMILY, prelude: new Uint8Array(0) };
+export const FLOW: Stream = { family: FLOW_FAMILY, prelude: new Uint8Array(0) };
+
+/** Whether a segment of this family counts as state, which is numbered apart from users' messages and never sent again. */
+export function isState(family: number): boolean {
+  return family === STATE_FAMILY || family === FLOW_FAMILY;
+}
 
 /** What one message adds to a segment besides its own bytes. */
 export const PAYLOAD_LENGTH_BYTES = 4;
@@ -55,6 +64,7 @@ export const OVERHEAD_BYTES = 38 + 255 + MAC_BYTES;
 
 const SIGNED = 1;
 const TAKES_PIECES = 2;
+const ACKNOWLEDGES = 4;
 const MAGIC_0 = 0x52;
 const MAGIC_1 = 0x43;
 const FLAGS = 3;
@@ -83,6 +93,13 @@ export interface Segment {
   bytes: number;
 }
 
+/** Segments as they are on the wire, in one array. */
+export function packSegments(segments: readonly Segment[]): Uint8Array {
+  const packed = Buffer.allocUnsafe(sizeOf(segments));
+  writeSegments(packed, segments, 0);
+  return packed;
+}
+
 /** Writes the frames of one node. */
 export class FrameWriter {
   readonly #header: Buffer;
@@ -92,34 +109,48 @@ export class FrameWriter {
   constructor(clusterHash: Uint8Array, sender: NodeId, seal: Seal | undefined) {
     this.#seal = seal;
     this.#header = Buffer.alloc(SENDER + sender.length);
-    this.#header.set([MAGIC_0, MAGIC_1, FORMAT_VERSION, TAKES_PIECES | (seal === undefined ? 0 : SIGNED)]);
+    const flags = TAKES_PIECES | ACKNOWLEDGES | (seal === undefined ? 0 : SIGNED);
+    this.#header.set([MAGIC_0, MAGIC_1, FORMAT_VERSION, flags]);
     this.#header.set(clusterHash.subarray(0, CLUSTER_BYTES), CLUSTER);
     this.#header[SENDER_LENGTH] = sender.length;
     this.#header.write(sender, SENDER, "latin1");
   }
 
-  write(subject: string, envelope: Envelope, segments: readonly Segment[]): Uint8Array {
-    const frame = Buffer.allocUnsafe(this.#size(segments));
+  write(subject: string, envelope: Envelope, segments: readonly (Segment | Uint8Array)[]): Uint8Array {
+    const macBytes = this.#seal === undefined ? 0 : MAC_BYTES;
+    const frame = Buffer.allocUnsafe(this.#header.length + sizeOf(segments) + macBytes);
     frame.set(this.#header);
     frame.writeUInt32BE(envelope.epoch, EPOCH);
     frame.writeUInt32BE(Math.floor(envelope.sequence / HALF), SEQUENCE);
     frame.writeUInt32BE(envelope.sequence % HALF, SEQUENCE + 4);
     frame.write(envelope.stamp, STAMP, "latin1");
-    let position = this.#header.length;
-    for (const segment of segments) {
-      frame[position] = segment.stream.family;
-      frame.writeUInt32BE(segment.bytes, position + 1);
-      position = writeContent(frame, segment, position + SEGMENT_BYTES);
-    }
+    const position = writeSegments(frame, segments, this.#header.length);
     if (this.#seal !== undefined) frame.set(this.#seal.sign(subject, frame.subarray(0, position)), position);
     return frame;
   }
+}
 
-  #size(segments: readonly Segment[]): number {
-    let size = this.#header.length + (this.#seal === undefined ? 0 : MAC_BYTES);
-    for (const segment of segments) size += SEGMENT_BYTES + segment.bytes;
-    return size;
+/** @param segments an array of bytes is the result of `packSegments` */
+export function sizeOf(segments: readonly (Segment | Uint8Array)[]): number {
+  let size = 0;
+  for (const segment of segments)
+    size += "stream" in segment ? SEGMENT_BYTES + segment.bytes : segment.length;
+  return size;
+}
+
+function writeSegments(frame: Buffer, segments: readonly (Segment | Uint8Array)[], start: number): number {
+  let position = start;
+  for (const segment of segments) {
+    if ("stream" in segment) {
+      frame[position] = segment.stream.family;
+      frame.writeUInt32BE(segment.bytes, position + 1);
+      position = writeContent(frame, segment, position + SEGMENT_BYTES);
+    } else {
+      frame.set(segment, position);
+      position += segment.length;
+    }
   }
+  return position;
 }
 
 function writeContent(frame: Buffer, segment: Segment, start: number): number {
@@ -148,6 +179,8 @@ export interface RawFrame {
   readonly sender: string;
   /** The first version does not. */
   readonly takesPieces: boolean;
+  /** Earlier versions do not. */
+  readonly acknowledges: boolean;
   readonly body: Uint8Array;
   /** What the MAC is over; undefined when the frame is not signed. */
   readonly signed: { readonly content: Uint8Array; readonly mac: Uint8Array } | undefined;
@@ -169,6 +202,7 @@ export function readFrame(data: Uint8Array): RawFrame | "malformed" | "version" 
     stamp: bytes.toString("latin1", STAMP, STAMP + STAMP_CHARS),
     sender: bytes.toString("latin1", SENDER, bodyStart),
     takesPieces: ((bytes[FLAGS] as number) & TAKES_PIECES) !== 0,
+    acknowledges: ((bytes[FLAGS] as number) & ACKNOWLEDGES) !== 0,
     body: bytes.subarray(bodyStart, bodyEnd),
     signed: signed ? { content: bytes.subarray(0, bodyEnd), mac: bytes.subarray(bodyEnd) } : undefined,
   };

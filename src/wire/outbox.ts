@@ -1,23 +1,26 @@
 import type { BusConnection } from "../bus/port.ts";
-import type { Clock } from "../kernel/clock.ts";
-import { LimitExceededError } from "../kernel/errors.ts";
+import type { LimitExceededError } from "../kernel/errors.ts";
 import type { Stamp } from "../kernel/hlc.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import { FlowControl, type FlowOptions } from "./flow-control.ts";
 import { FlushWindow } from "./flush-window.ts";
-import { type FrameWriter, MAX_FRAME_BYTES, OVERHEAD_BYTES, STATE, type Stream, USER } from "./frame.ts";
+import {
+  FLOW,
+  type FrameWriter,
+  MAX_FRAME_BYTES,
+  OVERHEAD_BYTES,
+  STATE,
+  type Stream,
+  USER,
+} from "./frame.ts";
 import { tooLargeForBus } from "./least-payload.ts";
+import { OutboundLimit } from "./outbound-limit.ts";
 import { framingBytes, OutgoingFrame, type Route } from "./outgoing-frame.ts";
 import { cutUp } from "./pieces.ts";
 import type { Subjects } from "./subjects.ts";
 
 /** A frame that has this much is sent at once: larger ones save nothing more, and hold up what stands behind them. */
 const FRAME_BYTES = 64 * 1024;
-
-/**
- * What may wait for state to be taken still, in shares of `limits.outboundBytes`: the messages of users cannot crowd out
- * heartbeats. The size of the message itself does not count, or one that is larger than the limit would never leave.
- */
-const STATE_SHARE = 1.25;
 
 /** Destinations whose subjects are kept ready. */
 const ROUTES = 4_096;
@@ -28,23 +31,22 @@ const ROUTES = 4_096;
  */
 type WhyDropped = "away" | "full" | "large" | "largeForOld";
 
-export interface OutboxOptions {
+export interface OutboxOptions extends FlowOptions {
   readonly connection: BusConnection;
   readonly subjects: Subjects;
   readonly writer: FrameWriter;
-  readonly clock: Clock;
   readonly outboundBytes: number;
   stamp(): Stamp;
   /** Whether the node can put together what is sent in pieces. */
   takesPieces(node: NodeId): boolean;
-  /** Something waits for `flush()`. */
-  onPending(): void;
   /** Where the machines are asked to send what they have written. */
   readonly pump: { feed(input: { readonly kind: "flush" }): void };
   /** Messages of machines were not sent; the logs repair it. */
   onStateDropped(messages: number, why: WhyDropped): void;
   /** Messages of users to a node that is gone, or that were taken when the bus carried more. */
   onUserDropped(messages: number, why: "gone" | "large"): void;
+  /** A published message does not go to this node, because too much waits for it. */
+  onSkipped(node: NodeId): void;
   /** What processes say of calls, when it is dropped because it is too large by now: somebody waits for what comes of it. */
   onCallDropped(to: NodeId, message: Uint8Array, error: LimitExceededError): void;
 }
@@ -61,7 +63,9 @@ export interface OutboxOptions {
  * when it died. State is not kept: the machines repair it, and old state would only confuse.
  */
 export class Outbox {
+  readonly flow: FlowControl;
   readonly #options: OutboxOptions;
+  readonly #limit: OutboundLimit;
   readonly #window: FlushWindow;
   readonly #routes = new Map<NodeId, Route>();
   readonly #scopeRoutes = new Map<string | undefined, Route>();
@@ -83,12 +87,24 @@ export class Outbox {
 
   constructor(options: OutboxOptions) {
     this.#options = options;
-    this.#window = new FlushWindow(options.connection, options.clock, options.outboundBytes);
+    const { clock, connection, outboundBytes, subjects } = options;
+    this.#window = new FlushWindow(connection, clock, outboundBytes, () => {
+      if (!this.flow.isEmpty) options.onPending();
+    });
+    this.flow = new FlowControl(options, {
+      bus: this.#window,
+      isFlowing: () => this.isFlowing && this.#waiting.length === 0,
+      transmit: (frame, to) => this.#transmit(to === undefined ? frame : frame.copyFor(this.#routeTo(to))),
+      trim: (frame) => frame.dropWithdrawn(this.#withdrawn),
+      sendControl: (to, message) => this.#transmitAlone(this.#routeTo(to), FLOW, message),
+      probe: (node) => void connection.probe(subjects.node(node)),
+    });
+    this.#limit = new OutboundLimit(outboundBytes, this, connection);
   }
 
   /** Bytes that the bus has not confirmed. */
   get queuedBytes(): number {
-    return this.#openBytes + this.#waitingBytes + this.#window.bytes;
+    return this.#openBytes + this.#waitingBytes + this.flow.bytes + this.#window.bytes;
   }
 
   get framesSent(): number {
@@ -107,18 +123,42 @@ export class Outbox {
   /**
    * Makes sure that a message of a user can be taken.
    *
-   * @param copies how many frames it goes into
    * @throws LimitExceededError
    */
-  checkRoom(stream: Stream, message: Uint8Array, copies: number): void {
-    const { connection, outboundBytes } = this.#options;
-    const bytes = framingBytes(stream) + message.length;
-    if (bytes > this.#room) throw this.#tooLarge(bytes);
-    const queuedBytes = this.queuedBytes;
-    if (queuedBytes + bytes * copies <= outboundBytes) return;
-    const plight = connection.connected ? "" : ", which is not connected";
-    const what = `Too much data is waiting for the bus${plight}: ${queuedBytes} bytes`;
-    throw new LimitExceededError("outboundBytes", outboundBytes, what);
+  checkRoom(stream: Stream, message: Uint8Array, to: NodeId): void {
+    const bytes = this.#sizeOf(stream, message);
+    if (!this.#limit.fits(bytes)) this.#limit.overflow(bytes, [to], false);
+  }
+
+  /**
+   * Sends a message of a user to several nodes. Slow nodes for which too much waits are skipped, if anybody else gets it.
+   *
+   * @param scope send it as one broadcast to this scope
+   * @param hasLocalReceivers processes of this node get it too
+   * @throws LimitExceededError, and then nobody gets it
+   */
+  publish(
+    nodes: readonly NodeId[],
+    scope: string | undefined,
+    stream: Stream,
+    message: Uint8Array,
+    hasLocalReceivers: boolean,
+  ): void {
+    const bytes = this.#sizeOf(stream, message) * (scope === undefined ? nodes.length : 1);
+    const skipped = this.#limit.fits(bytes)
+      ? undefined
+      : this.#limit.overflow(bytes, nodes, hasLocalReceivers);
+    if (scope !== undefined) this.#sendWide(this.#routeToScope(scope), stream, message, skipped);
+    if (scope !== undefined && skipped === undefined) return;
+    for (const node of nodes) {
+      if (skipped?.includes(node) === true) this.#options.onSkipped(node);
+      else if (scope === undefined) this.sendTo(node, stream, message);
+    }
+  }
+
+  /** @throws LimitExceededError when a call to this node would only wait until it times out */
+  checkCallable(node: NodeId): void {
+    this.#limit.checkCallable(node);
   }
 
   /** The machines have written something, and send it when they are asked: at the next `flush`, and before a user's message. */
@@ -128,13 +168,14 @@ export class Outbox {
   }
 
   sendTo(node: NodeId, stream: Stream, message: Uint8Array): void {
-    if (!this.#takes(stream)) return;
+    if (stream !== STATE) this.#catchUp();
+    else if (!this.#takesState(this.#limit.fitsEssential(0, node))) return;
     if (stream === STATE && !this.#fits(stream, message) && !this.#options.takesPieces(node)) {
       this.#options.onStateDropped(1, "largeForOld");
       return;
     }
     if (this.#wide !== undefined) this.#closeWide();
-    const route = this.#routes.get(node) ?? this.#addRoute(node);
+    const route = this.#routeTo(node);
     if (route.open === undefined) {
       route.open = new OutgoingFrame(route);
       this.#direct.push(route.open);
@@ -150,8 +191,7 @@ export class Outbox {
    */
   sendBrief(node: NodeId, message: Uint8Array): boolean {
     const bytes = framingBytes(USER) + message.length;
-    if (bytes > this.#room || this.queuedBytes + bytes > this.#options.outboundBytes * STATE_SHARE)
-      return false;
+    if (bytes > this.#room || !this.#limit.fitsEssential(bytes, node)) return false;
     this.sendTo(node, USER, message);
     return true;
   }
@@ -163,19 +203,38 @@ export class Outbox {
 
   /** To all who have the scope open; without one, to the whole cluster. */
   broadcast(scope: string | undefined, stream: Stream, message: Uint8Array): void {
-    this.#sendWide(this.#scopeRoutes.get(scope) ?? this.#addScopeRoute(scope), stream, message);
+    const skipped = stream === STATE ? this.#limit.skippedByState() : undefined;
+    if (stream === STATE && !this.#takesState(skipped !== "all")) return;
+    if (skipped === "all") return;
+    if (skipped !== undefined) this.#options.onStateDropped(skipped.length, "full");
+    this.#sendWide(this.#routeToScope(scope), stream, message, skipped);
+  }
+
+  /** A small message that shows or asks whether a node lives. It passes all queued frames. Without `to`, it goes to all nodes. */
+  sendUrgent(to: NodeId | undefined, message: Uint8Array): void {
+    if (!this.flow.isEmpty || !this.#limit.fitsEssential(0, to))
+      this.#transmitAlone(
+        to === undefined ? this.#routeToScope(undefined) : this.#routeTo(to),
+        STATE,
+        message,
+      );
+    else if (to === undefined) this.broadcast(undefined, STATE, message);
+    else this.sendTo(to, STATE, message);
   }
 
   /** To whoever runs under this node name. */
   sendToNodeName(name: string, stream: Stream, message: Uint8Array): void {
-    this.#sendWide(wideRoute(this.#options.subjects.name(name)), stream, message);
+    const subject = this.#options.subjects.name(name);
+    const route = { subject, node: undefined, isBroadcast: false, scope: undefined, open: undefined };
+    if (this.#takesState(true)) this.#sendWide(route, stream, message, undefined);
   }
 
-  /** Sends the open frames. */
+  /** Sends the open frames, and those that have waited for room. */
   flush(): void {
     if (this.#expectsState) this.#fetchState();
     this.#closeDirect();
     this.#closeWide();
+    this.flow.drain();
     if (this.#routes.size > ROUTES) this.#routes.clear();
   }
 
@@ -188,6 +247,8 @@ export class Outbox {
     }
     this.#waiting = [...unconfirmed, ...this.#waiting];
     this.#holding = true;
+    const dropped = this.flow.suspend();
+    if (dropped > 0) this.#options.onStateDropped(dropped, "away");
   }
 
   /** Whoever is there can hear: what waited goes before anything newer. */
@@ -200,6 +261,7 @@ export class Outbox {
       frame.dropWithdrawn(this.#withdrawn);
       if (frame.userMessages > 0) this.#send(frame);
     }
+    this.flow.drain();
   }
 
   /** A node is down: what waits for it has nobody to go to. */
@@ -210,6 +272,8 @@ export class Outbox {
       this.#options.onUserDropped(frame.userMessages, "gone");
       return false;
     });
+    const queued = this.flow.forget(node);
+    if (queued > 0) this.#options.onUserDropped(queued, "gone");
     if (this.#routes.get(node)?.open === undefined) this.#routes.delete(node);
   }
 
@@ -222,21 +286,28 @@ export class Outbox {
   async confirm(): Promise<void> {
     this.flush();
     if (!this.isFlowing) throw new Error("The bus is not connected, or has only just reconnected.");
+    const { epoch } = this.#options.connection;
+    const isSent = this.flow.isEmpty || (await this.flow.untilSent());
+    if (!isSent || epoch !== this.#options.connection.epoch)
+      throw new Error("The connection to the bus was lost.");
     await this.#window.confirm();
   }
 
   close(): void {
+    this.flow.close();
     this.#window.close();
     this.#waiting = [];
     this.#waitingBytes = 0;
   }
 
-  #sendWide(route: Route, stream: Stream, message: Uint8Array): void {
-    if (!this.#takes(stream)) return;
+  #sendWide(route: Route, stream: Stream, message: Uint8Array, skipped: readonly NodeId[] | undefined): void {
+    if (stream !== STATE) this.#catchUp();
     if (this.#direct.length > 0) this.#closeDirect();
-    if (this.#wide !== undefined && this.#wide.route !== route) this.#closeWide();
+    if (this.#wide !== undefined && (this.#wide.route !== route || this.#wide.skipped !== skipped))
+      this.#closeWide();
     if (this.#wide === undefined) {
       this.#wide = new OutgoingFrame(route);
+      this.#wide.skipped = skipped;
       route.open = this.#wide;
     }
     this.#put(this.#wide, stream, message);
@@ -249,6 +320,13 @@ export class Outbox {
 
   #tooLarge(bytes: number): LimitExceededError {
     return tooLargeForBus("The message", bytes, this.#room);
+  }
+
+  /** @throws LimitExceededError when no frame can hold it */
+  #sizeOf(stream: Stream, message: Uint8Array): number {
+    const bytes = framingBytes(stream) + message.length;
+    if (bytes > this.#room) throw this.#tooLarge(bytes);
+    return bytes;
   }
 
   #fits(stream: Stream, message: Uint8Array): boolean {
@@ -292,6 +370,7 @@ export class Outbox {
   /** Sends a full frame, and puts an empty one in its place. */
   #renew(full: OutgoingFrame): OutgoingFrame {
     const fresh = new OutgoingFrame(full.route);
+    fresh.skipped = full.skipped;
     full.route.open = fresh;
     if (this.#wide === full) this.#wide = fresh;
     else this.#direct[this.#direct.indexOf(full)] = fresh;
@@ -327,13 +406,23 @@ export class Outbox {
       // Machines have to find each other again before anybody else can.
       if (frame.stateMessages > 0) this.#transmit(frame.takeState());
       this.#park(frame);
-    } else {
+    } else if (frame.sequence > 0) {
+      // It was under way when the connection dropped, so it is older than all queued frames.
       this.#transmit(frame);
+    } else {
+      this.flow.send(frame);
     }
+  }
+
+  #transmitAlone(route: Route, stream: Stream, message: Uint8Array): void {
+    const frame = new OutgoingFrame(route);
+    frame.append(stream, message);
+    this.#transmit(frame);
   }
 
   #transmit(frame: OutgoingFrame): void {
     const { connection, writer } = this.#options;
+    if (frame.bytes === 0) return;
     if (frame.bytes > this.#room) {
       // It was put together when the bus carried more.
       const cut = (stream: Stream, message: Uint8Array) => this.#cut(frame.route, stream, message);
@@ -363,11 +452,9 @@ export class Outbox {
     this.#waitingBytes += frame.bytes;
   }
 
-  #takes(stream: Stream): boolean {
-    if (stream === STATE) return this.#takesState();
-    // Whoever gets a message finds in its tables what its sender wrote before.
+  /** Whoever gets a message finds in its tables what its sender wrote before. */
+  #catchUp(): void {
     if (this.#expectsState) this.#fetchState();
-    return true;
   }
 
   #fetchState(): void {
@@ -375,28 +462,29 @@ export class Outbox {
     this.#options.pump.feed({ kind: "flush" });
   }
 
-  #takesState(): boolean {
-    const { connection, outboundBytes } = this.#options;
-    const why = connection.connected ? "full" : "away";
-    if (why === "full" && this.queuedBytes <= outboundBytes * STATE_SHARE) return true;
-    this.#options.onStateDropped(1, why);
+  #takesState(hasRoom: boolean): boolean {
+    const { connected } = this.#options.connection;
+    if (connected && hasRoom) return true;
+    this.#options.onStateDropped(1, connected ? "full" : "away");
     return false;
   }
 
-  #addRoute(node: NodeId): Route {
-    const route: Route = { subject: this.#options.subjects.node(node), node, open: undefined };
+  #routeTo(node: NodeId): Route {
+    const known = this.#routes.get(node);
+    if (known !== undefined) return known;
+    const subject = this.#options.subjects.node(node);
+    const route = { subject, node, isBroadcast: false, scope: undefined, open: undefined };
     this.#routes.set(node, route);
     return route;
   }
 
-  #addScopeRoute(scope: string | undefined): Route {
+  #routeToScope(scope: string | undefined): Route {
+    const known = this.#scopeRoutes.get(scope);
+    if (known !== undefined) return known;
     const { subjects } = this.#options;
-    const route = wideRoute(scope === undefined ? subjects.all : subjects.scope(scope));
+    const subject = scope === undefined ? subjects.all : subjects.scope(scope);
+    const route = { subject, node: undefined, isBroadcast: true, scope, open: undefined };
     this.#scopeRoutes.set(scope, route);
     return route;
   }
-}
-
-function wideRoute(subject: string): Route {
-  return { subject, node: undefined, open: undefined };
 }

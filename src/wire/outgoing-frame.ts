@@ -1,12 +1,17 @@
 import type { NodeId } from "../kernel/ids.ts";
 import {
+  isState,
   PAYLOAD_LENGTH_BYTES,
   PRELUDE_LENGTH_BYTES,
+  packSegments,
   REPEATED_FAMILY,
+  RepeatedReader,
+  readSegments,
   SEGMENT_BYTES,
   type Segment,
   STATE_FAMILY,
   type Stream,
+  sizeOf,
   USER,
 } from "./frame.ts";
 
@@ -20,6 +25,9 @@ export interface Route {
   readonly subject: string;
   /** Undefined: there may be several. */
   readonly node: NodeId | undefined;
+  /** To all nodes that have `scope` open; without a scope, to all nodes. */
+  readonly isBroadcast: boolean;
+  readonly scope: string | undefined;
   /** The frame that the next message for it goes into. */
   open: OutgoingFrame | undefined;
 }
@@ -27,7 +35,8 @@ export interface Route {
 /** Messages on their way to one destination, each encoded once, whatever number of frames it is in. */
 export class OutgoingFrame {
   readonly route: Route;
-  segments: Segment[] = [];
+  /** An array of bytes stands for segments that were packed. */
+  segments: (Segment | Uint8Array)[] = [];
   /** Of its segments, on the wire. */
   bytes = 0;
   userMessages = 0;
@@ -39,6 +48,8 @@ export class OutgoingFrame {
   sequence = 0;
   /** How many bytes the connection had been given after this frame. */
   sentUpTo = 0;
+  /** Of a broadcast: peers that do not get it, because too much waits for them. */
+  skipped: readonly NodeId[] | undefined;
 
   constructor(route: Route) {
     this.route = route;
@@ -49,7 +60,7 @@ export class OutgoingFrame {
     const before = this.bytes;
     const { family, prelude } = stream;
     let last = this.segments.at(-1);
-    if (last === undefined || last.stream !== stream) {
+    if (last === undefined || !("stream" in last) || last.stream !== stream) {
       const bytes = family === REPEATED_FAMILY ? PRELUDE_LENGTH_BYTES + prelude.length : 0;
       last = { stream, messages: [], bytes };
       this.segments.push(last);
@@ -59,9 +70,36 @@ export class OutgoingFrame {
     last.messages.push(message);
     last.bytes += added;
     this.bytes += added;
-    if (family === STATE_FAMILY) this.stateMessages += 1;
+    if (isState(family)) this.stateMessages += 1;
     else this.userMessages += 1;
     return this.bytes - before;
+  }
+
+  /** For a frame that has to wait: an array for each small message takes several times the memory that is counted for it. */
+  pack(): void {
+    const segments: (Segment | Uint8Array)[] = [];
+    let run: Segment[] = [];
+    for (const segment of this.segments) {
+      if ("stream" in segment && segment.stream.family === REPEATED_FAMILY) {
+        run.push(segment);
+        continue;
+      }
+      if (run.length > 0) segments.push(packSegments(run));
+      run = [];
+      segments.push(segment);
+    }
+    if (run.length > 0) segments.push(packSegments(run));
+    this.segments = segments;
+  }
+
+  /** The same messages for another destination, not sent yet. */
+  copyFor(route: Route): OutgoingFrame {
+    const copy = new OutgoingFrame(route);
+    copy.segments = this.segments;
+    copy.bytes = this.bytes;
+    copy.userMessages = this.userMessages;
+    copy.stateMessages = this.stateMessages;
+    return copy;
   }
 
   /**
@@ -76,7 +114,7 @@ export class OutgoingFrame {
     const frames: OutgoingFrame[] = [];
     let last: OutgoingFrame | undefined;
     let number = this.sequence - this.userMessages;
-    for (const { stream, messages } of this.segments) {
+    for (const { stream, messages } of this.segments.flatMap(unpack)) {
       for (const message of messages) {
         if (stream.family !== STATE_FAMILY) number += 1;
         const fits = framingBytes(stream) + message.length <= most;
@@ -96,7 +134,7 @@ export class OutgoingFrame {
   /** What is in it of state, as a frame of its own. */
   takeState(): OutgoingFrame {
     const state = new OutgoingFrame(this.route);
-    for (const { stream, messages } of this.segments) {
+    for (const { stream, messages } of this.segments.flatMap(unpack)) {
       if (stream.family !== STATE_FAMILY) continue;
       for (const message of messages) state.append(stream, message);
     }
@@ -114,7 +152,7 @@ export class OutgoingFrame {
   /** Takes out messages to processes that nobody wants to be sent any more. */
   dropWithdrawn(withdrawn: WeakSet<Uint8Array>): void {
     for (const segment of this.segments) {
-      if (segment.stream !== USER) continue;
+      if (!("stream" in segment) || segment.stream !== USER) continue;
       const kept = segment.messages.filter((message) => !withdrawn.has(message));
       this.userMessages -= segment.messages.length - kept.length;
       segment.messages = kept;
@@ -124,7 +162,18 @@ export class OutgoingFrame {
   }
 
   #keep(isKept: (segment: Segment) => boolean): void {
-    this.segments = this.segments.filter(isKept);
-    this.bytes = this.segments.reduce((sum, segment) => sum + SEGMENT_BYTES + segment.bytes, 0);
+    this.segments = this.segments.filter((segment) => !("stream" in segment) || isKept(segment));
+    this.bytes = sizeOf(this.segments);
   }
+}
+
+function unpack(segment: Segment | Uint8Array): readonly Segment[] {
+  if ("stream" in segment) return [segment];
+  return (readSegments(segment) ?? []).flatMap(({ content }) => {
+    const reader = RepeatedReader.over(content);
+    if (reader === undefined) return [];
+    const messages: Uint8Array[] = [];
+    while (reader.next()) messages.push(content.subarray(reader.start, reader.end));
+    return { stream: { family: REPEATED_FAMILY, prelude: reader.prelude }, messages, bytes: content.length };
+  });
 }

@@ -11,8 +11,8 @@ export const WIRE: readonly Mutant[] = [
     edits: [
       {
         file: "src/wire/outbox.ts",
-        find: "if (this.#expectsState) this.#fetchState();\n    return true;",
-        replace: "return true;",
+        find: "#catchUp(): void {\n    if (this.#expectsState) this.#fetchState();",
+        replace: "#catchUp(): void {",
       },
     ],
     by: ["who hears a message knows what its sender wrote before"],

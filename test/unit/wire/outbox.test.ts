@@ -70,6 +70,11 @@ function setUp(outboundBytes = 1_000_000) {
     writer: new FrameWriter(subjects.clusterHash, self, undefined),
     stamp: () => hybrid.next(clock.now()),
     takesPieces: (node) => node !== c,
+    stalledAfterMs: 3_000,
+    isUp: () => true,
+    acknowledges: () => false,
+    peersOf: () => [b, c],
+    onSkipped: () => {},
     onPending: () => {
       counts.pending += 1;
     },
@@ -197,8 +202,8 @@ describe("frames", () => {
   test("a message that the bus cannot carry is refused", () => {
     const { connection, outbox } = setUp();
     connection.maxPayload = 2_000;
-    expect(() => outbox.checkRoom(USER, new Uint8Array(1_500), 1)).not.toThrow();
-    expect(() => outbox.checkRoom(USER, new Uint8Array(2_000), 1)).toThrow(/too large for the bus/);
+    expect(() => outbox.checkRoom(USER, new Uint8Array(1_500), b)).not.toThrow();
+    expect(() => outbox.checkRoom(USER, new Uint8Array(2_000), b)).toThrow(/too large for the bus/);
   });
 });
 
@@ -385,14 +390,14 @@ describe("the limit", () => {
     outbox.flush();
     outbox.sendTo(b, USER, new Uint8Array(3_000));
     expect(outbox.queuedBytes).toBeGreaterThan(6_000);
-    expect(() => outbox.checkRoom(USER, new Uint8Array(4_000), 1)).toThrow(LimitExceededError);
-    expect(() => outbox.checkRoom(USER, new Uint8Array(1_000), 4)).toThrow(/outboundBytes/);
+    expect(() => outbox.checkRoom(USER, new Uint8Array(4_000), b)).toThrow(LimitExceededError);
+    expect(() => outbox.publish([b, c, b, c], undefined, USER, new Uint8Array(1_000), false)).toThrow(/outboundBytes/);
     outbox.flush();
     clock.advanceBy(1_000);
     for (const flush of connection.flushes) flush.resolve();
     await new Promise((resolve) => setImmediate(resolve));
     expect(outbox.queuedBytes).toBe(0);
-    expect(() => outbox.checkRoom(USER, new Uint8Array(4_000), 1)).not.toThrow();
+    expect(() => outbox.checkRoom(USER, new Uint8Array(4_000), b)).not.toThrow();
   });
 
   test("the limit leaves room for state, and bounds that too", () => {

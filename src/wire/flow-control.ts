@@ -1,0 +1,379 @@
+import type { Cancel, Clock } from "../kernel/clock.ts";
+import type { NodeId } from "../kernel/ids.ts";
+import type { FlushWindow } from "./flush-window.ts";
+import type { OutgoingFrame } from "./outgoing-frame.ts";
+import { PeerQueue, type QueuedFrame } from "./peer-queue.ts";
+import { defineMessages, nat } from "./schema.ts";
+import { SilentNodes } from "./silent-nodes.ts";
+
+/** The segments of family `FLOW_FAMILY`. They go only to nodes whose frames say that they acknowledge. */
+const flowMessages = defineMessages({
+  ackRequest: [110, { position: nat }],
+  /** The sender has read everything in front of the request with this position. */
+  ack: [111, { position: nat }],
+});
+
+/** What all peers together may leave in the server for one node. NATS slows senders down from half of `max_pending`: 32 MiB. */
+const SERVER_BYTES = 16 * 1024 * 1024;
+const MAX_WINDOW_BYTES = 4 * 1024 * 1024;
+
+/** What a queued frame counts besides its content, so that small frames cannot fill the heap. */
+const QUEUED_FRAME_BYTES = 256;
+
+/** A large broadcast waits for a peer that is only so far behind: that is cheaper than a copy for each peer. */
+const CATCH_UP_BYTES = 512 * 1024;
+const LARGE_BYTES = 16 * 1024;
+
+/** Waiting is measured in ticks of a timer, so that a stall of this node is not blamed on a peer. */
+const TICK_MS = 100;
+/** A request or its acknowledgement may be lost. */
+const ASK_AGAIN_TICKS = 5;
+/** A peer is slow, and not merely behind a burst, when it has been silent so long, or a frame has waited so long for it. */
+const SLOW_SILENT_TICKS = 2;
+const SLOW_QUEUED_TICKS = 5;
+/** Calls to a peer are refused for so long after its queue has overflowed. */
+const OVERFLOW_TICKS = 10;
+
+export interface FlowOptions {
+  readonly clock: Clock;
+  /** A peer that acknowledges nothing for this long is stalled. */
+  readonly stalledAfterMs: number;
+  isUp(node: NodeId): boolean;
+  acknowledges(node: NodeId): boolean;
+  /** The peers that have a scope open; without a scope, all peers. */
+  peersOf(scope: string | undefined): readonly NodeId[];
+  /** `drain` has something to do. */
+  onPending(): void;
+}
+
+/** How frames reach the bus. */
+interface FlowPort {
+  readonly bus: FlushWindow;
+  isFlowing(): boolean;
+  /** @param to send a copy of a broadcast to this node alone */
+  transmit(frame: OutgoingFrame, to?: NodeId): void;
+  /** Removes the calls that were cancelled while the frame waited. */
+  trim(frame: OutgoingFrame): void;
+  sendControl(to: NodeId, message: Uint8Array): void;
+  probe(node: NodeId): void;
+}
+
+/**
+ * Decides when a frame goes to the bus: when the window of the connection and the windows of its receivers have room. Until
+ * then it waits here, where heartbeats and frames for other peers can pass it, and not in a socket or in the server, where
+ * they cannot. Peers take turns. A broadcast for which only some peers are ready is sent to each of them separately.
+ */
+export class FlowControl {
+  readonly silentNodes: SilentNodes;
+  readonly #options: FlowOptions;
+  readonly #port: FlowPort;
+  readonly #peers = new Map<NodeId, PeerQueue>();
+  readonly #audiences = new Map<string | undefined, readonly PeerQueue[]>();
+  /** Peers with queued frames, in the order of their next turn. */
+  readonly #backlogged = new Set<PeerQueue>();
+  /** Peers that have acknowledged something since the last `drain`. */
+  readonly #progressed = new Set<PeerQueue>();
+  readonly #acksDue = new Map<NodeId, number>();
+  #waiters: { readonly number: number; resolve(isSent: boolean): void }[] = [];
+  #bytes = 0;
+  #lastNumber = 0;
+  #tick = 0;
+  #timer: Cancel | undefined;
+
+  constructor(options: FlowOptions, port: FlowPort) {
+    this.#options = options;
+    this.#port = port;
+    this.silentNodes = new SilentNodes(options.clock, port.probe);
+  }
+
+  /** Of all queued frames. A broadcast counts once. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  get isEmpty(): boolean {
+    return this.#backlogged.size === 0;
+  }
+
+  /** Transmits the frame, or queues it. */
+  send(frame: OutgoingFrame): void {
+    const { node, isBroadcast, scope } = frame.route;
+    if (isBroadcast) {
+      this.#broadcast(frame, scope);
+      return;
+    }
+    const peer = node === undefined ? undefined : this.#peerOf(node);
+    if (peer === undefined) {
+      this.#port.transmit(frame);
+    } else if (isReady(peer) && this.#port.bus.hasRoom) {
+      this.#port.transmit(frame);
+      this.#sent(peer, frame);
+    } else {
+      this.#enqueue(frame, [peer]);
+    }
+  }
+
+  /** Sends the acknowledgements that are due, and the frames that the windows now have room for. */
+  drain(): void {
+    if (this.#acksDue.size > 0) this.#acknowledge();
+    const { bus } = this.#port;
+    bus.resize();
+    if (this.#progressed.size > 0) this.#resize();
+    if (this.isEmpty && this.#waiters.length === 0) return;
+    this.#takeTurns((peer) => bus.hasRoom && peer.hasRoom);
+    for (const peer of this.#backlogged) peer.isBlocked = !peer.hasRoom;
+    this.#wakeWaiters();
+  }
+
+  /** Takes a segment of family `FLOW_FAMILY`. @throws MalformedError */
+  receive(from: NodeId, content: Uint8Array): void {
+    for (const { kind, position } of flowMessages.decodeAll(content)) {
+      const peer = this.#peers.get(from);
+      if (kind === "ackRequest") {
+        this.#acksDue.set(from, position);
+      } else if (peer?.window !== undefined) {
+        peer.window.confirm(position, this.#options.clock.now().monotonicMs);
+        peer.silentTicks = 0;
+        this.#progressed.add(peer);
+      }
+    }
+    this.#options.onPending();
+  }
+
+  /** Resolves when all frames queued so far are transmitted, except those for stalled peers. False: the connection dropped. */
+  untilSent(): Promise<boolean> {
+    return new Promise((resolve) => {
+      this.#waiters.push({ number: this.#lastNumber, resolve });
+      this.#wakeWaiters();
+    });
+  }
+
+  /** The peers with the largest queues, if these hold at least so many bytes together. */
+  largest(leastBytes: number): readonly PeerQueue[] {
+    let mostBytes = 0;
+    for (const { bytes } of this.#backlogged) mostBytes = Math.max(mostBytes, bytes);
+    const largest = [...this.#backlogged].filter(({ bytes }) => bytes >= 0.75 * mostBytes);
+    return largest.reduce((sum, { bytes }) => sum + bytes, 0) >= leastBytes ? largest : [];
+  }
+
+  /** Its queue is due to the peer itself, and not to a burst or to the bus. */
+  isSlow(peer: PeerQueue): boolean {
+    const queuedTicks = this.#tick - (peer.first?.queuedAtTick ?? this.#tick);
+    return peer.isBlocked && (peer.silentTicks >= SLOW_SILENT_TICKS || queuedTicks >= SLOW_QUEUED_TICKS);
+  }
+
+  /** A message for it was refused or dropped. */
+  overflowed(peer: PeerQueue): void {
+    peer.overflowedAtTick = this.#tick;
+  }
+
+  /** The queue of a peer that is stalled, or so slow that it loses messages. */
+  congested(node: NodeId): PeerQueue | undefined {
+    const peer = this.isEmpty ? undefined : this.#peers.get(node);
+    if (peer === undefined) return undefined;
+    const isOverflowing = this.#tick - peer.overflowedAtTick < OVERFLOW_TICKS && this.isSlow(peer);
+    return isOverflowing || this.#isStalled(peer) ? peer : undefined;
+  }
+
+  /** Nodes came, went, or opened a scope. */
+  membershipChanged(): void {
+    this.#audiences.clear();
+  }
+
+  /** Drops the queue of a node that is down. @returns how many messages of users were in it */
+  forget(node: NodeId): number {
+    const peer = this.#peers.get(node);
+    this.#peers.delete(node);
+    this.#audiences.clear();
+    let messages = 0;
+    if (peer === undefined) return messages;
+    for (let entry = peer.first; entry !== undefined; entry = peer.first) {
+      messages += entry.frame.userMessages;
+      this.#shift(peer, entry);
+    }
+    this.#wakeWaiters();
+    return messages;
+  }
+
+  /** The connection is gone. Queued messages of users stay. @returns how many messages of state were dropped */
+  suspend(): number {
+    let dropped = 0;
+    for (const peer of this.#peers.values()) {
+      peer.window?.reset();
+      peer.isBlocked = false;
+      peer.silentTicks = 0;
+      for (const { frame } of peer) {
+        dropped += frame.stateMessages;
+        frame.dropState();
+      }
+    }
+    for (const { resolve } of this.#waiters.splice(0)) resolve(false);
+    return dropped;
+  }
+
+  /** The node stops: the bus gets everything at once. Frames for stalled peers go last, since the server may choke on them. */
+  close(): void {
+    this.#takeTurns((peer) => !this.#isStalled(peer));
+    this.#takeTurns(() => true);
+    for (const node of [...this.#peers.keys()]) this.forget(node);
+    this.#timer?.();
+  }
+
+  #broadcast(frame: OutgoingFrame, scope: string | undefined): void {
+    const audience = this.#audienceOf(scope);
+    const { skipped } = frame;
+    if (skipped !== undefined) {
+      const receivers = audience.filter(({ node }) => !skipped.includes(node));
+      this.#enqueue(frame, receivers);
+    } else if (this.#port.bus.hasRoom && audience.every(isReady) && this.#admitsBroadcast(frame)) {
+      this.#port.transmit(frame);
+      for (const peer of audience) this.#sent(peer, frame);
+    } else if (audience.length > 0) {
+      this.#enqueue(frame, audience);
+    } else if (scope === undefined || frame.userMessages > 0) {
+      // A greeting is for nodes that are not up yet. Log entries are not: a new node starts from a snapshot.
+      this.#port.transmit(frame);
+    }
+  }
+
+  #admitsBroadcast({ bytes, route }: OutgoingFrame): boolean {
+    return route.scope === undefined || this.silentNodes.admit(bytes, this.#serverShare);
+  }
+
+  get #serverShare(): number {
+    return SERVER_BYTES / Math.max(2, this.#peers.size);
+  }
+
+  #enqueue(frame: OutgoingFrame, peers: readonly PeerQueue[]): void {
+    if (peers.length === 0) return;
+    frame.pack();
+    this.#lastNumber += 1;
+    const bytes = frame.bytes + QUEUED_FRAME_BYTES;
+    const entry = { frame, number: this.#lastNumber, bytes, queuedAtTick: this.#tick, holders: 0 };
+    this.#bytes += bytes;
+    for (const peer of peers) {
+      peer.push(entry);
+      this.#backlogged.add(peer);
+    }
+    this.#timer ??= this.#options.clock.after(TICK_MS, this.#onTick);
+  }
+
+  #shift(peer: PeerQueue, entry: QueuedFrame): void {
+    peer.shift();
+    if (entry.holders === 0) this.#bytes -= entry.bytes;
+    if (peer.first === undefined) this.#backlogged.delete(peer);
+  }
+
+  /** One frame for each peer in turn, until none can go. */
+  #takeTurns(mayGo: (peer: PeerQueue) => boolean): void {
+    for (let hasSent = true; hasSent; ) {
+      hasSent = false;
+      for (const peer of [...this.#backlogged]) {
+        const entry = peer.first;
+        if (entry === undefined || !mayGo(peer) || !this.#port.isFlowing()) continue;
+        if (!this.#sendFirst(peer, entry, mayGo)) continue;
+        hasSent = true;
+        if (this.#backlogged.delete(peer)) this.#backlogged.add(peer);
+      }
+    }
+  }
+
+  /** False: it waits until other peers have caught up. */
+  #sendFirst(peer: PeerQueue, entry: QueuedFrame, mayGo: (peer: PeerQueue) => boolean): boolean {
+    const { frame } = entry;
+    const { isBroadcast, scope } = frame.route;
+    const audience = isBroadcast ? this.#audienceOf(scope) : undefined;
+    let receivers: readonly PeerQueue[] = [peer];
+    if (audience?.length === entry.holders && audience.every(mayGo)) {
+      const isCatchingUp = ({ bytes, first }: PeerQueue): boolean =>
+        first !== undefined && first.number <= entry.number && bytes <= peer.bytes + CATCH_UP_BYTES;
+      if (!audience.every(({ first }) => first === entry)) {
+        if (frame.bytes >= LARGE_BYTES && audience.every(isCatchingUp)) return false;
+      } else if (this.#admitsBroadcast(frame)) {
+        receivers = audience;
+      }
+    }
+    if (!isBroadcast) this.#port.trim(frame);
+    for (const receiver of receivers) this.#shift(receiver, entry);
+    this.#port.transmit(frame, isBroadcast && receivers !== audience ? peer.node : undefined);
+    for (const receiver of receivers) this.#sent(receiver, frame);
+    return true;
+  }
+
+  #sent(peer: PeerQueue, frame: OutgoingFrame): void {
+    peer.window?.add(frame.bytes);
+    if (peer.window?.shouldAsk === true) this.#ask(peer);
+  }
+
+  #ask({ node, window }: PeerQueue): void {
+    const position = window?.ask(this.#options.clock.now().monotonicMs);
+    if (position !== undefined)
+      this.#port.sendControl(node, flowMessages.encode({ kind: "ackRequest", position }));
+  }
+
+  #acknowledge(): void {
+    for (const [node, position] of this.#acksDue)
+      this.#port.sendControl(node, flowMessages.encode({ kind: "ack", position }));
+    this.#acksDue.clear();
+  }
+
+  #resize(): void {
+    const nowMs = this.#options.clock.now().monotonicMs;
+    for (const peer of this.#progressed) {
+      peer.window?.resize(nowMs, Math.min(MAX_WINDOW_BYTES, this.#serverShare));
+      if (peer.window?.shouldAsk === true) this.#ask(peer);
+    }
+    this.#progressed.clear();
+  }
+
+  #wakeWaiters(): void {
+    if (this.#waiters.length === 0) return;
+    let oldest = Number.POSITIVE_INFINITY;
+    for (const peer of this.#backlogged) {
+      if (!this.#isStalled(peer)) oldest = Math.min(oldest, peer.first?.number ?? oldest);
+    }
+    const firstWaiting = this.#waiters.findIndex(({ number }) => number >= oldest);
+    const done = this.#waiters.splice(0, firstWaiting === -1 ? this.#waiters.length : firstWaiting);
+    for (const { resolve } of done) resolve(true);
+  }
+
+  #isStalled(peer: PeerQueue): boolean {
+    return peer.isBlocked && peer.silentTicks * TICK_MS >= this.#options.stalledAfterMs;
+  }
+
+  readonly #onTick = (): void => {
+    this.#timer = this.isEmpty ? undefined : this.#options.clock.after(TICK_MS, this.#onTick);
+    this.#tick += 1;
+    // While the bus itself confirms nothing, silence says nothing about a peer.
+    if (!this.#port.isFlowing() || this.#port.bus.waitedMs > ASK_AGAIN_TICKS * TICK_MS) return;
+    for (const peer of this.#backlogged) {
+      if (peer.hasRoom) continue;
+      peer.silentTicks += 1;
+      if (peer.silentTicks % ASK_AGAIN_TICKS === 0) this.#ask(peer);
+    }
+    this.#options.onPending();
+  };
+
+  #audienceOf(scope: string | undefined): readonly PeerQueue[] {
+    let audience = this.#audiences.get(scope);
+    if (audience === undefined) {
+      audience = this.#options.peersOf(scope).flatMap((node) => this.#peerOf(node) ?? []);
+      this.#audiences.set(scope, audience);
+    }
+    return audience;
+  }
+
+  /** Undefined: the node is not up. */
+  #peerOf(node: NodeId): PeerQueue | undefined {
+    const known = this.#peers.get(node);
+    if (known !== undefined || !this.#options.isUp(node)) return known;
+    // The window starts beyond all positions of an earlier window for this node, whose acknowledgements may still arrive.
+    const peer = new PeerQueue(node, this.#options.acknowledges(node) ? this.#port.bus.position : undefined);
+    this.#peers.set(node, peer);
+    return peer;
+  }
+}
+
+function isReady(peer: PeerQueue): boolean {
+  return peer.first === undefined && peer.hasRoom;
+}

@@ -1,0 +1,102 @@
+import type { BusConnection } from "../bus/port.ts";
+import { LimitExceededError } from "../kernel/errors.ts";
+import type { NodeId } from "../kernel/ids.ts";
+import type { FlowControl } from "./flow-control.ts";
+import type { PeerQueue } from "./peer-queue.ts";
+
+/**
+ * What may wait for state to be taken still, in shares of `limits.outboundBytes`: the messages of users cannot crowd it out.
+ * The size of the message itself does not count, or one that is larger than the limit would never leave.
+ */
+const STATE_SHARE = 1.25;
+
+interface Queues {
+  readonly queuedBytes: number;
+  readonly flow: FlowControl;
+}
+
+/**
+ * Applies `limits.outboundBytes`. When the queues of a few peers have used it up, only those peers go without: messages for the
+ * others may take as much again.
+ */
+export class OutboundLimit {
+  readonly #bytes: number;
+  readonly #queues: Queues;
+  readonly #connection: BusConnection;
+  /** The latest list of skipped nodes. Messages with the same list can share a frame. */
+  #skipped: readonly NodeId[] = [];
+
+  constructor(bytes: number, queues: Queues, connection: BusConnection) {
+    this.#bytes = bytes;
+    this.#queues = queues;
+    this.#connection = connection;
+  }
+
+  fits(bytes: number): boolean {
+    return this.#queues.queuedBytes + bytes <= this.#bytes;
+  }
+
+  /** For state, and for the few bytes that say how a call ended. */
+  fitsEssential(bytes: number, to: NodeId | undefined): boolean {
+    if (this.#queues.queuedBytes + bytes <= this.#bytes * STATE_SHARE) return true;
+    const full = this.#fullQueues(bytes, STATE_SHARE);
+    return full.length > 0 && !full.some(({ node }) => node === to);
+  }
+
+  /** The nodes that a broadcast of state has no room for. Undefined: none. */
+  skippedByState(): readonly NodeId[] | "all" | undefined {
+    if (this.#queues.queuedBytes <= this.#bytes * STATE_SHARE) return undefined;
+    const full = this.#fullQueues(0, STATE_SHARE);
+    return full.length === 0 ? "all" : this.#listOf(full);
+  }
+
+  /**
+   * For a message of a user that does not fit. It is refused, so that its sender can wait and lose nothing, unless that would
+   * let a slow receiver hold up the others.
+   *
+   * @returns the nodes that must not get it
+   * @throws LimitExceededError
+   */
+  overflow(bytes: number, receivers: readonly NodeId[], hasLocalReceivers: boolean): readonly NodeId[] {
+    const { flow, queuedBytes } = this.#queues;
+    const full = this.#fullQueues(bytes, 1);
+    const affected = full.filter(({ node }) => receivers.includes(node));
+    for (const peer of affected) flow.overflowed(peer);
+    const areSlow = affected.every((peer) => flow.isSlow(peer));
+    const hasOthers = hasLocalReceivers || affected.length < receivers.length;
+    if (full.length > 0 && areSlow && hasOthers) return this.#listOf(full);
+    if (areSlow && affected[0] !== undefined) throw this.#tooSlow(affected[0]);
+    const plight = this.#connection.connected ? "" : ", which is not connected";
+    throw this.#error(`Too much data is waiting for the bus${plight}: ${queuedBytes} bytes`);
+  }
+
+  /** @throws LimitExceededError */
+  checkCallable(node: NodeId): void {
+    const peer = this.#queues.flow.congested(node);
+    if (peer !== undefined) throw this.#tooSlow(peer);
+  }
+
+  /** Empty: no peer in particular has used up the limit, or there is no room for the others either. */
+  #fullQueues(bytes: number, share: number): readonly PeerQueue[] {
+    const { flow, queuedBytes } = this.#queues;
+    if (!this.#connection.connected || queuedBytes + bytes > this.#bytes * (share + 1)) return [];
+    return flow.largest(this.#bytes / 2);
+  }
+
+  #listOf(peers: readonly PeerQueue[]): readonly NodeId[] {
+    const isSame =
+      peers.length === this.#skipped.length && peers.every(({ node }) => this.#skipped.includes(node));
+    if (!isSame) this.#skipped = peers.map(({ node }) => node);
+    return this.#skipped;
+  }
+
+  #tooSlow({ bytes, node }: PeerQueue): LimitExceededError {
+    return this.#error(
+      `The message was not sent. Node ${node} reads too slowly: ${bytes} bytes are waiting for it`,
+    );
+  }
+
+  #error(what: string): LimitExceededError {
+    return new LimitExceededError("outboundBytes", this.#bytes, what);
+  }
+}

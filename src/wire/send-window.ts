@@ -1,0 +1,122 @@
+export interface WindowSettings {
+  readonly minBytes: number;
+  readonly startBytes: number;
+  /** How long bytes may queue along the path, on top of its shortest round trip, before the window shrinks. */
+  readonly delayMs: number;
+}
+
+/** After this long without being needed, a large window starts small again: the path may have become slower. */
+const UNUSED_MS = 2_000;
+
+/**
+ * Bounds the bytes that were sent and not yet confirmed, like the congestion window of TCP. It grows while confirmations keep
+ * up and halves when they lag. So a fast path is used fully, and a heartbeat on a slow path waits only briefly behind data.
+ * A position is the number of bytes sent so far.
+ */
+export class SendWindow {
+  readonly #settings: WindowSettings;
+  #size: number;
+  #sent: number;
+  #asked: number;
+  #confirmed: number;
+  /** Unanswered requests for confirmation, oldest first. */
+  #requests: { readonly position: number; readonly atMs: number }[] = [];
+  /** Bytes confirmed since the last `resize`. */
+  #progress = 0;
+  /** Half of the window has been in use since the last `resize`. */
+  #isUsed = false;
+  #usedAtMs = 0;
+  #roundTripMs = Number.POSITIVE_INFINITY;
+
+  constructor(settings: WindowSettings, position = 0) {
+    this.#settings = settings;
+    this.#size = settings.startBytes;
+    this.#sent = position;
+    this.#asked = position;
+    this.#confirmed = position;
+  }
+
+  get position(): number {
+    return this.#sent;
+  }
+
+  /** Sent and not confirmed. */
+  get bytes(): number {
+    return this.#sent - this.#confirmed;
+  }
+
+  /** One more frame may be sent, of any size. */
+  get hasRoom(): boolean {
+    return this.bytes < this.#size;
+  }
+
+  /** Bytes sent since the last request for confirmation. */
+  get unaskedBytes(): number {
+    return this.#sent - this.#asked;
+  }
+
+  get shouldAsk(): boolean {
+    return this.unaskedBytes >= (this.hasRoom ? this.#size / 4 : 1);
+  }
+
+  /** Something was confirmed since the last `resize`. */
+  get hasProgress(): boolean {
+    return this.#progress > 0;
+  }
+
+  /** When the oldest unanswered request was made. */
+  get askedAtMs(): number | undefined {
+    return this.#requests[0]?.atMs;
+  }
+
+  add(bytes: number): void {
+    this.#sent += bytes;
+    if (2 * this.bytes >= this.#size) this.#isUsed = true;
+  }
+
+  /** Notes a request for confirmation of everything sent so far. @returns the position to be confirmed */
+  ask(nowMs: number): number {
+    if (this.#sent > this.#asked) this.#requests.push({ position: this.#sent, atMs: nowMs });
+    this.#asked = this.#sent;
+    return this.#sent;
+  }
+
+  /** A confirmation covers all earlier ones, so these may be lost. */
+  confirm(position: number, nowMs: number): void {
+    if (position <= this.#confirmed || position > this.#sent) return;
+    this.#progress += position - this.#confirmed;
+    this.#confirmed = position;
+    for (let first = this.#requests[0]; first && first.position <= position; first = this.#requests[0]) {
+      this.#roundTripMs = Math.min(this.#roundTripMs, nowMs - first.atMs);
+      this.#requests.shift();
+    }
+  }
+
+  /**
+   * To be called after all confirmations of a turn. Only what is still unconfirmed then counts as late: a long turn of either
+   * event loop delays all confirmations together, and says nothing about the path.
+   */
+  resize(nowMs: number, maxBytes: number): void {
+    const { delayMs, minBytes, startBytes } = this.#settings;
+    if (nowMs - (this.askedAtMs ?? nowMs) > this.#roundTripMs + delayMs) {
+      this.#size = Math.max(minBytes, this.#size / 2);
+    } else if (this.#isUsed) {
+      this.#size = Math.max(minBytes, Math.min(maxBytes, this.#size + this.#progress));
+      this.#usedAtMs = nowMs;
+    } else if (nowMs - this.#usedAtMs > UNUSED_MS) {
+      this.#size = Math.min(this.#size, startBytes);
+    }
+    this.#progress = 0;
+    this.#isUsed = 2 * this.bytes >= this.#size;
+  }
+
+  /** The connection is gone: nothing is under way, and the next path may differ. */
+  reset(): void {
+    this.#confirmed = this.#sent;
+    this.#asked = this.#sent;
+    this.#requests = [];
+    this.#progress = 0;
+    this.#size = this.#settings.startBytes;
+    this.#roundTripMs = Number.POSITIVE_INFINITY;
+  }
+}

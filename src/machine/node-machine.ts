@@ -180,6 +180,9 @@ export class NodeMachine implements NodeMachinePort {
       case "goodbye":
         this.#takeFromBus(input);
         return;
+      case "busLagging":
+        this.#member(input);
+        return;
       case "frame":
         this.#frame(input.from, input.stamp, input.messages);
         return;

@@ -58,6 +58,8 @@ export type NodeInput =
     }
   | { readonly kind: "busConnected"; readonly epoch: number; readonly serverId: string }
   | { readonly kind: "busDisconnected" }
+  /** What arrives from the bus has waited this long behind other data. */
+  | { readonly kind: "busLagging"; readonly lagMs: number }
   | { readonly kind: "noResponders"; readonly node: NodeId }
   | { readonly kind: "advisory"; readonly node: NodeId }
   | { readonly kind: "spawned"; readonly pid: Pid }

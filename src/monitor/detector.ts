@@ -2,6 +2,7 @@ import type { NodeDownCause } from "../kernel/exit-reason.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import { Accusations, type AccusationsPort } from "./accusations.ts";
 import {
+  LAG_HOLDS_MS,
   MAX_BEAT_MS,
   MAX_POSTPONED_MS,
   REFUSALS_PER_RUMOUR,
@@ -45,6 +46,9 @@ export class Detector {
   #probeRingAtMs = 0;
   /** No peer falls silent, or further silent, before. */
   #silenceAtMs = Number.POSITIVE_INFINITY;
+  /** How long heartbeats wait behind data on their way to this node, and until when that is assumed. */
+  #lagMs = 0;
+  #lagEndsAtMs = 0;
 
   constructor(self: NodeId, times: DetectionTimes, counts: MembershipCounts, port: DetectorPort) {
     this.#times = times;
@@ -132,6 +136,15 @@ export class Detector {
     this.#accusations.stalled(nowMs);
   }
 
+  /** Heartbeats of the last `lagMs` may still be under way, so that time does not count as silence. */
+  lagging(lagMs: number, nowMs: number): void {
+    // Whole milliseconds keep deadlines exact.
+    const wholeMs = Math.ceil(lagMs);
+    this.#silenceAtMs -= Math.max(0, this.#lagMs - wholeMs);
+    this.#lagMs = wholeMs;
+    this.#lagEndsAtMs = nowMs + LAG_HOLDS_MS;
+  }
+
   noResponders(peer: Peer, nowMs: number): void {
     if (this.#disconnectedAtMs !== undefined) return;
     // A server that has just come back, or that we have just come to, does not know yet who is subscribed elsewhere. But a
@@ -162,6 +175,7 @@ export class Detector {
   }
 
   tick(nowMs: number): void {
+    if (this.#lagMs > 0 && nowMs >= this.#lagEndsAtMs) this.lagging(0, nowMs);
     const mayJudge = nowMs >= this.#settledAtMs;
     if (mayJudge) this.#judgedAtMs = nowMs;
     if (this.#disconnectedAtMs !== undefined) {
@@ -218,7 +232,7 @@ export class Detector {
     const dead: Peer[] = [];
     let nextMs = Number.POSITIVE_INFINITY;
     for (const peer of this.#ring.peers) {
-      const sinceMs = this.#silentSince(peer);
+      const sinceMs = this.#silentSince(peer) + this.#lagMs;
       // What is blamed on the bus has its own time.
       const deadAtMs = Math.max(sinceMs + this.#deadAfter(peer), this.#accusations.busFaultEnd(peer));
       const suspectAtMs = sinceMs + this.#stretched(peer, this.#times.suspectAfterMs);

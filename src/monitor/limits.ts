@@ -19,6 +19,9 @@ export const SETTLE_MS = 100;
 /** Stalls that follow each other put off judgement for this long in all: ten of them. */
 export const MAX_POSTPONED_MS = 2_000;
 
+/** A report that the bus lags holds for this long. It is repeated while the backlog lasts. */
+export const LAG_HOLDS_MS = 2_000;
+
 /** A stranger is challenged at most this often. */
 export const CHALLENGE_EVERY_MS = 250;
 

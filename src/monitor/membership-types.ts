@@ -21,6 +21,8 @@ export type MembershipInput =
   | { readonly kind: "scopes"; readonly scopes: readonly string[] }
   | { readonly kind: "busConnected"; readonly serverId: string }
   | { readonly kind: "busDisconnected" }
+  /** What arrives from the bus has waited this long behind other data. */
+  | { readonly kind: "busLagging"; readonly lagMs: number }
   /** A valid frame came in, whatever it held. Given before the messages in it. */
   | { readonly kind: "heard"; readonly from: NodeId }
   | { readonly kind: "message"; readonly from: NodeId; readonly message: MembershipMessage }

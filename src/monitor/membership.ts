@@ -168,6 +168,9 @@ export class Membership {
         this.#disconnectedAtMs ??= nowMs;
         this.#detector.disconnected(nowMs);
         break;
+      case "busLagging":
+        this.#detector.lagging(input.lagMs, nowMs);
+        break;
       case "heard": {
         const peer = this.#peers.get(input.from);
         if (peer !== undefined) this.#detector.heard(peer, nowMs);

@@ -37,16 +37,12 @@ export class Effects {
   }
 
   carryOut(effect: NodeEffect): void {
-    const { core, connection, clusterMessages, leases, monitors, scopes } = this.#options;
+    const { core, connection, leases, monitors, scopes } = this.#options;
     const { outbox, processes, pump, resolvers, subjects } = core;
     switch (effect.kind) {
       case "send":
-        if (isUrgent(effect.message)) outbox.sendUrgent(effect.to, clusterMessages.encode(effect.message));
-        else outbox.sendTo(effect.to, STATE, clusterMessages.encode(effect.message));
-        return;
       case "broadcast":
-        if (isUrgent(effect.message)) outbox.sendUrgent(undefined, clusterMessages.encode(effect.message));
-        else outbox.broadcast(effect.scope, STATE, clusterMessages.encode(effect.message));
+        this.#send(effect);
         return;
       case "probe":
         connection.probe(subjects.node(effect.node));
@@ -106,6 +102,14 @@ export class Effects {
         core.logger[effect.level](effect.details, effect.message);
         return;
     }
+  }
+
+  #send(effect: Extract<NodeEffect, { kind: "send" | "broadcast" }>): void {
+    const { outbox } = this.#options.core;
+    const message = this.#options.clusterMessages.encode(effect.message);
+    if (isUrgent(effect.message)) outbox.sendUrgent(effect.kind === "send" ? effect.to : undefined, message);
+    else if (effect.kind === "send") outbox.sendTo(effect.to, STATE, message);
+    else outbox.broadcast(effect.scope, STATE, message);
   }
 
   #nodeEvent(event: NodeEvent): void {

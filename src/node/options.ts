@@ -286,7 +286,7 @@ export interface Limits {
   readonly storeRequests: number;
   /** The states in those loads, and in those saves. Default: 1/16 of the heap limit. */
   readonly storeBytes: number;
-  /** Bytes that the bus has not taken yet. */
+  /** Bytes that the bus has not taken yet. When slow nodes have used them up, messages to other nodes may take as many again. */
   readonly outboundBytes: number;
   /** Events that wait for one reader of a watch, before it gets a `resync` in their place. */
   readonly watchQueue: number;

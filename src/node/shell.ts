@@ -19,6 +19,7 @@ import type { AdmittedFrame } from "../wire/frame-gate.ts";
 import { flawOfPayload } from "../wire/least-payload.ts";
 import { Subjects } from "../wire/subjects.ts";
 import { assembleNode, type NodeMakings, type NodeParts } from "./parts.ts";
+import { ReadWatch } from "./read-watch.ts";
 import type { NodeClosed } from "./types.ts";
 
 type Phase = "claiming" | "joining" | "running" | "draining" | "stopping" | "stopped";
@@ -49,6 +50,7 @@ export class Shell {
   /** Those who wait until messages flow again. */
   readonly #onFlowing = new Set<() => void>();
   readonly #reconnectWait: ReconnectWait;
+  readonly #readWatch: ReadWatch;
   /** Tells, once for each outage, that the bus stays away. */
   readonly #outageWarning: Deadline;
   #claim: NodeNameClaimer | undefined;
@@ -67,6 +69,7 @@ export class Shell {
       onDown: (node) => this.#reconnectWait.found(node),
     });
     this.#reconnectWait = new ReconnectWait(this.parts.deadlines, () => this.#flow());
+    this.#readWatch = new ReadWatch(this.parts.core, this.connection);
     const { suspectAfterMs } = makings.settings.failureDetection;
     this.#outageWarning = new Deadline(this.parts.deadlines, () =>
       this.parts.core.logger.warn({ afterMs: suspectAfterMs }, CUT_OFF),
@@ -146,6 +149,7 @@ export class Shell {
     this.#reconnectWait.found(frame.from);
     // At once, and not at the end of the turn: before that a socket is read 32 times, which can fill any mailbox.
     runQueue.run();
+    this.#readWatch.took(data.length);
   }
 
   onNoResponders(subject: string): void {

@@ -190,7 +190,8 @@ export interface ClusterNode extends AsyncDisposable {
   settled(options?: WaitingOptions): Promise<void>;
 
   /**
-   * Resolves when the bus has taken everything sent so far: the way to wait when the outbound queue is full.
+   * Resolves when the bus has taken everything sent so far: the way to wait when the outbound queue is full. It does not wait
+   * for messages to a node that has read nothing for `suspectAfterMs`.
    *
    * @throws TimeoutError after `limits.callMs`, unless `timeoutMs` says otherwise
    */

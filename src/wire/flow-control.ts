@@ -95,6 +95,11 @@ export class FlowControl {
     return this.#backlogged.size === 0;
   }
 
+  /** How long the oldest unanswered ping to the bus has waited. */
+  get lagMs(): number {
+    return this.#port.bus.waitedMs;
+  }
+
   /** Transmits the frame, or queues it. */
   send(frame: OutgoingFrame): void {
     const { node, isBroadcast, scope } = frame.route;
@@ -345,7 +350,7 @@ export class FlowControl {
     this.#timer = this.isEmpty ? undefined : this.#options.clock.after(TICK_MS, this.#onTick);
     this.#tick += 1;
     // While the bus itself confirms nothing, silence says nothing about a peer.
-    if (!this.#port.isFlowing() || this.#port.bus.waitedMs > ASK_AGAIN_TICKS * TICK_MS) return;
+    if (!this.#port.isFlowing() || this.lagMs > ASK_AGAIN_TICKS * TICK_MS) return;
     for (const peer of this.#backlogged) {
       if (peer.hasRoom) continue;
       peer.silentTicks += 1;

@@ -3,7 +3,7 @@ import type { OutgoingFrame } from "./outgoing-frame.ts";
 import { SendWindow, type WindowSettings } from "./send-window.ts";
 
 /** Larger than the window of the connection, so that a slow link to the bus does not make every peer look slow. */
-const PEER_WINDOW: WindowSettings = { minBytes: 128 * 1024, startBytes: 256 * 1024, delayMs: 300 };
+const PEER_WINDOW: WindowSettings = { minBytes: 128 * 1024, startBytes: 256 * 1024, delayMs: 200 };
 
 /** A frame that waits for room in a window. A broadcast is one entry in the queues of all its receivers. */
 export interface QueuedFrame {

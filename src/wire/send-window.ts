@@ -98,10 +98,13 @@ export class SendWindow {
    */
   resize(nowMs: number, maxBytes: number): void {
     const { delayMs, minBytes, startBytes } = this.#settings;
-    if (nowMs - (this.askedAtMs ?? nowMs) > this.#roundTripMs + delayMs) {
+    const queuedMs = nowMs - (this.askedAtMs ?? nowMs) - this.#roundTripMs;
+    if (queuedMs > delayMs) {
       this.#size = Math.max(minBytes, this.#size / 2);
     } else if (this.#isUsed) {
-      this.#size = Math.max(minBytes, Math.min(maxBytes, this.#size + this.#progress));
+      // It can double within one round trip, so it stops growing well before the delay is reached.
+      const growth = queuedMs < delayMs / 4 ? this.#progress : 0;
+      this.#size = Math.max(minBytes, Math.min(maxBytes, this.#size + growth));
       this.#usedAtMs = nowMs;
     } else if (nowMs - this.#usedAtMs > UNUSED_MS) {
       this.#size = Math.min(this.#size, startBytes);

@@ -70,6 +70,7 @@ export class Link implements ServerSink {
   #info: NatsServerInfo | undefined;
   #isSending = false;
   #isOver = false;
+  #bytesRead = 0;
   /** What the dial waits for. */
   #step: Step | undefined;
   /** The last thing that went wrong with the socket, or that the server said: why it ends. */
@@ -108,6 +109,10 @@ export class Link implements ServerSink {
 
   get isOver(): boolean {
     return this.#isOver;
+  }
+
+  get bytesRead(): number {
+    return this.#bytesRead;
   }
 
   /** From now on somebody listens. In the turn in which it was opened, so that nothing is missed. */
@@ -274,6 +279,7 @@ export class Link implements ServerSink {
   }
 
   #read(chunk: Buffer): void {
+    this.#bytesRead += chunk.length;
     try {
       this.#reader.push(chunk);
     } catch (error) {

@@ -29,6 +29,8 @@ const RECONNECT_JITTER_MS = 150;
 /** A server that answers none of two pings is given up after 10 to 15 s: below the grace for a lost bus plus a reconnect. */
 const PING_MS = 5_000;
 const PINGS_MISSED = 2;
+/** A server that has sent this much since the last ping lives: its answer waits behind the data. */
+const BUSY_BYTES = 64 * 1024;
 
 interface ClientPlan {
   readonly settings: NatsSettings;
@@ -282,8 +284,10 @@ export class OwnClient implements Omit<NatsClient, "status"> {
     return pause(clock, delayMs, this.#ending.signal);
   }
 
-  #pingLater(link: Link, unanswered: number): void {
+  #pingLater(link: Link, missed: number): void {
+    const { bytesRead } = link;
     this.#cancelPing = this.#plan.clock.after(this.#plan.pingMs ?? PING_MS, () => {
+      const unanswered = link.bytesRead - bytesRead >= BUSY_BYTES ? 0 : missed;
       if (unanswered === PINGS_MISSED) {
         link.destroy();
         return;

@@ -391,7 +391,9 @@ describe("the limit", () => {
     outbox.sendTo(b, USER, new Uint8Array(3_000));
     expect(outbox.queuedBytes).toBeGreaterThan(6_000);
     expect(() => outbox.checkRoom(USER, new Uint8Array(4_000), b)).toThrow(LimitExceededError);
-    expect(() => outbox.publish([b, c, b, c], undefined, USER, new Uint8Array(1_000), false)).toThrow(/outboundBytes/);
+    expect(() => outbox.publish([b, c, b, c], undefined, USER, new Uint8Array(1_000), false)).toThrow(
+      /outboundBytes/,
+    );
     outbox.flush();
     clock.advanceBy(1_000);
     for (const flush of connection.flushes) flush.resolve();

@@ -1,0 +1,45 @@
+import type { BusConnection } from "../bus/port.ts";
+import type { NodeCore } from "./core.ts";
+
+/** Checking after every frame would slow down small calls. */
+const CHECK_EVERY_BYTES = 32 * 1024;
+
+/** How long frames are read in one turn of the event loop. One turn can otherwise bring 2 MB, which may be seconds of work. */
+const READ_MS = 50;
+
+/** A ping that takes longer while data keeps arriving waits behind that data. */
+const BACKLOG_MS = 300;
+
+/** Keeps a flood of incoming frames from looking like a failure, of this node or of its peers. */
+export class ReadWatch {
+  readonly #core: Pick<NodeCore, "clock" | "outbox" | "pump">;
+  readonly #connection: BusConnection;
+  #bytes = 0;
+  /** The first check in this turn. */
+  #beganAtMs: number | undefined;
+
+  constructor(core: Pick<NodeCore, "clock" | "outbox" | "pump">, connection: BusConnection) {
+    this.#core = core;
+    this.#connection = connection;
+  }
+
+  /** A frame of this size was handled. */
+  took(bytes: number): void {
+    this.#bytes += bytes;
+    if (this.#bytes < CHECK_EVERY_BYTES) return;
+    this.#bytes = 0;
+    const { clock, outbox, pump } = this.#core;
+    const nowMs = clock.now().monotonicMs;
+    if (this.#beganAtMs !== undefined) {
+      if (nowMs - this.#beganAtMs > READ_MS) this.#connection.readLater?.();
+      return;
+    }
+    this.#beganAtMs = nowMs;
+    clock.endOfTurn(() => {
+      this.#beganAtMs = undefined;
+    });
+    // Windows prevent most backlogs, but nodes of earlier versions send without one, and many windows add up.
+    const { lagMs } = outbox.flow;
+    if (lagMs > BACKLOG_MS) pump.feed({ kind: "busLagging", lagMs });
+  }
+}

@@ -348,6 +348,11 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
 
   /** Whoever calls it goes on with the next turn, and not the turn itself: thousands may follow each other at once. */
   #take(turn: Turn): void {
+    if (turn.caller !== undefined && this.saver.latest === undefined && !this.account.admitsFirstCall()) {
+      this.counts.refusedStarts += 1;
+      turn.refuse(this.#host.cluster.memory.refusal);
+      return;
+    }
     const known = turn.id === undefined ? undefined : this.state.answerTo(turn.id);
     if (known !== undefined) {
       const [, bytes, isDropped] = known;

@@ -25,6 +25,7 @@ export class MemoryAccount implements Evictable {
   #unsavedBytes = 0;
   #backlogBytes = 0;
   #phase: "open" | "evicted" | "closed" = "open";
+  #hasAdmittedCall = false;
   /** Set while queued calls wait for saves. */
   #resume: (() => void) | undefined;
 
@@ -65,6 +66,12 @@ export class MemoryAccount implements Evictable {
   /** Objects with a store may always grow: others are evicted, or calls wait for saves. @throws LimitExceededError */
   checkGrowth(bytes: number): void {
     if (bytes > 0 && !this.#isStored) this.#memory.checkGrowth(bytes);
+  }
+
+  /** For a call to an object that has no state yet. In a burst, all starts find room before the first calls have filled it. */
+  admitsFirstCall(): boolean {
+    this.#hasAdmittedCall ||= this.#isStored || this.#memory.fitsStoreless("storelessStart", 0);
+    return this.#hasAdmittedCall;
   }
 
   /** Whether the next call may begin. If not, the owner's `resume` is called later. */

@@ -137,6 +137,29 @@ test("objects without a store are never evicted: new ones are refused, and then 
   await shells.until(storeless(15).fill(1));
 });
 
+test("in a burst of new objects without a store, those that do not fit are refused before their call runs", async () => {
+  const { node, shells } = await start();
+  let runs = 0;
+  const Slow = defineObject("slow", {
+    state: () => "",
+    onStart: () => new Promise<void>((resolve) => shells.clock.after(100, resolve)),
+    calls: {
+      fill(self) {
+        runs += 1;
+        self.state = "x".repeat(50_000);
+      },
+    },
+  });
+  node.host(Slow);
+  const results = await shells.until(
+    Promise.all(upTo(40).map((key) => failureOf(node.object(Slow, String(key)).fill()))),
+  );
+  const refusals = results.filter((result) => result instanceof Error);
+  expect(refusals.length).toBeGreaterThan(20);
+  for (const refusal of refusals) expect(refusal).toMatchObject({ ...REFUSAL, outcome: "none" });
+  expect(runs).toBe(40 - refusals.length);
+});
+
 test("handed-over states count, and are dropped with a warning only far above the limit", async () => {
   const { close, shells, stats, Storeless, storeless } = await start();
   const large = await shells.start("b");

@@ -236,6 +236,7 @@ test.concurrent("S2: a strict singleton never runs twice during a split", async 
   await cluster.split({ withoutLeases: first === "a" ? "left" : "right" });
   await eventually(() => running().some((name) => name !== first));
   await cluster.heal();
+  await eventually(() => nodes.every((node) => node.stats().leases.reached === 1));
 
   const answers = await Promise.all(nodes.map((node) => node.call({ strictName: "job" }, "who", PATIENT)));
   expect(overlaps).toEqual([]);

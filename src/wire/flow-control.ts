@@ -20,6 +20,9 @@ const MAX_WINDOW_BYTES = 4 * 1024 * 1024;
 /** What a queued frame counts besides its content, so that small frames cannot fill the heap. */
 const QUEUED_FRAME_BYTES = 256;
 
+/** Packing copies a frame, which a short queue is not worth. */
+const PACK_FROM_BYTES = 1024 * 1024;
+
 /** A large broadcast waits for a peer that is only so far behind: that is cheaper than a copy for each peer. */
 const CATCH_UP_BYTES = 512 * 1024;
 const LARGE_BYTES = 16 * 1024;
@@ -251,7 +254,7 @@ export class FlowControl {
 
   #enqueue(frame: OutgoingFrame, peers: readonly PeerQueue[]): void {
     if (peers.length === 0) return;
-    frame.pack();
+    if (this.#bytes >= PACK_FROM_BYTES) frame.pack();
     this.#lastNumber += 1;
     const bytes = frame.bytes + QUEUED_FRAME_BYTES;
     const entry = { frame, number: this.#lastNumber, bytes, queuedAtTick: this.#tick, holders: 0 };

@@ -181,7 +181,7 @@ describe("a receiver that does not read", () => {
 describe("a lost connection", () => {
   test("queued messages follow the unconfirmed ones after a reconnect, also in smaller frames", async () => {
     const { a, next, onB, onC, shells } = await setUp();
-    for (const _ of upTo(2_000)) a.groups.publish("g", next(500));
+    for (const _ of upTo(2_000)) a.groups.publish("g", next(KB));
     shells.network.disconnect("a");
     await shells.run(100);
     for (const _ of upTo(500)) a.groups.publish("g", next(500));

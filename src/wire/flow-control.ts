@@ -129,7 +129,7 @@ export class FlowControl {
     if (this.#progressed.size > 0) this.#resize();
     if (this.isEmpty && this.#waiters.length === 0) return;
     this.#takeTurns((peer) => bus.hasRoom && peer.hasRoom);
-    for (const peer of this.#backlogged) peer.isBlocked = !peer.hasRoom;
+    for (const peer of this.#backlogged) if (!peer.hasRoom) peer.blockedAtTick = this.#tick;
     this.#wakeWaiters();
   }
 
@@ -167,7 +167,9 @@ export class FlowControl {
   /** Its queue is due to the peer itself, and not to a burst or to the bus. */
   isSlow(peer: PeerQueue): boolean {
     const queuedTicks = this.#tick - (peer.first?.queuedAtTick ?? this.#tick);
-    return peer.isBlocked && (peer.silentTicks >= SLOW_SILENT_TICKS || queuedTicks >= SLOW_QUEUED_TICKS);
+    // After each acknowledgement its window has room for a moment, while it waits for its turn on the bus.
+    const isBlocked = this.#tick - peer.blockedAtTick <= SLOW_QUEUED_TICKS;
+    return isBlocked && (peer.silentTicks >= SLOW_SILENT_TICKS || queuedTicks >= SLOW_QUEUED_TICKS);
   }
 
   /** A message for it was refused or dropped. */
@@ -208,7 +210,7 @@ export class FlowControl {
     let dropped = 0;
     for (const peer of this.#peers.values()) {
       peer.window?.reset();
-      peer.isBlocked = false;
+      peer.blockedAtTick = Number.NEGATIVE_INFINITY;
       peer.silentTicks = 0;
       for (const { frame } of peer) {
         dropped += frame.stateMessages;
@@ -346,7 +348,7 @@ export class FlowControl {
   }
 
   #isStalled(peer: PeerQueue): boolean {
-    return peer.isBlocked && peer.silentTicks * TICK_MS >= this.#options.stalledAfterMs;
+    return !peer.hasRoom && peer.silentTicks * TICK_MS >= this.#options.stalledAfterMs;
   }
 
   readonly #onTick = (): void => {

@@ -28,8 +28,8 @@ export class PeerQueue {
   /** Undefined: the peer runs an earlier version, which acknowledges nothing. */
   readonly window: SendWindow | undefined;
   bytes = 0;
-  /** The first frame waited for this peer's window at the last attempt, and not only for the bus. */
-  isBlocked = false;
+  /** When its first frame last waited for this peer's window, and not only for the bus. */
+  blockedAtTick = Number.NEGATIVE_INFINITY;
   /** Ticks for which it has been blocked without an acknowledgement. */
   silentTicks = 0;
   /** When a message for it was last refused or dropped. */
@@ -68,7 +68,7 @@ export class PeerQueue {
     this.#first = next;
     if (next !== undefined) return;
     this.#last = undefined;
-    this.isBlocked = false;
+    this.blockedAtTick = Number.NEGATIVE_INFINITY;
     this.overflowedAtTick = Number.NEGATIVE_INFINITY;
   }
 

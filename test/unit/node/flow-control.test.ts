@@ -80,6 +80,16 @@ describe("a slow link", () => {
     expect(suspicions()).toEqual([0, 0, 0]);
   });
 
+  test("a slow receiver over the limit gets no publish refused while it waits for a busy uplink", async () => {
+    const { a, next, onC, shells } = await setUp({ a: { up: 4 * MB }, b: { down: MB } }, LIMITED);
+    for (const _ of upTo(600)) {
+      a.groups.publish("g", next());
+      await shells.run(10);
+    }
+    await shells.run(2_000);
+    expect(onC.got).toEqual(upTo(600));
+  });
+
   test("a receiver that has no window gets everything, and does not blame its backlog on its peers", async () => {
     const { a, onB, publishFor, shells, suspicions } = await setUp({ b: { down: 500 * KB, isOld: true } });
     await publishFor(1_000);

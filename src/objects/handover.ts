@@ -1,4 +1,5 @@
-import { messageOf } from "../kernel/errors.ts";
+import { pause } from "../kernel/clock.ts";
+import { LimitExceededError, messageOf } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import type { Cluster } from "./cluster.ts";
 import type { HandedRecords } from "./handed-states.ts";
@@ -11,6 +12,16 @@ import { keyOfText } from "./shards.ts";
 import type { ObjectRecord } from "./store.ts";
 import type { StoreClient } from "./store-client.ts";
 import type { AnyDefinition } from "./types.ts";
+
+const RETRY_MS = 100;
+const OVERLOAD_LIMITS: ReadonlySet<string> = new Set([
+  "mailbox",
+  "mailboxBytes",
+  "inboundBytes",
+  "outboundBytes",
+  "pendingCalls",
+  "pendingBytes",
+]);
 
 const LOST = "Objects in memory may not have reached the next node. If not, they begin anew.";
 
@@ -97,9 +108,24 @@ export class Handover {
     for (const part of partsOf(records, cluster.message.bytes / 2)) {
       const question: Question = [HAND, shard, part];
       try {
-        await cluster.call(to, question, { timeoutMs: cluster.callMs });
+        await this.#send(to, question);
       } catch (error) {
         cluster.logger.warn({ object: settings.type, objects: part.length, error: messageOf(error) }, LOST);
+      }
+    }
+  }
+
+  /** An overloaded node refuses without having taken the states, so they are sent again until `callMs` is over. */
+  async #send(to: Pid, question: Question): Promise<void> {
+    const { cluster } = this.#options;
+    for (let leftMs = cluster.callMs; ; leftMs -= RETRY_MS) {
+      try {
+        await cluster.call(to, question, { timeoutMs: leftMs });
+        return;
+      } catch (error) {
+        const isOverload = error instanceof LimitExceededError && OVERLOAD_LIMITS.has(error.limit);
+        if (!isOverload || leftMs <= RETRY_MS) throw error;
+        await pause(cluster.clock, RETRY_MS);
       }
     }
   }

@@ -95,3 +95,17 @@ test.each(["a process", "an object without a host"])(
     expect(b.stats().pendingBytes).toBe(0);
   },
 );
+
+test("states without a store reach a host that is full for a moment", async () => {
+  const { a, b, shells } = await setUp({ inboundBytes: 5_000 });
+  const Counter = defineObject("counter", { state: () => 0, calls: { up: (self) => (self.state += 1) } });
+  const first = a.host(Counter);
+  await shells.until(a.object(Counter, "x").up());
+  const hog = b.spawn(never);
+  b.send(hog, KB_10);
+  b.host(Counter);
+  shells.clock.after(1_500, () => hog.exit());
+  await shells.until(first.close());
+  await shells.run(3_000);
+  expect(await shells.until(a.object(Counter, "x").up())).toBe(2);
+});

@@ -210,7 +210,7 @@ function makeCore(
     calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
     requests: new MachineRequests({ waits, machine, pump, queue, refusals, registerMs: limits.registerMs }),
     resolvers: new ResolverTable({ callbacks, metadata, counts, logger, resolverMs: limits.resolverMs }),
-    watchQuota: new WatchQuota(aborts, limits.watches, limits.watchBytes),
+    watchQuota: new WatchQuota(aborts, limits.watches, limits.watchBytes, clock),
     sendFailures: new SendFailures(settings.onRefused, counts.messages, logger),
     checkOpen: hooks.checkOpen,
     checkTakesWork: hooks.checkTakesWork,

@@ -104,6 +104,11 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
   }
 
   async next(): Promise<IteratorResult<T, undefined>> {
+    while (this.#queue.length > 1) {
+      const pause = this.#budget.pause();
+      if (pause === undefined) break;
+      await pause;
+    }
     const queued = this.#queue.shift();
     if (queued !== undefined) {
       this.bytes -= queued.bytes;

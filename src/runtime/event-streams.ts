@@ -1,3 +1,4 @@
+import type { Clock } from "../kernel/clock.ts";
 import { LimitExceededError, type RollcallError } from "../kernel/errors.ts";
 import type { AbortListeners } from "./abort-listeners.ts";
 import { EventStream } from "./event-stream.ts";
@@ -19,8 +20,8 @@ export class WatchQuota {
   /** How often a reader fell behind. */
   resyncs = 0;
 
-  constructor(aborts: AbortListeners, watches: number, watchBytes: number) {
-    this.budget = new WatchBudget(watchBytes);
+  constructor(aborts: AbortListeners, watches: number, watchBytes: number, clock: Clock) {
+    this.budget = new WatchBudget(watchBytes, clock);
     this.aborts = aborts;
     this.allowed = watches;
   }

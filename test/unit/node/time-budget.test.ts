@@ -61,6 +61,11 @@ const CASES: Record<string, (stage: Stage) => unknown> = {
     await all((key) => of(key).touch());
     await stage.node.drain();
   },
+  "queued events of a watch": async ({ node, work }) => {
+    const [watch, member] = [node.groups.watch(), node.spawn()];
+    await all((index) => node.groups.join(`${index}`, member));
+    for (let read = 0; read < COUNT; read += 1) await watch.next().then(work);
+  },
   onNotice: async ({ node, work }) => {
     await all(() => node.spawn(undefined, { onNotice: work }));
     await node.drain();

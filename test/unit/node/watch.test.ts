@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { BusClosedError, LimitExceededError } from "../../../src/kernel/errors.ts";
+import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import { AbortListeners } from "../../../src/runtime/abort-listeners.ts";
 import { EventStreams, type Watcher, WatchQuota } from "../../../src/runtime/event-streams.ts";
 
@@ -7,7 +8,7 @@ import { EventStreams, type Watcher, WatchQuota } from "../../../src/runtime/eve
 function setUp(options: { watchQueue?: number; watches?: number } = {}) {
   let value = 0;
   const interest: boolean[] = [];
-  const quota = new WatchQuota(new AbortListeners(), options.watches ?? 100, 1_000_000);
+  const quota = new WatchQuota(new AbortListeners(), options.watches ?? 100, 1_000_000, new VirtualClock());
   const streams = new EventStreams<string>({
     quota,
     watchQueue: options.watchQueue ?? 3,

@@ -6,6 +6,7 @@ export interface InboxEvent {
   readonly kind: string;
   /** JSON, with `id` and `kind`. */
   readonly text: string;
+  readonly isEssential?: boolean;
   /** It concerns nobody any more: whoever has not been given it is not. */
   readonly isOver?: (() => boolean) | undefined;
 }
@@ -79,7 +80,7 @@ export class Inbox {
     }
     this.#missed = 0;
     this.#lastId = id;
-    this.#events.push({ id, kind, text, isOver });
+    this.#events.push({ id, kind, text, isOver, ...(weight === "essential" && { isEssential: true }) });
     this.#count(text.length);
     this.#forgetGiven();
     return true;
@@ -137,7 +138,12 @@ export class Inbox {
   #shrinkToShare(): void {
     if (this.#shared === undefined) return;
     const { budget, shareBytes } = this.#shared;
-    while (this.#bytes > shareBytes && budget.used > budget.allowed / 2) this.#forgetFirst();
+    while (
+      this.#bytes > shareBytes &&
+      budget.used > budget.allowed / 2 &&
+      this.#events[0]?.isEssential !== true
+    )
+      this.#forgetFirst();
   }
 
   #count(bytes: number): void {

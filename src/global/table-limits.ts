@@ -3,13 +3,16 @@ import type { NameContext } from "./context.ts";
 import type { Outcome } from "./messages.ts";
 import { memoryOfName } from "./name-entry.ts";
 
+/** The scope of the names that say who owns the shards of objects. They are few, and must be able to move while the tables are full. */
+export const SHARD_SCOPE = "rollcall:objects";
+
 /**
  * The limit that this node would exceed by writing the name, if any. A write that replaces an entry and is no larger always has room.
  *
  * @param namesHere entries that this node has in all its scopes
  */
 export function exceededLimit(
-  { limits, node, table }: NameContext,
+  { limits, log, node, table }: NameContext,
   namesHere: number,
   name: string,
   meta: Value,
@@ -18,7 +21,7 @@ export function exceededLimit(
     return { kind: "limit", limit: "namesPerNode", allowed: limits.namesPerNode };
   const { budget } = table;
   const bytes = memoryOfName(name, meta);
-  if (budget.hasRoom(bytes)) return undefined;
+  if (budget.hasRoom(bytes) || log.scope === SHARD_SCOPE) return undefined;
   const replaced = table.holder(name);
   const growth = bytes - (replaced === undefined ? 0 : memoryOfName(name, replaced.meta));
   if (growth <= 0 || budget.hasRoom(growth)) return undefined;

@@ -14,7 +14,8 @@ import type { ClusterNode } from "./types.ts";
 /** How long a host that leaves waits for each time that all others have taken note. */
 const SETTLED_MS = 2_000;
 
-const SHED = "Objects get more calls than they can answer in time. Some are refused before they begin.";
+const SHED =
+  "Objects get more calls than they or their store can answer in time. Some are refused before they begin.";
 
 export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts): Objects {
   const { clock, limits, machine, message, outbox, random } = core;

@@ -14,8 +14,8 @@ export function encodeMeta(core: NodeCore, meta: unknown): Value {
 }
 
 /**
- * Before processes of this node join a group or change their metadata. Rollcall's own processes are never refused: objects and
- * singletons must be able to move while the tables are full.
+ * Before processes of this node join a group or change their metadata. Rollcall's own processes are never refused: objects must
+ * be able to move while the tables are full.
  *
  * @throws LimitExceededError over `limits.tableBytes`
  */

@@ -6,8 +6,8 @@ import type { Saver } from "./saver.ts";
 import type { Snapshot } from "./snapshot.ts";
 import type { Turn } from "./turn.ts";
 
-/** The memory of one waiting answer or effect, without the answer's bytes or the effect's state. */
-const WAITING_BYTES = 256;
+/** The memory of a waiting call without its answer, and of a waiting effect without its state. */
+const WAITING_BYTES = { call: 1_024, effect: 256 } as const;
 
 const THREW = "What an object does after a save (self.after) threw an error.";
 /** An arrow function without parameters. Unlike other functions of length 0, it has no way to see an argument. */
@@ -34,11 +34,12 @@ export function answerWhenSaved(owner: Owner, turn: Turn, answer: Value): void {
   }
   // Even a short answer is a view of a buffer that also holds the encoded state.
   const kept = answer.kept();
-  const bytes = WAITING_BYTES + kept.bytes.length;
+  const bytes = WAITING_BYTES.call + kept.bytes.length;
+  turn.awaitSave?.();
   account.addBacklog(bytes);
   const send = (): void => {
-    account.releaseBacklog(bytes);
     turn.answer(kept);
+    account.releaseBacklog(bytes);
   };
   saver.whenSaved(
     () => (owner.deferredEffects === 0 ? send() : defer(owner, send)),
@@ -49,7 +50,7 @@ export function answerWhenSaved(owner: Owner, turn: Turn, answer: Value): void {
 /** Runs the effects of `self.after` when all changes until now are saved. */
 export function runWhenSaved(owner: Owner, effects: readonly Effect[], snapshot: Snapshot): void {
   const state = effects.every(ignoresState) ? undefined : snapshot;
-  const bytes = WAITING_BYTES * effects.length + (state?.bytes.length ?? 0);
+  const bytes = WAITING_BYTES.effect * effects.length + (state?.bytes.length ?? 0);
   owner.account.addBacklog(bytes);
   owner.saver.whenSaved(
     () => {

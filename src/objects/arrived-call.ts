@@ -1,5 +1,7 @@
 import { Envelope, type Value } from "../kernel/value.ts";
 import type { BlockedCall } from "../runtime/callbacks.ts";
+import { callerOf, discardMessage } from "../runtime/handler-context.ts";
+import type { HandlerContext } from "../runtime/types.ts";
 import type { Activation } from "./activation.ts";
 import { readArguments } from "./arguments.ts";
 import type { Cluster } from "./cluster.ts";
@@ -14,13 +16,15 @@ import {
   RETURNED,
   VALUE,
 } from "./messages.ts";
-import type { Errand } from "./starting.ts";
+import { answerBy, type Errand } from "./starting.ts";
 import type { Turn } from "./turn.ts";
 import { refusalOf, tooLate } from "./turn-backlog.ts";
 import type { AnyDefinition, Self } from "./types.ts";
 
 /** The array header and the kind in front of the result of a read, whose size is checked only with the reply. */
 const READ_OVERHEAD_BYTES = 2;
+
+const NO_ARGUMENTS = new Uint8Array(0);
 
 /** A call or read of an object, from when its host has let it in until it is answered. */
 export class ArrivedCall implements Errand, Turn {
@@ -33,8 +37,9 @@ export class ArrivedCall implements Errand, Turn {
   /** Rejects with what the call threw. */
   readonly answered: Promise<Answer | Envelope<Answer>>;
   readonly #definition: AnyDefinition;
-  readonly #args: Uint8Array;
-  readonly #onSentBack: () => void;
+  readonly #context: HandlerContext;
+  #args: Uint8Array;
+  #onSentBack: (() => void) | undefined;
   readonly #cluster: Cluster;
   readonly #type: string;
   #activation: Activation | undefined;
@@ -44,15 +49,17 @@ export class ArrivedCall implements Errand, Turn {
   constructor(
     { cluster, definition }: { readonly cluster: Cluster; readonly definition: AnyDefinition },
     [, , method, args, id, chain]: CallQuestion,
-    { answerByMs, caller, isAwaited }: Pick<Errand & Turn, "answerByMs" | "caller" | "isAwaited">,
+    context: HandlerContext,
     type: string,
     onSentBack: () => void,
   ) {
     // One name may stand for two steps of the same job: `pay` and `refund`.
     this.id = id === undefined ? undefined : `${method} ${id}`;
     this.chain = chain;
-    this.isAwaited = isAwaited;
-    this.answerByMs = answerByMs;
+    const caller = callerOf(context);
+    this.#context = context;
+    this.isAwaited = context.isAwaited;
+    this.answerByMs = caller && answerBy(caller.expiresAtMs, cluster.clock.now().monotonicMs);
     this.#definition = definition;
     this.name = method;
     this.caller = caller;
@@ -85,6 +92,13 @@ export class ArrivedCall implements Errand, Turn {
     return this.#definition.calls[this.name]?.(self, ...(args as never[]));
   }
 
+  awaitSave(): void {
+    // Both hold the arguments.
+    this.#args = NO_ARGUMENTS;
+    this.#onSentBack = undefined;
+    discardMessage(this.#context);
+  }
+
   answer({ bytes }: Value): void {
     this.#resolve(new Envelope([RETURNED, bytes]));
   }
@@ -102,7 +116,7 @@ export class ArrivedCall implements Errand, Turn {
   }
 
   refuse(answer: Answer): void {
-    if (answer[0] === NOT_MINE) this.#onSentBack();
+    if (answer[0] === NOT_MINE) this.#onSentBack?.();
     if (answer[0] === FULL && answer[1] === "timeoutMs" && this.isAwaited()) this.#cluster.onShed(this.#type);
     this.#resolve(answer);
   }

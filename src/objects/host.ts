@@ -2,7 +2,6 @@ import { type Cancel, type Clock, pause } from "../kernel/clock.ts";
 import { messageOf, ObjectMovedError } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import type { ByteLimit } from "../kernel/value-walk.ts";
-import { callerOf } from "../runtime/handler-context.ts";
 import type { HandlerContext, Process } from "../runtime/types.ts";
 import { Absences } from "./absences.ts";
 import type { Activation } from "./activation.ts";
@@ -39,7 +38,6 @@ import { Placement } from "./placement.ts";
 import { Refusals } from "./refusals.ts";
 import { ShardCloser, type ShardCloserHost } from "./shard-closer.ts";
 import { bitsOf, checkKey, SHARDS, shardOfObject, textOfKey } from "./shards.ts";
-import { answerBy } from "./starting.ts";
 import type { Key, ObjectId } from "./store.ts";
 import type { StoreClient } from "./store-client.ts";
 import { tooLate } from "./turn-backlog.ts";
@@ -403,11 +401,8 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
     const text = textOfKey(key);
     const begin = chain.findIndex(([ofType, ofKey]) => ofType === type && ofKey === text);
     if (isCall && begin !== -1) return [CIRCLE, chain.slice(begin)];
-    const caller = callerOf(context);
-    const answerByMs = caller && answerBy(caller.expiresAtMs, this.clock.now().monotonicMs);
-    const waits = { isAwaited: context.isAwaited, answerByMs, caller };
-    const call = new ArrivedCall(this, question, waits, type, sendBack);
-    if (caller === undefined || this.cluster.runQueue.admits(caller))
+    const call = new ArrivedCall(this, question, context, type, sendBack);
+    if (call.caller === undefined || this.cluster.runQueue.admits(call.caller))
       this.table.bring({ type, key, shard }, call);
     else call.refuse(tooLate(call));
     return call.answered;

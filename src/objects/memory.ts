@@ -64,7 +64,7 @@ export class ObjectMemory {
   }
 
   get isFull(): boolean {
-    return !this.#budget.hasRoom(0);
+    return this.#counted > this.#budget.allowed;
   }
 
   /** Calls that could add to the unsaved changes have to wait until saves have released memory. */
@@ -135,8 +135,13 @@ export class ObjectMemory {
     entry.newer = undefined;
   }
 
+  /** Handed-over states can exceed their share. They must not take the room of objects with a store. */
+  get #counted(): number {
+    return this.#budget.used - Math.max(0, this.storelessBytes - this.share("storelessStart"));
+  }
+
   get #mustEvict(): boolean {
-    return this.#budget.used - this.evictedBytes > this.share("evict") && this.#oldest !== undefined;
+    return this.#counted - this.evictedBytes > this.share("evict") && this.#oldest !== undefined;
   }
 
   #passSoon(): void {

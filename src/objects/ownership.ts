@@ -1,6 +1,7 @@
+import { SHARD_SCOPE } from "../global/table-limits.ts";
 import type { Notice } from "../global/types.ts";
-import type { Cancel } from "../kernel/clock.ts";
-import { messageOf } from "../kernel/errors.ts";
+import { type Cancel, pause } from "../kernel/clock.ts";
+import { LimitExceededError, messageOf } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import type { ImmediateResolver } from "../resolve/resolvers.ts";
 import type { Process } from "../runtime/types.ts";
@@ -9,7 +10,7 @@ import { hasRoom } from "./room.ts";
 import type { StopReason } from "./types.ts";
 
 /** The names that say who owns which shard stand apart from those of users. */
-const SCOPE = "rollcall:objects";
+const UNREGISTER_RETRY_MS = 100;
 /** After hosts have come or gone, shards stay where they are for so long: more may change, and each move costs a pause. */
 const STEADY_MS = 5_000;
 /** How many shards a node gives away at once. */
@@ -159,7 +160,7 @@ export class Ownership {
 
   /** What the process that holds the names is told. */
   noticed(notice: Notice): void {
-    if (notice.kind === "draining" || notice.scope !== SCOPE) return;
+    if (notice.kind === "draining" || notice.scope !== SHARD_SCOPE) return;
     const shard = Number(notice.name.slice(this.#options.type.length + 1));
     const winner = notice.kind === "nameClash" ? notice.winner : undefined;
     const held = this.#shards.get(shard);
@@ -240,10 +241,9 @@ export class Ownership {
     this.#shards.set(shard, { phase: "closing", lease: held.lease });
     await this.#options.close(shard, this.#why, isMine, winner);
     if (isBusy) this.#extraMoves -= 1;
-    const { process } = this.#options;
     try {
       if (held.lease !== undefined) await held.lease.release();
-      else if (isMine) await (await this.#names()).names.unregister(this.#nameOf(shard), { pid: process });
+      else if (isMine) await this.#unregister(shard);
     } catch {
       // The node has stopped, and the name is free with it.
     }
@@ -255,12 +255,28 @@ export class Ownership {
     clock.endOfTurn(makeWay);
   }
 
+  /** An overloaded node may refuse this. It is retried, because the next owner waits for the name without a timeout. */
+  async #unregister(shard: number): Promise<void> {
+    const { cluster, process } = this.#options;
+    while (!process.signal.aborted) {
+      try {
+        await (await this.#names()).names.unregister(this.#nameOf(shard), { pid: process });
+        return;
+      } catch (error) {
+        if (!(error instanceof LimitExceededError)) throw error;
+        await pause(cluster.clock, UNREGISTER_RETRY_MS, process.signal);
+      }
+    }
+  }
+
   /** Opened again if that has failed: a node that stands still can hold it up. */
   #names(): Promise<ShardScope> {
-    this.#scope ??= this.#options.cluster.scope(SCOPE, { resolve: keepFirst }).catch((error: unknown) => {
-      this.#scope = undefined;
-      throw error;
-    });
+    this.#scope ??= this.#options.cluster
+      .scope(SHARD_SCOPE, { resolve: keepFirst })
+      .catch((error: unknown) => {
+        this.#scope = undefined;
+        throw error;
+      });
     return this.#scope;
   }
 

@@ -46,6 +46,10 @@ export interface CallSettings {
 /** The memory of a call besides its arguments: promises, closures and its place in a queue. */
 const CALL_BYTES = 1_024;
 
+function memoryOf(question: Question): number {
+  return CALL_BYTES + (question[0] === CALL ? question[3].length : 0);
+}
+
 const NO_QUESTION: Question = [REPORT];
 
 /** What errors call it. */
@@ -66,7 +70,7 @@ export class ObjectCall implements RoutedCall {
   readonly #endsAtMs: number;
   #resolve: (value: unknown) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
-  /** What it counts against `limits.pendingBytes` until it is over. */
+  /** What it counts against `limits.pendingBytes` while it waits for an owner. Once it is sent, the call to the host counts instead. */
   #bytes = 0;
   #isOver = false;
   /** It may have begun. */
@@ -88,13 +92,10 @@ export class ObjectCall implements RoutedCall {
       this.#resolve = resolve;
       this.#reject = reject;
     });
-    const bytes = CALL_BYTES + (question[0] === CALL ? question[3].length : 0);
-    if (!cluster.pending.hasRoom(bytes)) {
+    if (!cluster.pending.hasRoom(memoryOf(question))) {
       this.fail(cluster.pending.error("Waiting requests take too much memory"));
       return;
     }
-    this.#bytes = bytes;
-    cluster.pending.take(bytes);
     routes.submit(this);
     // Most are under way by now, and have their end from there.
     if (!this.#wasSent && !this.#isOver) this.#wait();
@@ -195,7 +196,7 @@ export class ObjectCall implements RoutedCall {
     if (limit !== "timeoutMs")
       return new LimitExceededError(limit, allowed, FULL_OF[limit] ?? "The node is full");
     const { timeoutMs } = this.#settings;
-    const what = `${this.#name} has not begun: the object is too busy to answer it in time`;
+    const what = `${this.#name} has not begun: the object or its store is too busy to answer it in time`;
     return new LimitExceededError(limit, timeoutMs, what, `timeoutMs is ${timeoutMs}`);
   }
 
@@ -222,12 +223,17 @@ export class ObjectCall implements RoutedCall {
 
   #wait(): void {
     this.#stopWaiting();
+    if (this.#isOver) return;
+    this.#bytes = memoryOf(this.question);
+    this.#cluster.pending.take(this.#bytes);
     this.signal?.addEventListener("abort", this.#abort);
     if (this.signal?.aborted === true) this.#abort();
     else this.#cancelTimer = this.#cluster.clock.after(this.remainingMs(), () => this.#expire());
   }
 
   #stopWaiting(): void {
+    this.#cluster.pending.release(this.#bytes);
+    this.#bytes = 0;
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
     this.signal?.removeEventListener("abort", this.#abort);
@@ -236,8 +242,6 @@ export class ObjectCall implements RoutedCall {
   #end(): void {
     this.#isOver = true;
     this.#stopWaiting();
-    this.#cluster.pending.release(this.#bytes);
-    this.#bytes = 0;
     // The call may stay in a queue for some more seconds. Its arguments must not.
     this.question = NO_QUESTION;
   }

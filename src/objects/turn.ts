@@ -21,6 +21,8 @@ export interface Turn {
   run(self: Self<unknown>): unknown;
   /** Whether anybody still waits for it. */
   isAwaited(): boolean;
+  /** It has run, and waits for a save: its arguments can be released. */
+  awaitSave?(): void;
   /** It is done, and saved. */
   answer(value: Value): void;
   /** It threw this. `hasSaved`: what it had changed when it last called `self.save()` stays. */

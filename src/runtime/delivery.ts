@@ -17,7 +17,7 @@ export class Delivery {
   /** The callers that may be waiting for the answer. */
   readonly chain: CallChain | undefined;
   /** An estimate of its memory. */
-  readonly bytes: number;
+  bytes: number;
   /** It came so late that its caller may have cancelled it, in a message that has arrived too but is not read yet. */
   isLate = false;
   /** How many mailboxes and handlers have it. Its memory counts once. */
@@ -50,6 +50,12 @@ export class Delivery {
     delivery.#content = content instanceof Value ? content.kept() : copyOf(content);
     delivery.#isCopied = true;
     return delivery;
+  }
+
+  /** Lets go of the message. For `Mailbox`, which counts it. */
+  discard(): void {
+    this.#content = undefined;
+    this.bytes = 0;
   }
 
   /** Decoded, read-only. */

@@ -6,6 +6,7 @@ import type { HandlerContext, Process } from "./types.ts";
 
 interface HandlingProcess extends Process {
   isAwaited(reply: ReplyTo | undefined): boolean;
+  discard(call: Delivery): void;
 }
 
 /** The second argument of a handler. */
@@ -14,23 +15,24 @@ export class Context implements HandlerContext {
   readonly from: Pid | undefined;
   readonly token: bigint | undefined;
   readonly missed: number;
-  readonly #reply: ReplyTo | undefined;
+  /** Undefined: the message is no call. */
+  readonly #call: Delivery | undefined;
 
   constructor(self: HandlingProcess, delivery: Delivery, token: bigint | undefined, missed: number) {
     this.self = self;
     this.from = delivery.from;
     this.token = token;
     this.missed = missed;
-    this.#reply = delivery.reply;
+    this.#call = delivery.reply === undefined ? undefined : delivery;
   }
 
   get isCall(): boolean {
-    return this.#reply !== undefined;
+    return this.#call !== undefined;
   }
 
   /** A bound function, because handlers destructure their context. */
   get isAwaited(): () => boolean {
-    return () => this.self.isAwaited(this.#reply);
+    return () => this.self.isAwaited(this.#call?.reply);
   }
 
   get signal(): AbortSignal {
@@ -39,8 +41,13 @@ export class Context implements HandlerContext {
 
   /** The caller that waits for what a handler returns. Undefined: the message is no call. */
   static callerOf(context: HandlerContext): BlockedCall | undefined {
-    return #reply in context ? context.#reply : undefined;
+    return #call in context ? context.#call?.reply : undefined;
+  }
+
+  /** The handler of a call no longer needs its message, so that stops counting against `limits.inboundBytes`. */
+  static discardMessage(context: HandlerContext): void {
+    if (#call in context && context.#call !== undefined) context.self.discard(context.#call);
   }
 }
 
-export const { callerOf } = Context;
+export const { callerOf, discardMessage } = Context;

@@ -84,6 +84,13 @@ export class Mailbox {
     this.#inbound.release(delivery.holders === 0 ? bytes + SLOT_BYTES : SLOT_BYTES);
   }
 
+  /** Releases the message of a call whose handler is still running, but no longer needs it. */
+  discard(call: Delivery): void {
+    this.#heldBytes -= call.bytes;
+    this.#inbound.release(call.bytes);
+    call.discard();
+  }
+
   /** Removes and releases the calls for which `isExpired` is true. */
   removeCalls(isExpired: (delivery: Delivery) => boolean): void {
     this.#queue.replace((delivery) => {

@@ -46,8 +46,9 @@ export class LocalProcess implements Process, Runnable {
   #mailbox: Mailbox | undefined;
   /** Exists from when a call first has to wait. */
   #shedder: LoadShedder | undefined;
-  /** Messages that have begun since the shedder was last told. */
+  /** How many messages have begun, and how many had when the shedder was last told. */
   #begun = 0;
+  #measured = 0;
   #isSweepDue = false;
   /** Deliveries whose handler gave a promise that is not settled. */
   #running: Set<Delivery> | undefined;
@@ -152,6 +153,11 @@ export class LocalProcess implements Process, Runnable {
   }
 
   /** For the context of a handler. */
+  discard(call: Delivery): void {
+    if (call.holders === 1) this.#mailbox?.discard(call);
+  }
+
+  /** For the context of a handler. */
   isAwaited(reply: ReplyTo | undefined): boolean {
     return reply !== undefined && !reply.isOver(this.#host.nowMs());
   }
@@ -160,7 +166,7 @@ export class LocalProcess implements Process, Runnable {
   callChain(): CallChain | undefined {
     const [first, second] = this.#current === undefined ? (this.#running ?? []) : [this.#current];
     if (first === undefined || second !== undefined) return undefined;
-    const caller = { pid: this.pid, message: this.#mailbox?.taken ?? 0 };
+    const caller = { pid: this.pid, message: this.#begun };
     return chainOf(first.chain, caller, this.#current !== undefined);
   }
 
@@ -299,8 +305,8 @@ export class LocalProcess implements Process, Runnable {
   }
 
   #measure(mailbox: Mailbox, nowMs: number): void {
-    this.#shedder?.started(nowMs, this.#begun, Math.max(1, this.#handling));
-    this.#begun = 0;
+    this.#shedder?.started(nowMs, this.#begun - this.#measured, Math.max(1, this.#handling));
+    this.#measured = this.#begun;
     if (mailbox.calls === 0) this.#shedder?.emptied(nowMs);
   }
 
@@ -331,19 +337,19 @@ export class LocalProcess implements Process, Runnable {
       if (mailbox === undefined || mailbox.calls === 0) return;
       this.#removeExpired(mailbox);
       // Behind many plain messages, no call ever reaches the front.
-      if (this.#begun > 0 || mailbox.calls === 0) this.#measure(mailbox, this.#host.nowMs());
+      if (this.#begun > this.#measured || mailbox.calls === 0) this.#measure(mailbox, this.#host.nowMs());
       this.#sweepLater();
     });
   }
 
   /** Refuses a call that this process cannot answer before it has the answer. */
   #lookForCircle(reply: ReplyTo, chain: CallChain): void {
-    const message = this.#mailbox?.taken ?? 0;
+    const message = this.#begun;
     const circle = this.#settings.concurrency === 1 ? circleOf(chain, this.pid, message) : undefined;
     if (circle === undefined) return;
     const shareMs = (reply.expiresAtMs - this.#host.nowMs()) * CIRCLE_SHARE;
     this.#host.after(Math.min(CIRCLE_MS[chain.isCertain ? "certain" : "uncertain"], shareMs), () => {
-      if (this.#handling > 0 && this.#mailbox?.taken === message) reply.fail({ cause: "circle", circle });
+      if (this.#handling > 0 && this.#begun === message) reply.fail({ cause: "circle", circle });
     });
   }
 

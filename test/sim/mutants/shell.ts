@@ -378,7 +378,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "if (this.#handling > 0 && this.#mailbox?.taken === message)",
+        find: "if (this.#handling > 0 && this.#begun === message)",
         replace: "if (this.#handling > 0)",
       },
     ],

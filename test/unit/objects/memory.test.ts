@@ -184,7 +184,7 @@ test("calls wait while effects or answers pile up behind a save, and then run in
   seen.runs = 0;
   const calls = upTo(50).flatMap(() => [stored(0).step(), stored(1).answer(20_000)]);
   await shells.run(1_000);
-  expect(seen.runs).toBe(8);
+  expect(seen.runs).toBe(6);
   open();
   await shells.until(Promise.all(calls));
   expect(seen.effects).toEqual(upTo(50).map((index) => index + 1));

@@ -3,6 +3,7 @@ import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts"
 import { Value } from "../kernel/value.ts";
 import type { PendingCall } from "../runtime/calls.ts";
 import { Delivery } from "../runtime/delivery.ts";
+import { notBegun } from "../runtime/not-begun.ts";
 import { waiting } from "../runtime/option-checks.ts";
 import { RemoteCall } from "../runtime/remote-call.ts";
 import { LocalReply } from "../runtime/reply.ts";
@@ -150,7 +151,7 @@ export class Messaging {
     try {
       this.#ask(node, call, wait.timeoutMs, value, caller, holding);
     } catch (error) {
-      call.reject(error);
+      call.reject(notBegun(error));
     }
     return call.promise;
   }

@@ -269,12 +269,15 @@ class Candidate<T> implements Singleton {
     const { lease, lost } = hold;
     const state = await this.#take();
     const isHeld = (): boolean => lease?.isHeld() !== false && !signal.aborted;
-    let started: Promise<void> | undefined;
+    let started = undefined as Promise<void> | undefined;
     let hasStarted = false;
     try {
-      if (!isHeld()) return false;
-      const handed = state?.mutableCopy() as T | undefined;
-      started = role.start(this.#start, { handed, token: lease?.token, signal, isHeld });
+      await this.#core.runQueue.runOrWait(() => {
+        if (!isHeld()) return;
+        const handed = state?.mutableCopy() as T | undefined;
+        started = role.start(this.#start, { handed, token: lease?.token, signal, isHeld });
+      });
+      if (started === undefined) return false;
       // Where `start` is slow on every node, the last one that tries is left to finish.
       const mayGiveUp = (): boolean =>
         signal.aborted || this.#others().some(({ meta }) => meta?.failed === undefined);

@@ -4,6 +4,7 @@ import { HashTable } from "../kernel/hash-table.ts";
 import { livesOn, type NodeId, type Pid } from "../kernel/ids.ts";
 import type { AbortListeners } from "./abort-listeners.ts";
 import type { Deadlines } from "./deadlines.ts";
+import { notBegun } from "./not-begun.ts";
 import type { RemoteCall } from "./remote-call.ts";
 import { Wait, type WaitOptions, Waits } from "./waits.ts";
 
@@ -77,9 +78,13 @@ export class Calls {
    */
   begin(callee: Pid, options: WaitOptions, bytes = 0): PendingCall {
     this.#lastId += 1;
-    const call = new PendingCall(this, this.#waits, this.#lastId, callee, options, bytes);
-    this.#byId.set(call.id, call);
-    return call;
+    try {
+      const call = new PendingCall(this, this.#waits, this.#lastId, callee, options, bytes);
+      this.#byId.set(call.id, call);
+      return call;
+    } catch (error) {
+      throw notBegun(error);
+    }
   }
 
   /** The call that a node may answer; undefined when nobody waits for it any more, or it was not made to that node. */

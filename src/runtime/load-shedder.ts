@@ -30,6 +30,8 @@ export class LoadShedder {
   /** Undefined: the queue has run empty, and the next item begins a window. */
   #windowStartMs: number | undefined;
   #windowItems = 0;
+  /** Since when the queue has not been empty. */
+  #busySinceMs: number | undefined;
   #behindUntilMs = Number.NEGATIVE_INFINITY;
   #overloadedUntilMs = Number.NEGATIVE_INFINITY;
   /** The longest timeout that was missed. Calls that can wait much longer are not overloaded by the same queue. */
@@ -56,7 +58,11 @@ export class LoadShedder {
 
   /** Nothing waits. The estimate survives only while the queue is overloaded. */
   emptied(nowMs: number): void {
+    // The last window counts although it is short, if it shows that the items have become faster.
+    if (this.#windowStartMs !== undefined && this.#windowItems >= MIN_SAMPLES)
+      this.#lastMs = Math.min(this.#lastMs, (nowMs - this.#windowStartMs) / this.#windowItems);
     this.#windowStartMs = undefined;
+    this.#busySinceMs = undefined;
     if (nowMs < this.#overloadedUntilMs) return;
     this.#lastMs = 0;
     this.#previousMs = 0;
@@ -68,7 +74,10 @@ export class LoadShedder {
   admits(call: CallDeadline, nowMs: number, calls: number, others: number): boolean {
     const isOverloaded = this.#isOverloaded(call, nowMs);
     const isBehind = nowMs < this.#behindUntilMs && this.#samples >= MIN_SAMPLES;
-    if ((isOverloaded || isBehind) && calls + others >= MIN_QUEUE) {
+    this.#busySinceMs ??= nowMs;
+    // A burst into an empty queue is accepted: the estimate is of earlier items, which may have been slower.
+    const isStanding = calls + others >= MIN_QUEUE && nowMs - this.#busySinceMs >= WINDOW_MS;
+    if ((isOverloaded || isBehind) && isStanding) {
       const itemMs = this.#itemMs;
       const waitMs = others * itemMs + Math.min(calls * itemMs, Math.max(0, this.#lastExpiryMs - nowMs));
       const leftMs = call.expiresAtMs - nowMs;
@@ -90,10 +99,11 @@ export class LoadShedder {
     const isOverloaded = this.#isOverloaded(call, nowMs);
     if (!isOverloaded && this.#samples < MIN_SAMPLES) return true;
     // The margin is for the way back, a save, and handlers that are slower than the average.
-    const marginMs = timeoutMs * (isOverloaded ? 0.15 : 0.02);
+    const marginMs = timeoutMs * (isOverloaded ? 0.15 : 0.06);
     const neededMs = 1.25 * this.#itemMs * parallel + marginMs;
     // A call that has hardly waited always begins, so that an outdated estimate corrects itself.
-    if (leftMs >= Math.min(neededMs, timeoutMs * 0.9)) return true;
+    // And before any call was late, the estimate refuses only calls whose time is nearly over.
+    if (leftMs >= Math.min(neededMs, timeoutMs * (isOverloaded ? 0.9 : 0.1))) return true;
     this.#missed(call, nowMs);
     return false;
   }

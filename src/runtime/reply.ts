@@ -18,6 +18,7 @@ import { exitReason } from "../wire/reason.ts";
 import { trace, traced, traceOf } from "../wire/trace-wire.ts";
 import type { BlockedCall } from "./callbacks.ts";
 import type { PendingCall } from "./calls.ts";
+import { notBegun } from "./not-begun.ts";
 
 /** Why a call was not answered. */
 export interface Failure {
@@ -241,7 +242,7 @@ export function refusalError(callee: string, limit: string, allowed: number): Li
     what,
     limit === "timeoutMs" ? `timeoutMs is ${allowed}` : undefined,
   );
-  return Object.defineProperty(error, "outcome", { value: "none", enumerable: true, configurable: true });
+  return notBegun(error);
 }
 
 function encodeAnswer(value: unknown, limit: ByteLimit): Value {

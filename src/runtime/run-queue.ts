@@ -111,6 +111,8 @@ export class RunQueue {
   /** For calls that wait for the CPU, in many short queues. */
   readonly #shedder = new LoadShedder();
   #ready: Runnable[] = [];
+  /** The first runnable in `#ready` that has not had its turn. */
+  #head = 0;
   #internal: Runnable[] = [];
   #atEndOfTurn: (() => void)[] = [];
   #isRunning = false;
@@ -134,7 +136,7 @@ export class RunQueue {
   add(runnable: Runnable): void {
     if (runnable.queued) return;
     runnable.queued = true;
-    if (this.#ready.push(runnable) === 1) this.#scheduleTurn();
+    if (this.#ready.push(runnable) === this.#head + 1) this.#scheduleTurn();
   }
 
   /** For Rollcall's own processes. They run before all others, and outside the budget. */
@@ -202,7 +204,7 @@ export class RunQueue {
   /** A callback has returned a promise. */
   startedAsync(): void {
     this.#asyncCallbacks += 1;
-    if (this.#asyncCallbacks !== ASYNC_PER_TICK) return;
+    if (this.#asyncCallbacks < ASYNC_PER_TICK || this.#budget.isPaused) return;
     this.#budget.isPaused = true;
     this.#budget.interrupt();
     void Promise.resolve().then(this.#resume);
@@ -251,7 +253,7 @@ export class RunQueue {
   }
 
   get #waiting(): number {
-    return this.#ready.length + this.#tasks.length;
+    return this.#ready.length - this.#head + this.#tasks.length;
   }
 
   #addTask(run: () => void): void {
@@ -270,10 +272,9 @@ export class RunQueue {
     const budget = this.#budget;
     budget.interrupt();
     const ready = this.#ready;
-    let next = 0;
     for (;;) {
       if (this.#internal.length > 0) this.#runInternal();
-      const runnable = ready[next];
+      const runnable = ready[this.#head];
       const hasTasks = this.#tasks.length > 0;
       // Checked here as well, so that a runnable keeps its place if it cannot run at all.
       if ((runnable === undefined && !hasTasks) || !budget.check()) break;
@@ -286,13 +287,17 @@ export class RunQueue {
         budget.take();
         this.#tasks.shift()?.();
       } else {
-        next += 1;
+        this.#head += 1;
         runnable.queued = false;
         if (runnable.runSome(budget)) this.add(runnable);
       }
       if (isShared) this.#tasksAheadMs += (this.#now() - startMs) * (isTask ? 1 : -1);
     }
-    ready.splice(0, next);
+    // Not after every run: a long queue of async callbacks is interrupted after every few of them.
+    if (2 * this.#head >= ready.length) {
+      ready.splice(0, this.#head);
+      this.#head = 0;
+    }
     this.#isRunning = false;
     if (ready.length > 0) this.#scheduleTurn();
     if (this.#waiting > 0 || !this.#isBacklogged) return;

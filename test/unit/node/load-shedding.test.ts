@@ -114,6 +114,24 @@ describe.each([
     expect(ended.map(({ error }) => error)).toEqual(Array(1_000).fill(undefined));
   });
 
+  test("answers a batch with a few slow calls that fits into its timeout", async () => {
+    const { ended, send, shells } = await setUp(callee, (number) =>
+      number >= 10 && number < 13 ? 1_200 : 0,
+    );
+    await shells.until(send(113, 5_000));
+    expect(ended.filter(({ error }) => error !== undefined)).toEqual([]);
+  });
+
+  test("accepts bursts of fast calls right after an overload", async () => {
+    const { ended, send, shells } = await setUp(callee, (number) => (number < 40 ? 100 : 0));
+    await shells.until(send(40, 1_000));
+    for (let burst = 0; burst < 3; burst += 1) {
+      await shells.run(200);
+      await shells.until(send(100, 1_000));
+    }
+    expect(ended.filter(({ error, number }) => number >= 40 && error !== undefined)).toEqual([]);
+  });
+
   test("answers a call with a long timeout while it refuses short ones", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     for (let tick = 0; tick < 75; tick += 1) {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { createPubSub, defineObject, type Limits } from "../../../src/index.ts";
+import { createPubSub, defineObject, type Limits, memoryObjects } from "../../../src/index.ts";
 import { deferred } from "../../../src/runtime/waits.ts";
 import { Shells } from "../../support/shells.ts";
 import { failureOf } from "../objects/stage.ts";
@@ -91,7 +91,7 @@ test.each(["a process", "an object without a host"])(
     const call = () => (to === "a process" ? b.call(pid, KB_10) : b.object(Stuck, "x").wait(KB_10));
     const failures = await shells.until(Promise.all(Array.from({ length: 6 }, () => failureOf(call()))));
     expect(failures[4]).toMatchObject({ code: "TIMEOUT" });
-    expect(failures[5]).toMatchObject({ limit: "pendingBytes", allowed: 60_000 });
+    expect(failures[5]).toMatchObject({ limit: "pendingBytes", allowed: 60_000, outcome: "none" });
     expect(b.stats().pendingBytes).toBe(0);
   },
 );
@@ -108,4 +108,81 @@ test("states without a store reach a host that is full for a moment", async () =
   await shells.until(first.close());
   await shells.run(3_000);
   expect(await shells.until(a.object(Counter, "x").up())).toBe(2);
+});
+
+const Notes = defineObject("notes", {
+  state: () => 0,
+  calls: { add: (self, _text: string) => (self.state += 1) },
+  reads: { count: (state) => state },
+});
+
+test("calls that wait for an owner count once against pendingBytes", async () => {
+  const { a, b, shells } = await setUp({ pendingBytes: 60_000 });
+  const calls = Promise.all(Array.from({ length: 5 }, () => b.object(Notes, "x").add(KB_10)));
+  await shells.run(100);
+  a.host(Notes);
+  expect(await shells.until(calls)).toEqual([1, 2, 3, 4, 5]);
+  expect(b.stats().pendingBytes).toBe(0);
+});
+
+test("calls that wait for a store that hangs leave room for reads", async () => {
+  const { a, b, shells } = await setUp({ inboundBytes: 60_000 });
+  const inner = memoryObjects();
+  const save: typeof inner.save = (id, ...rest) => (id.key === "stuck" ? never() : inner.save(id, ...rest));
+  a.host(Notes, {
+    store: { claim: (...args) => inner.claim(...args), due: (...args) => inner.due(...args), save },
+  });
+  await shells.until(b.object(Notes, "other").add(""));
+  for (let sent = 0; sent < 10; sent += 1) {
+    const failure = await shells.until(failureOf(b.object(Notes, "stuck", { timeoutMs: 100 }).add(KB_10)));
+    expect(failure).not.toMatchObject({ limit: "inboundBytes" });
+  }
+  expect(a.stats().inboundBytes).toBeLessThan(1_000);
+  expect(await shells.until(b.object(Notes, "other").count())).toBe(1);
+});
+
+test("handed-over states leave room for objects with a store", async () => {
+  const { a, b, shells } = await setUp({ objectBytes: 1_000_000 });
+  const Cache = defineObject("cache", {
+    state: () => "",
+    calls: { put: (self) => (self.state = KB_10) },
+  });
+  const leaving = a.host(Cache);
+  b.host(Cache);
+  b.host(Notes, { store: memoryObjects() });
+  await shells.run(8_000);
+  await shells.until(Promise.all(Array.from({ length: 100 }, (_, key) => b.object(Cache, `${key}`).put())));
+  await shells.until(leaving.close());
+  expect(b.stats().objects.bytes).toBeGreaterThan(1_000_000);
+  expect(await shells.until(b.object(Notes, "x").add(""))).toBe(1);
+});
+
+test("shards that move while pendingBytes is used up reach their next owner", async () => {
+  const { a, b, shells } = await setUp({ pendingBytes: 100_000 });
+  const [store, over] = [memoryObjects(), new AbortController()];
+  const addAll = async (node: typeof a) => {
+    const counts = [];
+    for (let key = 0; key < 10; key += 1) counts.push(await node.object(Notes, `${key}`).add(""));
+    return counts;
+  };
+  a.host(Notes, { store });
+  await shells.until(addAll(a));
+  const hog = a.spawn(never);
+  for (let sent = 0; sent < 200; sent += 1)
+    void failureOf(a.call(hog, 1, { timeoutMs: 60_000, signal: over.signal }));
+  b.host(Notes, { store });
+  await shells.run(8_000);
+  over.abort();
+  expect(await shells.until(addAll(b))).toEqual(Array(10).fill(2));
+});
+
+test("objects start while the tables are full", async () => {
+  const { a, shells } = await setUp({ tableBytes: 10_000 });
+  a.host(Notes);
+  const holder = a.spawn();
+  const fill = async () => {
+    for (let index = 0; ; index += 1) await a.names.register(`${index}`, holder);
+  };
+  expect(await shells.until(failureOf(fill()))).toMatchObject({ limit: "tableBytes" });
+  expect(await shells.until(a.object(Notes, "x").add(""))).toBe(1);
 });

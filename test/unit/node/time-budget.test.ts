@@ -14,7 +14,7 @@ interface Stage {
   readonly node: ClusterNode;
   readonly shells: Shells;
   /** Uses the CPU for 10 ms. */
-  readonly work: () => void;
+  readonly work: () => undefined;
 }
 
 /** Hosts a type with these parts, and gives the object of a key. */
@@ -66,6 +66,7 @@ const CASES: Record<string, (stage: Stage) => unknown> = {
     await all((index) => node.groups.join(`${index}`, member));
     for (let read = 0; read < COUNT; read += 1) await watch.next().then(work);
   },
+  "starts of singletons": ({ node, work }) => all((index) => node.singleton(`job ${index}`, work)),
   onNotice: async ({ node, work }) => {
     await all(() => node.spawn(undefined, { onNotice: work }));
     await node.drain();
@@ -77,7 +78,7 @@ test.each(Object.entries(CASES))("the event loop turns between %s", async (_what
   const cpu = new BusyClock(shells.clock);
   const node = await shells.start("a", {}, cpu);
   let worked = 0;
-  const work = () => {
+  const work = (): undefined => {
     worked += 1;
     cpu.work(10);
   };

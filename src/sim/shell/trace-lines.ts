@@ -11,7 +11,7 @@ import {
   STATE_FAMILY,
 } from "../../wire/frame.ts";
 import { preludes, userMessages } from "../../wire/message-wire.ts";
-import { readPayload } from "../../wire/payload.ts";
+import { ownMessage, readPayload } from "../../wire/payload.ts";
 import { type Tell, tellMessages } from "../machine/trace-lines.ts";
 import type { Plan } from "../plan.ts";
 import { isSaid } from "./said.ts";
@@ -100,7 +100,7 @@ function tellSaid(
 /** A reader is shown what can be read. Whether it should have been readable is for the rules. */
 function readSaid(payload: Uint8Array): unknown {
   try {
-    return readPayload(payload, 0, payload.length);
+    return ownMessage(readPayload(payload, 0, payload.length));
   } catch (error) {
     if (error instanceof MalformedError) return undefined;
     throw error;

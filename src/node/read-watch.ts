@@ -5,7 +5,7 @@ import type { NodeCore } from "./core.ts";
 const CHECK_EVERY_BYTES = 32 * 1024;
 
 /** How long frames are read in one turn of the event loop. One turn can otherwise bring 2 MB, which may be seconds of work. */
-const READ_MS = 50;
+const READ_MS = 300;
 
 /** A ping that takes longer while data keeps arriving waits behind that data. */
 const BACKLOG_MS = 300;

@@ -29,6 +29,9 @@ const LARGE_BYTES = 16 * 1024;
 
 /** Waiting is measured in ticks of a timer, so that a stall of this node is not blamed on a peer. */
 const TICK_MS = 100;
+/** A confirmation between two busy nodes takes about this many turns of their event loops. */
+const TURNS_PER_ROUND_TRIP = 6;
+const MAX_EXCUSED_MS = 1_000;
 /** A request or its acknowledgement may be lost. */
 const ASK_AGAIN_TICKS = 5;
 /** A peer is slow, and not merely behind a burst, when it has been silent so long, or a frame has waited so long for it. */
@@ -82,6 +85,9 @@ export class FlowControl {
   #lastNumber = 0;
   #tick = 0;
   #timer: Cancel | undefined;
+  #tickDueMs = 0;
+  /** Delay of confirmations that the long turns of this node explain. Without it, a busy node would shrink its windows to nothing. */
+  #excusedMs = 0;
 
   constructor(options: FlowOptions, port: FlowPort) {
     this.#options = options;
@@ -125,7 +131,7 @@ export class FlowControl {
   drain(): void {
     if (this.#acksDue.size > 0) this.#acknowledge();
     const { bus } = this.#port;
-    bus.resize();
+    bus.resize(this.#excusedMs);
     if (this.#progressed.size > 0) this.#resize();
     if (this.isEmpty && this.#waiters.length === 0) return;
     this.#takeTurns((peer) => bus.hasRoom && peer.hasRoom);
@@ -265,7 +271,7 @@ export class FlowControl {
       peer.push(entry);
       this.#backlogged.add(peer);
     }
-    this.#timer ??= this.#options.clock.after(TICK_MS, this.#onTick);
+    if (this.#timer === undefined) this.#tickLater();
   }
 
   #shift(peer: PeerQueue, entry: QueuedFrame): void {
@@ -330,7 +336,7 @@ export class FlowControl {
   #resize(): void {
     const nowMs = this.#options.clock.now().monotonicMs;
     for (const peer of this.#progressed) {
-      peer.window?.resize(nowMs, Math.min(MAX_WINDOW_BYTES, this.#serverShare));
+      peer.window?.resize(nowMs, Math.min(MAX_WINDOW_BYTES, this.#serverShare), this.#excusedMs);
       if (peer.window?.shouldAsk === true) this.#ask(peer);
     }
     this.#progressed.clear();
@@ -351,8 +357,19 @@ export class FlowControl {
     return !peer.hasRoom && peer.silentTicks * TICK_MS >= this.#options.stalledAfterMs;
   }
 
+  #tickLater(): void {
+    const { clock } = this.#options;
+    this.#tickDueMs = clock.now().monotonicMs + TICK_MS;
+    this.#timer = clock.after(TICK_MS, this.#onTick);
+  }
+
   readonly #onTick = (): void => {
-    this.#timer = this.isEmpty ? undefined : this.#options.clock.after(TICK_MS, this.#onTick);
+    const lateMs = this.#options.clock.now().monotonicMs - this.#tickDueMs;
+    this.#excusedMs = this.isEmpty
+      ? 0
+      : Math.min(MAX_EXCUSED_MS, Math.max(TURNS_PER_ROUND_TRIP * lateMs, 0.8 * this.#excusedMs));
+    this.#timer = undefined;
+    if (!this.isEmpty) this.#tickLater();
     this.#tick += 1;
     // While the bus itself confirms nothing, silence says nothing about a peer.
     if (!this.#port.isFlowing() || this.lagMs > ASK_AGAIN_TICKS * TICK_MS) return;

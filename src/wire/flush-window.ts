@@ -52,8 +52,9 @@ export class FlushWindow {
   }
 
   /** See `SendWindow.resize`. */
-  resize(): void {
-    if (this.#window.hasProgress) this.#window.resize(this.#clock.now().monotonicMs, MAX_WINDOW_BYTES);
+  resize(excusedMs: number): void {
+    if (this.#window.hasProgress)
+      this.#window.resize(this.#clock.now().monotonicMs, MAX_WINDOW_BYTES, excusedMs);
   }
 
   sent(frame: OutgoingFrame, bytes: number): void {

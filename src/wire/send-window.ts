@@ -95,10 +95,12 @@ export class SendWindow {
   /**
    * To be called after all confirmations of a turn. Only what is still unconfirmed then counts as late: a long turn of either
    * event loop delays all confirmations together, and says nothing about the path.
+   *
+   * @param excusedMs delay that is due to this node being busy
    */
-  resize(nowMs: number, maxBytes: number): void {
+  resize(nowMs: number, maxBytes: number, excusedMs = 0): void {
     const { delayMs, minBytes, startBytes } = this.#settings;
-    const queuedMs = nowMs - (this.askedAtMs ?? nowMs) - this.#roundTripMs;
+    const queuedMs = nowMs - (this.askedAtMs ?? nowMs) - this.#roundTripMs - excusedMs;
     if (queuedMs > delayMs) {
       this.#size = Math.max(minBytes, this.#size / 2);
     } else if (this.#isUsed) {

@@ -2,6 +2,8 @@ import { invariant } from "./errors.ts";
 
 /** Room for this many items is kept when the queue is empty: less is not worth giving back. */
 const LEAST_ROOM = 16;
+/** Up to this size, room is given back only when the queue is empty. */
+const SMALL_ROOM = 1_024;
 
 /**
  * First in, first out, up to a limit; each step takes constant time on average, however long the queue. The room that a burst
@@ -64,8 +66,9 @@ export class BoundedQueue<T> {
     this.#head = (this.#head + 1) & (this.#ring.length - 1);
     this.#length -= 1;
     // At a quarter, not at half: a queue that swings about one length must not be moved at every step.
-    if (this.#ring.length > LEAST_ROOM && this.#length <= this.#ring.length / 4)
-      this.#resize(this.#ring.length / 2);
+    const room = this.#ring.length;
+    if (room > SMALL_ROOM ? this.#length <= room / 4 : this.#length === 0 && room > LEAST_ROOM)
+      this.#resize(room > SMALL_ROOM ? room / 2 : LEAST_ROOM);
     return item;
   }
 

@@ -15,6 +15,7 @@ import type { Pid } from "../kernel/ids.ts";
 import { quote } from "../kernel/quote.ts";
 import { Value } from "../kernel/value.ts";
 import { thawed } from "../pubsub/mutable-copy.ts";
+import { isUnsentAnswer } from "../runtime/reply.ts";
 import type { Cluster } from "./cluster.ts";
 import { TOGETHER_DIFFERS } from "./host-meta.ts";
 import {
@@ -269,6 +270,6 @@ const FULL_OF: Readonly<Record<string, string>> = {
 
 /** What is known of a call that ended with this error, when it was under way. */
 function outcomeOf(error: unknown): Outcome {
-  if (error instanceof CallFailedError) return "unsaved";
+  if (error instanceof CallFailedError) return isUnsentAnswer(error.cause) ? "unknown" : "unsaved";
   return error instanceof InvalidArgumentError || error instanceof LimitExceededError ? "none" : "unknown";
 }

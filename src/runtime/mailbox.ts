@@ -43,6 +43,16 @@ export class Mailbox {
     return this.#queue.first;
   }
 
+  /** The quick check for most messages: the mailbox has used less than a sixteenth of each limit, and the node less than half. */
+  isRoomy({ bytes }: Delivery, mailboxBytes: number): boolean {
+    const { allowed, used } = this.#inbound;
+    return (
+      this.#queue.length * 16 < this.#queue.capacity &&
+      (this.queuedBytes + bytes) * 16 < mailboxBytes &&
+      used + bytes < allowed / 2
+    );
+  }
+
   /** The limit that leaves no room for this message, if there is one. */
   limitReached(
     { bytes }: Delivery,
@@ -111,8 +121,10 @@ export class Mailbox {
 
   /** How many messages were dropped in front of the one that was taken last, and not yet reported. */
   takeMissed(): number {
-    const gaps = this.#gaps;
-    if (gaps === undefined) return 0;
+    return this.#gaps === undefined ? 0 : this.#takeGaps(this.#gaps);
+  }
+
+  #takeGaps(gaps: Gap[]): number {
     let missed = 0;
     while ((gaps[0]?.before ?? this.taken) < this.taken) missed += gaps.shift()?.missed ?? 0;
     return missed;

@@ -15,9 +15,6 @@ import { type Budget, type Runnable, WEIGHT } from "./run-queue.ts";
 import type { Process } from "./types.ts";
 import { type Deferred, deferred } from "./waits.ts";
 
-/** A mailbox is filling up when it has reached this part of a limit. */
-const FILLING = 1 / 16;
-
 /** A message with so many receivers on the node is cheap to deliver, and weighs less in the time budget. */
 const MANY_RECEIVERS = 16;
 
@@ -132,23 +129,12 @@ export class LocalProcess implements Process, Runnable {
 
   /** False: the message is dropped and counted, or the call refused. */
   deliver(delivery: Delivery): boolean {
-    const { inbound, mailboxBytes, runQueue } = this.#host;
-    const { mailbox: capacity } = this.#settings;
-    const { reply } = delivery;
-    this.#mailbox ??= new Mailbox(capacity, inbound);
-    const mailbox = this.#mailbox;
-    if (mailbox.limitReached(delivery, mailboxBytes) !== undefined && !this.#makeRoom(mailbox, delivery))
-      return false;
-    if (reply !== undefined && !this.#admits(mailbox, reply)) return false;
-    mailbox.push(delivery);
-    if (reply !== undefined) {
-      if (this.#site !== undefined) this.#host.callbacks.queued(this.#site, reply);
-      if (delivery.isLate && !this.#isHeld) this.#hold();
-      if (delivery.chain !== undefined) this.#lookForCircle(reply, delivery.chain);
-    }
-    if (this.#handling >= this.#settings.concurrency) return true;
-    if (!this.queued) this.#schedule();
-    if (mailbox.length > capacity * FILLING || mailbox.queuedBytes > mailboxBytes * FILLING) runQueue.hurry();
+    const { mailboxBytes } = this.#host;
+    const mailbox = this.#mailbox ?? this.#openMailbox();
+    if (!mailbox.isRoomy(delivery, mailboxBytes) && !this.#makeRoom(mailbox, delivery)) return false;
+    if (delivery.reply === undefined) mailbox.push(delivery);
+    else if (!this.#queueCall(mailbox, delivery, delivery.reply)) return false;
+    if (!this.queued && this.#handling < this.#settings.concurrency) this.#schedule();
     return true;
   }
 
@@ -261,9 +247,25 @@ export class LocalProcess implements Process, Runnable {
     });
   }
 
-  /** For a full mailbox. False: there is still no room, and the message is dropped or the call refused. */
+  #openMailbox(): Mailbox {
+    this.#mailbox = new Mailbox(this.#settings.mailbox, this.#host.inbound);
+    return this.#mailbox;
+  }
+
+  #queueCall(mailbox: Mailbox, delivery: Delivery, reply: ReplyTo): boolean {
+    if (!this.#admits(mailbox, reply)) return false;
+    mailbox.push(delivery);
+    if (this.#site !== undefined) this.#host.callbacks.queued(this.#site, reply);
+    if (delivery.isLate && !this.#isHeld) this.#hold();
+    if (delivery.chain !== undefined) this.#lookForCircle(reply, delivery.chain);
+    return true;
+  }
+
+  /** For a mailbox that is filling up. False: there is no room, and the message is dropped or the call refused. */
   #makeRoom(mailbox: Mailbox, delivery: Delivery): boolean {
     const { inbound, mailboxBytes } = this.#host;
+    if (this.#handling < this.#settings.concurrency) this.#host.runQueue.hurry();
+    if (mailbox.limitReached(delivery, mailboxBytes) === undefined) return true;
     // Callers mostly give up in the order in which they came, so the first one tells whether a search is worth it.
     if (mailbox.first?.reply?.isOver(this.#host.nowMs()) === true) this.#removeExpired(mailbox);
     const limit = mailbox.limitReached(delivery, mailboxBytes);

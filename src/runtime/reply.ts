@@ -93,6 +93,9 @@ export interface ReplyChannel {
   onReplyDropped(error: unknown): void;
 }
 
+/** An answer of this size is no larger than the error that would replace it, so it may use the room that is reserved for that. */
+const BRIEF_ANSWER_BYTES = 128;
+
 /** A call as it arrived. */
 interface ArrivedCall {
   readonly from: NodeId;
@@ -161,6 +164,7 @@ export class RemoteReply implements ReplyTo {
       const { bytes: payload } = encodeAnswer(value, message);
       bytes = payload.length;
       const encoded = userMessages.encode({ kind: "reply", call: this.#call.id, payload });
+      if (bytes <= BRIEF_ANSWER_BYTES && outbox.sendBrief(this.#call.from, encoded)) return;
       outbox.checkRoom(USER, encoded, this.#call.from);
       outbox.sendTo(this.#call.from, USER, encoded);
     } catch (error) {
@@ -207,6 +211,14 @@ export function noRoom(error: unknown, bytes: number): unknown {
   if (limit !== "outboundBytes") return tooLargeForBus("The answer", bytes, allowed);
   const what = `The answer has ${bytes} bytes, and too much data is waiting for the bus`;
   return new LimitExceededError(limit, allowed, what);
+}
+
+/** Whether the cause of a failed call is `noRoom`: its handler has succeeded. Only the text of an error crosses the wire intact. */
+export function isUnsentAnswer(cause: unknown): boolean {
+  return (
+    cause instanceof Error &&
+    /^The answer (?:has \d+ bytes, and|is too large for the bus)/.test(cause.message)
+  );
 }
 
 /** A called process does not hold the strict name by which it was called, and its handler was not run. Callers look it up anew. */

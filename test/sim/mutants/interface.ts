@@ -8,8 +8,8 @@ export const INTERFACE: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "if (this.#handling >= this.#settings.concurrency) return true;",
-        replace: "if (this.#handling > 0) return true;",
+        find: "if (!this.queued && this.#handling < this.#settings.concurrency)",
+        replace: "if (!this.queued && this.#handling === 0)",
       },
     ],
     by: ["where there is room for a message it does not wait"],

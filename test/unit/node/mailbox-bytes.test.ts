@@ -186,3 +186,24 @@ test("objects start while the tables are full", async () => {
   expect(await shells.until(failureOf(fill()))).toMatchObject({ limit: "tableBytes" });
   expect(await shells.until(a.object(Notes, "x").add(""))).toBe(1);
 });
+
+test("a saved change whose answer finds no room is not reported as unsaved", async () => {
+  const { a, b, shells } = await setUp({ outboundBytes: 20_000 });
+  const { pid } = b.spawn();
+  const Echo = defineObject("echo", {
+    state: () => 0,
+    calls: {
+      add(self, length: number) {
+        self.state += 1;
+        expect(() => Array.from({ length: 1_000 }, () => a.send(pid, "x".repeat(50)))).toThrow();
+        return "y".repeat(length);
+      },
+    },
+  });
+  a.host(Echo);
+  await shells.until(a.object(Echo, "x").add(0));
+  await shells.run(1_000);
+  expect(await shells.until(failureOf(b.object(Echo, "x").add(1_000)))).toMatchObject({ outcome: "unknown" });
+  await shells.run(1_000);
+  expect(await shells.until(b.object(Echo, "x").add(100))).toHaveLength(100);
+});

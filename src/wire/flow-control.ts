@@ -79,6 +79,8 @@ export class FlowControl {
   readonly #backlogged = new Set<PeerQueue>();
   /** Peers that have acknowledged something since the last `drain`. */
   readonly #progressed = new Set<PeerQueue>();
+  /** Slow peers that have lost messages, and whose queue has not been empty since. */
+  readonly overflowing = new Set<PeerQueue>();
   readonly #acksDue = new Map<NodeId, number>();
   #waiters: { readonly number: number; resolve(isSent: boolean): void }[] = [];
   #bytes = 0;
@@ -181,6 +183,7 @@ export class FlowControl {
   /** A message for it was refused or dropped. */
   overflowed(peer: PeerQueue): void {
     peer.overflowedAtTick = this.#tick;
+    if (peer.first !== undefined && this.isSlow(peer)) this.overflowing.add(peer);
   }
 
   /** The queue of a peer that is stalled, or so slow that it loses messages. */
@@ -277,7 +280,9 @@ export class FlowControl {
   #shift(peer: PeerQueue, entry: QueuedFrame): void {
     peer.shift();
     if (entry.holders === 0) this.#bytes -= entry.bytes;
-    if (peer.first === undefined) this.#backlogged.delete(peer);
+    if (peer.first !== undefined) return;
+    this.#backlogged.delete(peer);
+    this.overflowing.delete(peer);
   }
 
   /** One frame for each peer in turn, until none can go. */

@@ -10,6 +10,9 @@ import type { PeerQueue } from "./peer-queue.ts";
  */
 const STATE_SHARE = 1.25;
 
+/** The share that is left to a slow peer once it loses messages anyway. A full queue would delay it long after the overload. */
+const OVERFLOW_SHARE = 1 / 8;
+
 interface Queues {
   readonly queuedBytes: number;
   readonly flow: FlowControl;
@@ -32,8 +35,12 @@ export class OutboundLimit {
     this.#connection = connection;
   }
 
-  fits(bytes: number): boolean {
-    return this.#queues.queuedBytes + bytes <= this.#bytes;
+  /** For a message of a user. */
+  fits(bytes: number, to: NodeId | readonly NodeId[]): boolean {
+    const { flow, queuedBytes } = this.#queues;
+    if (queuedBytes + bytes > this.#bytes) return false;
+    if (flow.overflowing.size === 0) return true;
+    return !this.#overShare().some(({ node }) => (typeof to === "string" ? node === to : to.includes(node)));
   }
 
   /** For state, and for the few bytes that say how a call ended. */
@@ -59,10 +66,11 @@ export class OutboundLimit {
    */
   overflow(bytes: number, receivers: readonly NodeId[], hasLocalReceivers: boolean): readonly NodeId[] {
     const { flow, queuedBytes } = this.#queues;
-    const full = this.#fullQueues(bytes, 1);
+    const largest = queuedBytes + bytes > this.#bytes ? this.#fullQueues(bytes, 1) : undefined;
+    const full = largest?.length === 0 ? largest : [...new Set([...(largest ?? []), ...this.#overShare()])];
     const affected = full.filter(({ node }) => receivers.includes(node));
     for (const peer of affected) flow.overflowed(peer);
-    const areSlow = affected.every((peer) => flow.isSlow(peer));
+    const areSlow = affected.every((peer) => flow.isSlow(peer) || flow.overflowing.has(peer));
     const hasOthers = hasLocalReceivers || affected.length < receivers.length;
     if (full.length > 0 && areSlow && hasOthers) return this.#listOf(full);
     if (areSlow && affected[0] !== undefined) throw this.#tooSlow(affected[0]);
@@ -81,6 +89,10 @@ export class OutboundLimit {
     const { flow, queuedBytes } = this.#queues;
     if (!this.#connection.connected || queuedBytes + bytes > this.#bytes * (share + 1)) return [];
     return flow.largest(this.#bytes / 2);
+  }
+
+  #overShare(): readonly PeerQueue[] {
+    return [...this.#queues.flow.overflowing].filter(({ bytes }) => bytes > this.#bytes * OVERFLOW_SHARE);
   }
 
   #listOf(peers: readonly PeerQueue[]): readonly NodeId[] {

@@ -127,7 +127,7 @@ export class Outbox {
    */
   checkRoom(stream: Stream, message: Uint8Array, to: NodeId): void {
     const bytes = this.#sizeOf(stream, message);
-    if (!this.#limit.fits(bytes)) this.#limit.overflow(bytes, [to], false);
+    if (!this.#limit.fits(bytes, to)) this.#limit.overflow(bytes, [to], false);
   }
 
   /**
@@ -145,7 +145,7 @@ export class Outbox {
     hasLocalReceivers: boolean,
   ): void {
     const bytes = this.#sizeOf(stream, message) * (scope === undefined ? nodes.length : 1);
-    const skipped = this.#limit.fits(bytes)
+    const skipped = this.#limit.fits(bytes, nodes)
       ? undefined
       : this.#limit.overflow(bytes, nodes, hasLocalReceivers);
     if (scope !== undefined) this.#sendWide(this.#routeToScope(scope), stream, message, skipped);

@@ -90,6 +90,13 @@ describe("a slow link", () => {
     expect(onC.got).toEqual(upTo(600));
   });
 
+  test("a slow receiver that loses messages keeps a short queue, so it recovers soon", async () => {
+    const { a, onC, publishFor } = await setUp({ b: { down: MB } }, LIMITED);
+    await publishFor(6_000);
+    expect(a.stats().outbound.queuedBytes).toBeLessThan(1.5 * MB);
+    expect(onC.got).toEqual(upTo(1_200));
+  });
+
   test("a receiver that has no window gets everything, and does not blame its backlog on its peers", async () => {
     const { a, onB, publishFor, shells, suspicions } = await setUp({ b: { down: 500 * KB, isOld: true } });
     await publishFor(1_000);

@@ -142,8 +142,6 @@ export class NodeMachine implements NodeMachinePort {
       stampsRefused: this.#stampsRefused,
       strangerMessages: this.#strangerMessages,
       processes: this.#locals.alive.size,
-      tableBytes: this.budgets.tables.used,
-      logBytes: this.budgets.logs.tails.used + this.budgets.logs.held.used,
       ...this.#scopes.counters(),
     };
     const membership = { ...this.#membership.counts, ...this.#membership.gauges() };

@@ -373,6 +373,8 @@ export function statsOf(parts: NodeParts, objects: Objects): NodeStats {
     mailboxes: processes.waiting,
     inboundBytes: core.inbound.used,
     pendingBytes: waits.budget.used,
+    tableBytes: machine.budgets.tables.used,
+    logBytes: machine.budgets.logs.tails.used + machine.budgets.logs.held.used,
     pendingCalls: calls.size,
     pendingRequests: waits.size,
     awaitingNames: scopes.awaitingNames + (leases?.stats().waiting ?? 0),

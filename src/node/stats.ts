@@ -22,9 +22,11 @@ export interface NodeStats {
   readonly processes: number;
   /** Messages waiting in mailboxes. */
   readonly mailboxes: number;
-  /** What counts against `limits.inboundBytes` and `limits.pendingBytes`. */
+  /** What counts against the limits of these names. */
   readonly inboundBytes: number;
   readonly pendingBytes: number;
+  readonly tableBytes: number;
+  readonly logBytes: number;
   readonly pendingCalls: number;
   readonly pendingRequests: number;
   /** Those of them that wait until a name is free, strict or not, or has a holder. */

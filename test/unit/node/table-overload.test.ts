@@ -10,7 +10,7 @@ import { Shells } from "../../support/shells.ts";
 const KIB = 1_024;
 const large = (index: number): string => `${index}`.padEnd(8_000, "x");
 const over = (limit: string) => ({ code: "LIMIT_EXCEEDED", limit });
-const used = (node: ClusterNode, counter: string) => node.stats().cluster[counter];
+const used = (node: ClusterNode, counter: "tableBytes" | "logBytes") => node.stats()[counter];
 
 /** How many requests with large metadata begin at once. */
 const AT_ONCE = Math.ceil(WINDOW / (REQUEST_WEIGHT + 8_003));

@@ -31,11 +31,6 @@ export class BoundedQueue<T> {
     return this.#length;
   }
 
-  /** The oldest item. */
-  get first(): T | undefined {
-    return this.#ring[this.#head];
-  }
-
   /** Replaces each item with what the function returns for it. */
   replace(replacement: (item: T) => T): void {
     for (let index = 0; index < this.#length; index += 1) {

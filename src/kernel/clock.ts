@@ -23,9 +23,9 @@ export interface Clock {
   endOfTurn(run: () => void): void;
 }
 
-/** The fastest way to read the monotonic clock. */
-export function monotonicNow(clock: Clock): () => number {
-  return clock.monotonicMs ?? (() => clock.now().monotonicMs);
+/** Reads the monotonic clock without reading the wall clock. */
+export function monotonicNow(clock: Clock): number {
+  return clock.monotonicMs === undefined ? clock.now().monotonicMs : clock.monotonicMs();
 }
 
 /** Resolves after so long, or as soon as the signal aborts. */

@@ -49,7 +49,7 @@ export class GroupMessaging {
     const route = this.#routes.of(group);
     if (route.remotes.length > 0)
       this.#sendToNodes(route.remotes, route.stream, value.bytes, route.locals.length > 0);
-    if (route.locals.length > 0) this.#deliver(group, route, payloadOf(value), undefined, undefined);
+    if (route.locals.length > 0) this.#deliver(group, route, payloadOf(value, message), undefined, undefined);
     return route.members;
   }
 

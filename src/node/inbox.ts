@@ -1,4 +1,5 @@
 import type { BusConnection } from "../bus/port.ts";
+import { monotonicNow } from "../kernel/clock.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { livesOn, type NodeId, type Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
@@ -118,8 +119,7 @@ export class Inbox {
 
   #heardClock(node: NodeId, clockMs: number | undefined): void {
     const { clock, machine } = this.#options.core;
-    if (clockMs !== undefined && machine.isUp(node))
-      this.#clocks.heard(node, clockMs, clock.now().monotonicMs);
+    if (clockMs !== undefined && machine.isUp(node)) this.#clocks.heard(node, clockMs, monotonicNow(clock));
   }
 
   #takeFromProcesses(node: NodeId, segment: RawSegment): void {
@@ -212,7 +212,7 @@ export class Inbox {
     const { clock, processes } = this.#options.core;
     const { call, chain, from, holding, payload, sentAtMs, timeoutMs, to } = message;
     if (isImpostor(node, from)) throw new MalformedError(`a call of ${node} that claims to be from ${from}`);
-    const atMs = clock.now().monotonicMs;
+    const atMs = monotonicNow(clock);
     const lateMs = sentAtMs === undefined ? 0 : this.#clocks.heard(node, sentAtMs, atMs);
     const decoded = readPayload(payload, 0, payload.length);
     const arrived = { from: node, id: call, timeoutMs, atMs, lateMs: lateMs ?? 0 };

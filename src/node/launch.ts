@@ -3,7 +3,7 @@ import { hostname } from "node:os";
 import { isEmbeddedBus } from "../bus/embedded/bus.ts";
 import { defaultBus, isUnchosen } from "../bus/from-environment.ts";
 import type { Bus, BusConnection, BusConnectOptions, BusStatus } from "../bus/port.ts";
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { InvariantError, TimeoutError } from "../kernel/errors.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../kernel/ids.ts";
 import { quote } from "../kernel/quote.ts";
@@ -54,7 +54,7 @@ export async function launchShell(settings: NodeSettings, environment: Environme
   signal?.throwIfAborted();
   const name = settings.name ?? makeName(environment.host, random);
   const id = makeNodeId(name, makeIncarnation(clock.now().wallMs, [random.u32(), random.u32()]));
-  const beganAtMs = clock.now().monotonicMs;
+  const beganAtMs = monotonicNow(clock);
   const callbacks = new LateCallbacks();
   const connection = await connect(environment, id, callbacks, startMs, signal);
   const flaw = flawOfPayload(connection.maxPayload);
@@ -64,7 +64,7 @@ export async function launchShell(settings: NodeSettings, environment: Environme
   }
   const shell = new Shell({ id, settings, clock, random, connection });
   callbacks.attach(shell);
-  const spentMs = clock.now().monotonicMs - beganAtMs;
+  const spentMs = monotonicNow(clock) - beganAtMs;
   await shell.start({ operation: "startNode", timeoutMs: Math.max(1, startMs - spentMs), signal });
   return shell;
 }

@@ -44,7 +44,7 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     this.runQueue = options.runQueue;
     this.inbound = new ByteBudget("inboundBytes", options.limits.inboundBytes);
     this.mailboxBytes = options.limits.mailboxBytes;
-    this.nowMs = monotonicNow(options.clock);
+    this.nowMs = () => monotonicNow(options.clock);
     this.#options = options;
   }
 

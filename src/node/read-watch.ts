@@ -1,4 +1,5 @@
 import type { BusConnection } from "../bus/port.ts";
+import { monotonicNow } from "../kernel/clock.ts";
 import type { NodeCore } from "./core.ts";
 
 /** Checking after every frame would slow down small calls. */
@@ -29,7 +30,7 @@ export class ReadWatch {
     if (this.#bytes < CHECK_EVERY_BYTES) return;
     this.#bytes = 0;
     const { clock, outbox, pump } = this.#core;
-    const nowMs = clock.now().monotonicMs;
+    const nowMs = monotonicNow(clock);
     if (this.#beganAtMs !== undefined) {
       if (nowMs - this.#beganAtMs > READ_MS) this.#connection.readLater?.();
       return;

@@ -1,4 +1,5 @@
 import type { NameEvent } from "../global/types.ts";
+import { monotonicNow } from "../kernel/clock.ts";
 import {
   InvalidArgumentError,
   NameTakenError,
@@ -67,7 +68,7 @@ export class ScopeNames implements Names {
       "a function that takes the current metadata and returns the new metadata",
     );
     const wait = this.#waiting("update", name, checkOptions(options, "update"));
-    const endsAtMs = clock.now().monotonicMs + wait.timeoutMs;
+    const endsAtMs = monotonicNow(clock) + wait.timeoutMs;
     let current = this.#reader.whereis(name);
     // It ends: each conflict means that somebody else has written, and the time is bounded.
     for (;;) {
@@ -76,7 +77,7 @@ export class ScopeNames implements Names {
       if (refusal !== undefined) return refusal;
       const meta = encodeMeta(this.#core, syncResult("change", change(current.meta)));
       const { revision } = current;
-      const timeoutMs = Math.max(1, endsAtMs - clock.now().monotonicMs);
+      const timeoutMs = Math.max(1, endsAtMs - monotonicNow(clock));
       const answer = await requests.ask({ ...wait, timeoutMs }, (request) => ({
         kind: "updateName",
         request,
@@ -217,10 +218,10 @@ export class ScopeNames implements Names {
     const refusal = requests.refusal(wait);
     if (refusal !== undefined) return refusal;
     const meta = encodeMeta(this.#core, options.meta);
-    const endsAtMs = clock.now().monotonicMs + wait.timeoutMs;
+    const endsAtMs = monotonicNow(clock) + wait.timeoutMs;
     const leftMs = (): number => {
       // Rounding may make the difference longer than what was asked for, which may be the longest there is.
-      const left = Math.min(wait.timeoutMs, endsAtMs - clock.now().monotonicMs);
+      const left = Math.min(wait.timeoutMs, endsAtMs - monotonicNow(clock));
       if (left > 0) return left;
       throw new TimeoutError(wordsFor(wait), wait.timeoutMs);
     };

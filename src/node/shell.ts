@@ -1,4 +1,5 @@
 import type { BusConnection, BusStatus } from "../bus/port.ts";
+import { monotonicNow } from "../kernel/clock.ts";
 import {
   BusClosedError,
   DuplicateNodeError,
@@ -362,10 +363,10 @@ const LOOK_EVERY_MS = 20;
 
 /** Looks again and again, until the work is done or the time is over. */
 function untilDone({ core, deadlines }: NodeParts, isDone: () => boolean, withinMs: number): Promise<void> {
-  const endsAtMs = core.clock.now().monotonicMs + withinMs;
+  const endsAtMs = monotonicNow(core.clock) + withinMs;
   return new Promise((resolve) => {
     const look = new Deadline(deadlines, () => {
-      const remainingMs = endsAtMs - core.clock.now().monotonicMs;
+      const remainingMs = endsAtMs - monotonicNow(core.clock);
       if (remainingMs <= 0 || isDone()) resolve();
       else look.set(Math.min(remainingMs, LOOK_EVERY_MS));
     });
@@ -387,7 +388,7 @@ export async function drain(
   untilLastNames: () => Promise<unknown>,
 ): Promise<void> {
   const { core } = shell.parts;
-  const endsAtMs = core.clock.now().monotonicMs + deadlineMs;
+  const endsAtMs = monotonicNow(core.clock) + deadlineMs;
   shell.beginDrain();
   core.drainDeadline.set(deadlineMs);
   let telling = 0;
@@ -401,7 +402,7 @@ export async function drain(
   }
   const retire = async (): Promise<void> => {
     await untilLastNames();
-    const wait = { operation: "drain", timeoutMs: Math.max(1, endsAtMs - core.clock.now().monotonicMs) };
+    const wait = { operation: "drain", timeoutMs: Math.max(1, endsAtMs - monotonicNow(core.clock)) };
     await core.requests.ask(wait, (request) => ({ kind: "retire", request }));
   };
   // Whoever has not let this node go by then will find it gone.

@@ -1,3 +1,4 @@
+import { monotonicNow } from "../kernel/clock.ts";
 import { forgetOldest } from "../kernel/forget-oldest.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { Cluster, HostView, NodeChange } from "./cluster.ts";
@@ -72,6 +73,6 @@ export class Absences {
   }
 
   get #nowMs(): number {
-    return this.#cluster.clock.now().monotonicMs;
+    return monotonicNow(this.#cluster.clock);
   }
 }

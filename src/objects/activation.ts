@@ -1,4 +1,4 @@
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { messageOf } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { abortInEmptyContext } from "../kernel/user-code.ts";
@@ -459,7 +459,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
   }
 
   #touch(): void {
-    this.usedAtMs = this.#host.cluster.clock.now().monotonicMs;
+    this.usedAtMs = monotonicNow(this.#host.cluster.clock);
     this.account.markUsed();
   }
 

@@ -1,4 +1,4 @@
-import { type Clock, pause } from "../kernel/clock.ts";
+import { type Clock, monotonicNow, pause } from "../kernel/clock.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { NEAR_MS } from "./alarm.ts";
 import { readTimeoutMs, type StoreAnswer } from "./ask-store.ts";
@@ -95,7 +95,7 @@ export class AlarmSearch {
 
   /** Marks them as seen before the store is asked: its reply may miss what is set meanwhile. */
   #takeStale(): readonly number[] {
-    const atMs = this.#owner.clock.now().monotonicMs;
+    const atMs = monotonicNow(this.#owner.clock);
     const stale: number[] = [];
     for (const shard of this.#owner.assigned) {
       const seen = this.#seen.get(shard);
@@ -190,7 +190,7 @@ export class AlarmSearch {
   }
 
   #report(error: unknown): void {
-    const nowMs = this.#owner.clock.now().monotonicMs;
+    const nowMs = monotonicNow(this.#owner.clock);
     if (nowMs - this.#reportedAtMs < REPORT_MS) return;
     this.#reportedAtMs = nowMs;
     this.#owner.onSearchFailed(error);

@@ -1,3 +1,4 @@
+import { monotonicNow } from "../kernel/clock.ts";
 import { Envelope, type Value } from "../kernel/value.ts";
 import type { BlockedCall } from "../runtime/callbacks.ts";
 import { callerOf, discardMessage } from "../runtime/handler-context.ts";
@@ -59,7 +60,7 @@ export class ArrivedCall implements Errand, Turn {
     const caller = callerOf(context);
     this.#context = context;
     this.isAwaited = context.isAwaited;
-    this.answerByMs = caller && answerBy(caller.expiresAtMs, cluster.clock.now().monotonicMs);
+    this.answerByMs = caller && answerBy(caller.expiresAtMs, monotonicNow(cluster.clock));
     this.#definition = definition;
     this.name = method;
     this.caller = caller;

@@ -1,4 +1,4 @@
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { forgetOldest } from "../kernel/forget-oldest.ts";
 import { doubled } from "../kernel/random.ts";
 import { type FailingObject, MOST_FAILING, reasonOf } from "./host-report.ts";
@@ -71,6 +71,6 @@ export class FailedStarts {
   }
 
   get #nowMs(): number {
-    return this.#clock.now().monotonicMs;
+    return monotonicNow(this.#clock);
   }
 }

@@ -1,4 +1,4 @@
-import { type Cancel, type Clock, pause } from "../kernel/clock.ts";
+import { type Cancel, type Clock, monotonicNow, pause } from "../kernel/clock.ts";
 import { messageOf, ObjectMovedError } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import type { ByteLimit } from "../kernel/value-walk.ts";
@@ -279,11 +279,11 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
    */
   async #watchOver(): Promise<void> {
     const { clock } = this.cluster;
-    let reachedAtMs = clock.now().monotonicMs;
+    let reachedAtMs = monotonicNow(clock);
     let hasOthers = false;
     while (!this.#closing.signal.aborted) {
       await pause(clock, LOOK_MS, this.#closing.signal);
-      const nowMs = clock.now().monotonicMs;
+      const nowMs = monotonicNow(clock);
       if (this.cluster.isConnected()) {
         reachedAtMs = nowMs;
         hasOthers = this.cluster.hosts(this.#group).length > 1;

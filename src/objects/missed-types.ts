@@ -1,3 +1,4 @@
+import { monotonicNow } from "../kernel/clock.ts";
 import { forgetOldest } from "../kernel/forget-oldest.ts";
 import type { Process } from "../runtime/types.ts";
 import type { Cluster } from "./cluster.ts";
@@ -30,7 +31,7 @@ export class MissedTypes {
   }
 
   get #nowMs(): number {
-    return this.#cluster.clock.now().monotonicMs;
+    return monotonicNow(this.#cluster.clock);
   }
 
   #lookLater(): void {

@@ -1,4 +1,4 @@
-import type { Cancel } from "../kernel/clock.ts";
+import { type Cancel, monotonicNow } from "../kernel/clock.ts";
 import { messageOf } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { Value } from "../kernel/value.ts";
@@ -133,7 +133,7 @@ export class ObjectTable {
       return;
     }
     const before = this.#host.definition.merge === undefined ? [] : this.#handed.get(id.shard, text);
-    this.#handed.set(id.shard, text, [...before, record], this.#host.cluster.clock.now().monotonicMs);
+    this.#handed.set(id.shard, text, [...before, record], monotonicNow(this.#host.cluster.clock));
     this.#sweepLater();
   }
 
@@ -435,7 +435,7 @@ export class ObjectTable {
   }
 
   #sweep(idleMs: number): void {
-    const beforeMs = this.#host.cluster.clock.now().monotonicMs - idleMs;
+    const beforeMs = monotonicNow(this.#host.cluster.clock) - idleMs;
     for (let shard = this.#swept; shard < SHARDS; shard += SWEEPS)
       for (const activation of this.#in(shard)) {
         // Without a store the alarm would be lost with the object.

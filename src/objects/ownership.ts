@@ -1,6 +1,6 @@
 import { SHARD_SCOPE } from "../global/table-limits.ts";
 import type { Notice } from "../global/types.ts";
-import { type Cancel, pause } from "../kernel/clock.ts";
+import { type Cancel, monotonicNow, pause } from "../kernel/clock.ts";
 import { LimitExceededError, messageOf } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import type { ImmediateResolver } from "../resolve/resolvers.ts";
@@ -170,7 +170,7 @@ export class Ownership {
   }
 
   get #nowMs(): number {
-    return this.#options.cluster.clock.now().monotonicMs;
+    return monotonicNow(this.#options.cluster.clock);
   }
 
   #look(): void {

@@ -1,4 +1,4 @@
-import type { Cancel } from "../kernel/clock.ts";
+import { type Cancel, monotonicNow } from "../kernel/clock.ts";
 import {
   CallCircleError,
   CallFailedError,
@@ -88,7 +88,7 @@ export class ObjectCall implements RoutedCall {
     this.shard = shard;
     this.signal = signal;
     this.question = question;
-    this.#endsAtMs = cluster.clock.now().monotonicMs + timeoutMs;
+    this.#endsAtMs = monotonicNow(cluster.clock) + timeoutMs;
     this.promise = new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
@@ -107,7 +107,7 @@ export class ObjectCall implements RoutedCall {
   }
 
   remainingMs(): number {
-    return Math.max(1, this.#endsAtMs - this.#cluster.clock.now().monotonicMs);
+    return Math.max(1, this.#endsAtMs - monotonicNow(this.#cluster.clock));
   }
 
   sent(): void {

@@ -1,4 +1,4 @@
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import type { Outcome } from "../kernel/errors.ts";
 import { type StoreAnswer, saveTimeoutMs } from "./ask-store.ts";
 import type { ObjectCounts } from "./counts.ts";
@@ -137,7 +137,7 @@ export class Saver {
     const line = this.#line;
     while (!line.isSaved && !line.isOver) {
       let save: Save | undefined;
-      const sinceMs = clock.now().monotonicMs;
+      const sinceMs = monotonicNow(clock);
       this.#queued = {
         isRetry: false,
         isWanted: () => !line.isOver,

@@ -1,4 +1,4 @@
-import { LONGEST_MS, pause } from "../kernel/clock.ts";
+import { LONGEST_MS, monotonicNow, pause } from "../kernel/clock.ts";
 import { doubled } from "../kernel/random.ts";
 import { FINISH_MS } from "./activation.ts";
 import type { Cluster } from "./cluster.ts";
@@ -232,6 +232,6 @@ export class ShardCloser {
   }
 
   get #nowMs(): number {
-    return this.#host.cluster.clock.now().monotonicMs;
+    return monotonicNow(this.#host.cluster.clock);
   }
 }

@@ -1,4 +1,4 @@
-import type { Cancel, Clock } from "../kernel/clock.ts";
+import { type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
 import { type BlockedCall, stillRunning } from "../runtime/callbacks.ts";
 import type { Activation } from "./activation.ts";
 import { CircleWatch, type Probe, type QueuedCall, type Waiting } from "./circles.ts";
@@ -102,6 +102,6 @@ export class Starting implements Waiting {
   }
 
   get #nowMs(): number {
-    return this.#clock.now().monotonicMs;
+    return monotonicNow(this.#clock);
   }
 }

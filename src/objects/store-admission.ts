@@ -1,4 +1,4 @@
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import type { Activation } from "./activation.ts";
 import { ArrivedCall } from "./arrived-call.ts";
 import { FULL } from "./messages.ts";
@@ -29,7 +29,7 @@ export class StoreAdmission {
     const { expiresAtMs } = call.caller;
     const changes = this.#changing.has(call.name);
     if (this.#client.isSaturated) {
-      const remainingMs = expiresAtMs - this.#clock.now().monotonicMs;
+      const remainingMs = expiresAtMs - monotonicNow(this.#clock);
       // The first state of a new object is saved before anybody is told of it.
       const save = changes || (activation !== undefined && activation.saver.saved === undefined);
       const needs = { load: activation === undefined, save, savePlace: activation?.saver.place, hasWaited };

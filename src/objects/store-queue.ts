@@ -1,5 +1,5 @@
 import { ByteBudget } from "../kernel/byte-budget.ts";
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { askStore, type StoreAnswer } from "./ask-store.ts";
 import { STORE_MS, transferMs } from "./deadline.ts";
 import { StoreBacklog, type StoreJob, type WaitingJob } from "./store-backlog.ts";
@@ -102,12 +102,13 @@ export class StoreQueue {
       if (this.isIdle && !job.isRetry) this.#unansweredSinceMs = nowMs;
       if (!this.#isTicking) this.#tickLater(nowMs);
       this.#backlog.add({ job, sinceMs: this.#withoutLag(nowMs), resolve } as WaitingJob);
-      this.#sendWaiting(nowMs);
+      // While the window is full, the next reply or tick prunes the backlog.
+      if (this.#slots.size + 1 <= this.#window.size) this.#sendWaiting(nowMs);
     });
   }
 
   get #nowMs(): number {
-    return this.#clock.now().monotonicMs;
+    return monotonicNow(this.#clock);
   }
 
   /** On a clock that stands still while a tick is overdue. */

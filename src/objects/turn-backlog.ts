@@ -53,7 +53,7 @@ export class TurnBacklog {
 
   constructor(cluster: Cluster, turns: Turn[], onUnused: () => void) {
     this.#cluster = cluster;
-    this.#now = monotonicNow(cluster.clock);
+    this.#now = () => monotonicNow(cluster.clock);
     this.#turns = turns;
     this.#onUnused = onUnused;
     this.#sweepLater();

@@ -1,4 +1,4 @@
-import type { Cancel, Clock } from "../kernel/clock.ts";
+import { type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
 
 /** A timer this late means that the event loop stood still. */
 const STALL_MS = 500;
@@ -46,7 +46,7 @@ export class Alarm {
   #arm(dueAtMs: number): void {
     this.#disarm();
     this.#armedForMs = dueAtMs;
-    this.#cancel = this.#clock.after(Math.max(0, dueAtMs - this.#clock.now().monotonicMs), this.#fire);
+    this.#cancel = this.#clock.after(Math.max(0, dueAtMs - monotonicNow(this.#clock)), this.#fire);
   }
 
   #disarm(): void {
@@ -59,7 +59,7 @@ export class Alarm {
     const armedForMs = this.#armedForMs ?? 0;
     this.#cancel = undefined;
     this.#armedForMs = undefined;
-    const latenessMs = this.#clock.now().monotonicMs - armedForMs;
+    const latenessMs = monotonicNow(this.#clock) - armedForMs;
     this.#worstLatenessMs = Math.max(this.#worstLatenessMs, latenessMs);
     if (latenessMs <= STALL_MS) this.#ringIfDue();
     else {
@@ -76,7 +76,7 @@ export class Alarm {
 
   #ringIfDue(): void {
     if (this.#dueAtMs === undefined) return;
-    if (this.#clock.now().monotonicMs < this.#dueAtMs) this.#arm(this.#dueAtMs);
+    if (monotonicNow(this.#clock) < this.#dueAtMs) this.#arm(this.#dueAtMs);
     else this.#ring();
   }
 }

@@ -1,4 +1,4 @@
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { inEmptyContext, isInEmptyContext, isThenable } from "../kernel/user-code.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
 import type { CallDeadline } from "./load-shedder.ts";
@@ -100,7 +100,7 @@ export class Callbacks {
   }
 
   get #nowMs(): number {
-    return this.#clock.now().monotonicMs;
+    return monotonicNow(this.#clock);
   }
 
   #watch(site: CallbackSite, promise: Promise<unknown>): void {

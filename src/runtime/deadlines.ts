@@ -1,4 +1,4 @@
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { Alarm } from "./alarm.ts";
 
 /** Something that gives up when its time has come. `dueAtMs` and `heapIndex` belong to `Deadlines`. */
@@ -52,7 +52,7 @@ export class Deadlines {
   }
 
   add(due: Due, delayMs: number): void {
-    due.dueAtMs = this.#clock.now().monotonicMs + delayMs;
+    due.dueAtMs = monotonicNow(this.#clock) + delayMs;
     this.#heap.push(due);
     this.#rise(due, this.#heap.length - 1);
     this.#rearm();
@@ -76,7 +76,7 @@ export class Deadlines {
   }
 
   #expireDue(): void {
-    const nowMs = this.#clock.now().monotonicMs;
+    const nowMs = monotonicNow(this.#clock);
     try {
       for (let first = this.#heap[0]; first !== undefined && first.dueAtMs <= nowMs; first = this.#heap[0]) {
         this.remove(first);

@@ -1,4 +1,4 @@
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import type { Logger } from "./logger.ts";
 
 /** A warning is not repeated for this long. */
@@ -27,7 +27,7 @@ export class LogLimiter {
   }
 
   #log(level: "warn" | "error", details: object, message: string): void {
-    const nowMs = this.#clock.now().monotonicMs;
+    const nowMs = monotonicNow(this.#clock);
     const kind = "object" in details ? `${details.object} ${message}` : message;
     const last = this.#given.get(kind);
     if (last !== undefined && nowMs - last.atMs < QUIET_MS) {

@@ -40,7 +40,7 @@ export class Mailbox {
   }
 
   get first(): Delivery | undefined {
-    return this.#queue.first;
+    return this.#queue.peek();
   }
 
   /** The quick check for most messages: the mailbox has used less than a sixteenth of each limit, and the node less than half. */
@@ -109,7 +109,7 @@ export class Mailbox {
       this.release(delivery);
       return EXPIRED;
     });
-    while (this.#queue.first === EXPIRED) this.shift();
+    while (this.#queue.peek() === EXPIRED) this.shift();
   }
 
   noteDropped(): void {

@@ -1,4 +1,4 @@
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
 
@@ -99,7 +99,7 @@ export class RequestQueue {
     this.#isScheduled = false;
     this.#begunInTurn = 0;
     if (this.#queued.size === 0) return;
-    const nowMs = this.#clock.now().monotonicMs;
+    const nowMs = monotonicNow(this.#clock);
     let count = 0;
     for (; this.#hasRoom; count += 1) {
       const request = this.#queued.get(this.#queued.firstKey() ?? 0);

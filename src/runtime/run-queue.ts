@@ -128,7 +128,7 @@ export class RunQueue {
 
   /** @param scheduleTurn must have `endTurn` called at the end of this turn, and `renew` after the microtasks that follow it */
   constructor(clock: Clock, scheduleTurn: () => void, scheduleRenewal = scheduleTurn) {
-    this.#now = monotonicNow(clock);
+    this.#now = () => monotonicNow(clock);
     this.#budget = new Budget(this.#now, scheduleRenewal);
     this.#scheduleTurn = scheduleTurn;
   }

@@ -22,14 +22,17 @@ export class WatchBudget extends EvictingBudget {
 
   constructor(watchBytes: number, clock: Clock) {
     super("watchBytes", watchBytes);
-    this.#time = new Budget(monotonicNow(clock), () => {
-      const { promise, resolve } = deferred<void>();
-      this.#nextTurn = promise;
-      clock.endOfTurn(() => {
-        this.#time.renew();
-        resolve();
-      });
-    });
+    this.#time = new Budget(
+      () => monotonicNow(clock),
+      () => {
+        const { promise, resolve } = deferred<void>();
+        this.#nextTurn = promise;
+        clock.endOfTurn(() => {
+          this.#time.renew();
+          resolve();
+        });
+      },
+    );
   }
 
   /** What a reader awaits before it takes a queued event, so that its loop lets the event loop turn. Undefined: nothing. */

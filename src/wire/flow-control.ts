@@ -1,4 +1,4 @@
-import type { Cancel, Clock } from "../kernel/clock.ts";
+import { type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { FlushWindow } from "./flush-window.ts";
 import type { OutgoingFrame } from "./outgoing-frame.ts";
@@ -148,7 +148,7 @@ export class FlowControl {
       if (kind === "ackRequest") {
         this.#acksDue.set(from, position);
       } else if (peer?.window !== undefined) {
-        peer.window.confirm(position, this.#options.clock.now().monotonicMs);
+        peer.window.confirm(position, monotonicNow(this.#options.clock));
         peer.silentTicks = 0;
         this.#progressed.add(peer);
       }
@@ -327,7 +327,7 @@ export class FlowControl {
   }
 
   #ask({ node, window }: PeerQueue): void {
-    const position = window?.ask(this.#options.clock.now().monotonicMs);
+    const position = window?.ask(monotonicNow(this.#options.clock));
     if (position !== undefined)
       this.#port.sendControl(node, flowMessages.encode({ kind: "ackRequest", position }));
   }
@@ -339,7 +339,7 @@ export class FlowControl {
   }
 
   #resize(): void {
-    const nowMs = this.#options.clock.now().monotonicMs;
+    const nowMs = monotonicNow(this.#options.clock);
     for (const peer of this.#progressed) {
       peer.window?.resize(nowMs, Math.min(MAX_WINDOW_BYTES, this.#serverShare), this.#excusedMs);
       if (peer.window?.shouldAsk === true) this.#ask(peer);
@@ -364,12 +364,12 @@ export class FlowControl {
 
   #tickLater(): void {
     const { clock } = this.#options;
-    this.#tickDueMs = clock.now().monotonicMs + TICK_MS;
+    this.#tickDueMs = monotonicNow(clock) + TICK_MS;
     this.#timer = clock.after(TICK_MS, this.#onTick);
   }
 
   readonly #onTick = (): void => {
-    const lateMs = this.#options.clock.now().monotonicMs - this.#tickDueMs;
+    const lateMs = monotonicNow(this.#options.clock) - this.#tickDueMs;
     this.#excusedMs = this.isEmpty
       ? 0
       : Math.min(MAX_EXCUSED_MS, Math.max(TURNS_PER_ROUND_TRIP * lateMs, 0.8 * this.#excusedMs));

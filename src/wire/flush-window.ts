@@ -1,5 +1,5 @@
 import type { BusConnection } from "../bus/port.ts";
-import type { Cancel, Clock } from "../kernel/clock.ts";
+import { type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
 import type { OutgoingFrame } from "./outgoing-frame.ts";
 import { SendWindow, type WindowSettings } from "./send-window.ts";
 
@@ -48,13 +48,12 @@ export class FlushWindow {
   /** How long the oldest unanswered request to the bus has waited. */
   get waitedMs(): number {
     const { askedAtMs } = this.#window;
-    return askedAtMs === undefined ? 0 : this.#clock.now().monotonicMs - askedAtMs;
+    return askedAtMs === undefined ? 0 : monotonicNow(this.#clock) - askedAtMs;
   }
 
   /** See `SendWindow.resize`. */
   resize(excusedMs: number): void {
-    if (this.#window.hasProgress)
-      this.#window.resize(this.#clock.now().monotonicMs, MAX_WINDOW_BYTES, excusedMs);
+    if (this.#window.hasProgress) this.#window.resize(monotonicNow(this.#clock), MAX_WINDOW_BYTES, excusedMs);
   }
 
   sent(frame: OutgoingFrame, bytes: number): void {
@@ -90,7 +89,7 @@ export class FlushWindow {
   /** True: confirmed. */
   async #ask(): Promise<boolean> {
     const generation = this.#generation;
-    const upTo = this.#window.ask(this.#clock.now().monotonicMs);
+    const upTo = this.#window.ask(monotonicNow(this.#clock));
     try {
       await this.#connection.flush();
     } catch {
@@ -98,7 +97,7 @@ export class FlushWindow {
       return false;
     }
     if (generation !== this.#generation) return false;
-    this.#window.confirm(upTo, this.#clock.now().monotonicMs);
+    this.#window.confirm(upTo, monotonicNow(this.#clock));
     const firstOpen = this.#frames.findIndex((frame) => frame.sentUpTo > upTo);
     this.#frames.splice(0, firstOpen === -1 ? this.#frames.length : firstOpen);
     this.#onConfirmed();

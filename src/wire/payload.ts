@@ -1,5 +1,6 @@
 import { Value } from "../kernel/value.ts";
 import { readText, viewBytes } from "../kernel/value-flat.ts";
+import { isBytes } from "../kernel/value-tree.ts";
 
 /** A message that is decoded as far as all its readers can share it. */
 export interface Payload {
@@ -20,10 +21,14 @@ export function readPayload(bytes: Uint8Array, start: number, end: number): Payl
   return decoded(Value.fromBytes(bytes.subarray(start, end)));
 }
 
-/** As `readPayload`, for a value that this node has just encoded. */
-export function payloadOf(value: Value): Payload {
+/**
+ * As `readPayload`, for a value that this node has just encoded.
+ *
+ * @param source what was encoded, if the payload is delivered before users' code runs again. A byte array then needs no view
+ */
+export function payloadOf(value: Value, source?: unknown): Payload {
   const { length } = value.bytes;
-  const content = viewBytes(value.bytes, 0, length);
+  const content = isBytes(source) ? source : viewBytes(value.bytes, 0, length);
   return content === undefined ? decoded(value) : { content, bytes: length };
 }
 

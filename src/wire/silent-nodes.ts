@@ -1,4 +1,4 @@
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { forgetOldest } from "../kernel/forget-oldest.ts";
 import type { NodeId } from "../kernel/ids.ts";
 
@@ -51,7 +51,7 @@ export class SilentNodes {
   }
 
   #isPaused(node: NodeId, silent: SilentNode): boolean {
-    const nowMs = this.#clock.now().monotonicMs;
+    const nowMs = monotonicNow(this.#clock);
     if (nowMs >= silent.probedAtMs + PROBE_EVERY_MS) {
       silent.probedAtMs = nowMs;
       this.#probe(node);

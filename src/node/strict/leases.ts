@@ -1,4 +1,4 @@
-import { within } from "../../kernel/clock.ts";
+import { monotonicNow, within } from "../../kernel/clock.ts";
 import {
   IndeterminateError,
   LeaseLostError,
@@ -263,7 +263,7 @@ export class Leases implements LeaseHost, CommandTable {
     command.hasBegun = true;
     if (!isWaiting) this.#asking += 1;
     const value = encodeHolder(process.pid, meta);
-    const timeoutMs = Math.max(0, command.dueAtMs - BACKSTOP_MS - this.#options.core.clock.now().monotonicMs);
+    const timeoutMs = Math.max(0, command.dueAtMs - BACKSTOP_MS - monotonicNow(this.#options.core.clock));
     this.#driver.gather({ kind: "acquire", command: id, name: key, value, wait: isWaiting, timeoutMs });
   }
 
@@ -407,7 +407,7 @@ export class Leases implements LeaseHost, CommandTable {
 
   #heard(key: string, holder: StrictHolder): void {
     const isHeldHere = this.#held.get(key)?.token === holder.token;
-    this.known.heard(key, holder, this.#options.core.clock.now().monotonicMs, isHeldHere);
+    this.known.heard(key, holder, monotonicNow(this.#options.core.clock), isHeldHere);
   }
 
   #leaseLost(key: string, claim: number): void {

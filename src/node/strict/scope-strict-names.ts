@@ -1,3 +1,4 @@
+import { monotonicNow } from "../../kernel/clock.ts";
 import { InvalidArgumentError, NoLeasesError } from "../../kernel/errors.ts";
 import { checkText } from "../../kernel/text.ts";
 import { Deadline, type Deadlines } from "../../runtime/deadlines.ts";
@@ -78,7 +79,7 @@ export class ScopeStrictNames implements StrictNames {
     const key = keyOf(this.#scope, checkText(name, "name"));
     const known = leases.known.get(key);
     if (known === undefined) return undefined;
-    const ageMs = leases.isHeldHere(key) ? 0 : this.#core.clock.now().monotonicMs - known.atMs;
+    const ageMs = leases.isHeldHere(key) ? 0 : monotonicNow(this.#core.clock) - known.atMs;
     // Metadata that cannot be frozen is made anew at each access: a copy of the property would lose that.
     return Object.defineProperties({} as StrictHolder & { readonly ageMs: number }, {
       ...Object.getOwnPropertyDescriptors(known.holder),

@@ -1,3 +1,4 @@
+import { monotonicNow } from "../../kernel/clock.ts";
 import { LimitExceededError, NoLeasesError, NoSuchNameError, TimeoutError } from "../../kernel/errors.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { doubled } from "../../kernel/random.ts";
@@ -90,9 +91,9 @@ export class StrictMessaging {
     wait: WaitOptions,
   ): Promise<{ readonly pid: Pid; readonly value: unknown }> {
     const { clock, waits } = this.#core;
-    const endsAtMs = clock.now().monotonicMs + wait.timeoutMs;
+    const endsAtMs = monotonicNow(clock) + wait.timeoutMs;
     const left = (): WaitOptions => {
-      const timeoutMs = endsAtMs - clock.now().monotonicMs;
+      const timeoutMs = endsAtMs - monotonicNow(clock);
       if (timeoutMs <= 0) throw new TimeoutError(wordsFor(wait), wait.timeoutMs);
       return { ...wait, timeoutMs };
     };
@@ -152,7 +153,7 @@ export class StrictMessaging {
     const { node, pid } = known.holder;
     const isHere = nodeOfPid(pid) === self;
     if (isHere) return this.#leases.isHeldHere(key) ? pid : undefined;
-    const ageMs = clock.now().monotonicMs - known.atMs;
+    const ageMs = monotonicNow(clock) - known.atMs;
     return ageMs < this.#leases.settings.ttlMs && machine.isUp(node) ? pid : undefined;
   }
 }

@@ -1,3 +1,4 @@
+import { monotonicNow } from "../../kernel/clock.ts";
 import { realClock } from "../../runtime/real-clock.ts";
 import type { StoreRequest } from "../store.ts";
 import { withDeadline } from "./request.ts";
@@ -24,7 +25,7 @@ export class CachedCheck {
    * @throws what the check throws; StoreTimeoutError
    */
   ensure({ timeoutMs }: Pick<StoreRequest, "timeoutMs">): Promise<void> | undefined {
-    if (realClock.now().monotonicMs < this.#validUntilMs) return undefined;
+    if (monotonicNow(realClock) < this.#validUntilMs) return undefined;
     this.#running ??= this.#run(timeoutMs);
     return this.#running;
   }
@@ -37,7 +38,7 @@ export class CachedCheck {
   async #run(timeoutMs: number): Promise<void> {
     try {
       await withDeadline(timeoutMs, this.#check);
-      this.#validUntilMs = realClock.now().monotonicMs + this.#validMs;
+      this.#validUntilMs = monotonicNow(realClock) + this.#validMs;
     } finally {
       this.#running = undefined;
     }

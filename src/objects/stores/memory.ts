@@ -116,5 +116,5 @@ function textOf(id: ObjectId): string {
 
 /** Nobody outside can change what is kept, nor see it change. */
 function copyOf(record: ObjectRecord | undefined): ObjectRecord | undefined {
-  return record && { ...record, state: Uint8Array.from(record.state) };
+  return record && { ...record, state: new Uint8Array(record.state) };
 }

@@ -1,4 +1,4 @@
-import { pause } from "../../../kernel/clock.ts";
+import { monotonicNow, pause } from "../../../kernel/clock.ts";
 import { doubled } from "../../../kernel/random.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
 import type { StoreRequest } from "../../store.ts";
@@ -24,12 +24,12 @@ export async function retryWhileLocked<T>(
   { timeoutMs }: StoreRequest,
   attempt: (wasLocked: boolean) => Promise<T | typeof LOCKED>,
 ): Promise<T> {
-  const endsAtMs = realClock.now().monotonicMs + timeoutMs * 0.9;
+  const endsAtMs = monotonicNow(realClock) + timeoutMs * 0.9;
   for (let tries = 0; ; tries += 1) {
     const result = await attempt(tries > 0);
     if (result !== LOCKED) return result;
     const delayMs = doubled(AGAIN_MS, tries);
-    if (realClock.now().monotonicMs + delayMs >= endsAtMs)
+    if (monotonicNow(realClock) + delayMs >= endsAtMs)
       throw new Error(
         "The object's row in PostgreSQL is locked by another transaction. Find it in pg_stat_activity, and end it.",
       );

@@ -1,3 +1,4 @@
+import { monotonicNow } from "../../../kernel/clock.ts";
 import { forgetOldest } from "../../../kernel/forget-oldest.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
 import { StoreTimeoutError, transferMs } from "../../deadline.ts";
@@ -60,7 +61,7 @@ export class SaveQueue {
   save({ id, record, seq, turn, wasLocked }: Save, { timeoutMs }: StoreRequest): Promise<SaveResult> {
     return new Promise((resolve, reject) => {
       const object = `${id.type}\0${id.key}`;
-      const expiresAtMs = realClock.now().monotonicMs + timeoutMs;
+      const expiresAtMs = monotonicNow(realClock) + timeoutMs;
       this.#waiting.push({
         id,
         turn,
@@ -117,7 +118,7 @@ export class SaveQueue {
   /** An object is in it once: a statement changes no row twice. Saves that have expired are dropped. */
   #takeBatch(): readonly Waiting[] {
     if (this.#waiting.length === 0) return [];
-    const nowMs = realClock.now().monotonicMs;
+    const nowMs = monotonicNow(realClock);
     const batch: Waiting[] = [];
     const left: Waiting[] = [];
     const objects = new Set<string>();

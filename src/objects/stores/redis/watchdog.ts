@@ -1,4 +1,5 @@
 import type { Socket } from "node:net";
+import { monotonicNow } from "../../../kernel/clock.ts";
 import { hasMethod, valueAt } from "../../../kernel/unknown-fields.ts";
 import type { Argument } from "../../../lease/redis/wire.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
@@ -65,7 +66,7 @@ export class Watchdog {
 
   #look(): void {
     this.#isWatching = false;
-    const nowMs = realClock.now().monotonicMs;
+    const nowMs = monotonicNow(realClock);
     const before = this.#silences;
     this.#silences = new Map();
     for (const connection of this.#connections()) {

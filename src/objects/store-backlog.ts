@@ -53,6 +53,11 @@ export class StoreBacklog {
     return this.#queued + this.#deferred.size;
   }
 
+  /** What a request counts against the byte limit. Small ones count nothing, or a stream of them would starve a large one. */
+  counted(bytes: number): number {
+    return bytes <= this.#smallBytes ? 0 : bytes;
+  }
+
   /** About how many requests are sent before the one at that place. Default: before a new one. */
   ahead(place?: number): number {
     const queued = place === undefined ? this.#queued : Math.max(0, place - this.#dequeued);

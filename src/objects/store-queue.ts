@@ -136,7 +136,7 @@ export class StoreQueue {
     const progress = this.#progress;
     const slot: Slot = { order: progress.next(), bytes: job.bytes(), sentAtMs, freeAtMs: undefined };
     this.#slots.add(slot);
-    this.#bytes.take(slot.bytes);
+    this.#bytes.take(this.#backlog.counted(slot.bytes));
     this.#sentAtMs = sentAtMs;
     progress.inFlight += 1;
     const load = { own: this.#slots.size, all: progress.inFlight };
@@ -199,7 +199,7 @@ export class StoreQueue {
   /** @returns whether it was taken */
   #free(slot: Slot): boolean {
     if (!this.#slots.delete(slot)) return false;
-    this.#bytes.release(slot.bytes);
+    this.#bytes.release(this.#backlog.counted(slot.bytes));
     this.#progress.inFlight -= 1;
     return true;
   }

@@ -210,6 +210,21 @@ test("saves in flight are limited in bytes", async () => {
   expect(seen.mostInFlight).toBe(3);
 });
 
+test("a save larger than storeBytes is sent while small saves keep coming", async () => {
+  const { counter, shells, sleep, store, tally } = await start(5, { storeBytes: 500_000, storeRequests: 64 });
+  store.behaviour = () => sleep(100);
+  let isBusy = true;
+  const keepSaving = async (key: number) => {
+    await sleep(25 * key);
+    while (isBusy) await counter(key).add();
+  };
+  const others = [1, 2, 3, 4].map(keepSaving);
+  await shells.run(500);
+  expect(await tally([counter(0).add(1_200_000)])).toEqual({ answered: 1 });
+  isBusy = false;
+  await shells.until(Promise.all(others));
+});
+
 test("a drain saves what waits in the queue", async () => {
   const { burst, define, node, pool, shells, store, tally } = await start(0);
   const serve = pool(1, 20);

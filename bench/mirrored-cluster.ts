@@ -1,11 +1,11 @@
 import { makeIncarnation, makeNodeId, type NodeId } from "../src/kernel/ids.ts";
 import { fraction, SeededRandom } from "../src/kernel/random.ts";
-import { VirtualClock } from "../src/kernel/virtual-clock.ts";
 import { type ClusterMessage, clusterMessages } from "../src/machine/protocol.ts";
 import { DEFAULT_TIMES } from "../src/monitor/settings.ts";
-import { type NodeWorld, SimNode } from "../src/sim/machine/node.ts";
-import type { Plan } from "../src/sim/plan.ts";
+import { VirtualClock } from "../src/testing/virtual-clock.ts";
 import { SEGMENT_BYTES } from "../src/wire/frame.ts";
+import { type NodeWorld, SimNode } from "../tools/sim/machine/node.ts";
+import type { Plan } from "../tools/sim/plan.ts";
 
 const DELAY_MS = [0.1, 5] as const;
 const ARBITER_TIMEOUT_MS = 3_000;

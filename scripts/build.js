@@ -4,11 +4,12 @@ import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "no
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
-// Compiles `src` into `dist`, unless `dist` was made of these very files. Told by their contents: a checkout changes all times.
+// Compiles `src` into `dist` and `tools` into `dist/tools`, unless they are up to date. It compares contents, because a checkout
+// changes all modification times.
 const ROOT = fileURLToPath(new URL("..", import.meta.url));
 /** Beside what was built, and gone with it. Not published. */
 const BUILT_OF = join(ROOT, "dist", ".built-of");
-/** What decides on the result, besides `src`. */
+/** What decides on the result, besides `src` and `tools`. */
 const AROUND = [
   "package.json",
   "package-lock.json",
@@ -20,15 +21,18 @@ const AROUND = [
 const sources = fingerprint();
 if (!existsSync(BUILT_OF) || readFileSync(BUILT_OF, "utf8") !== sources) {
   rmSync(BUILT_OF, { force: true });
-  run(join("node_modules", "typescript", "bin", "tsc"), "-p", "tsconfig.build.json");
+  const compiler = join("node_modules", "typescript", "bin", "tsc");
+  run(compiler, "-p", "tsconfig.build.json");
+  run(compiler, "-p", join("tools", "tsconfig.json"));
+  // The contents of `src` are at the top of `dist`.
+  for (const file of filesIn(join("dist", "tools")))
+    writeFileSync(file, readFileSync(file, "utf8").replaceAll(/("(?:\.\.\/)+)src\//g, "$1"));
   run(join("scripts", "embed.js"));
   writeFileSync(BUILT_OF, sources);
 }
 
 function fingerprint() {
-  const inside = readdirSync(join(ROOT, "src"), { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile())
-    .map((entry) => join(entry.parentPath ?? entry.path, entry.name));
+  const inside = ["src", "tools"].flatMap(filesIn);
   const hash = createHash("sha256");
   for (const file of [...inside.sort(), ...AROUND.map((name) => join(ROOT, name))])
     hash
@@ -36,6 +40,13 @@ function fingerprint() {
       .update(readFileSync(file))
       .update("\0");
   return hash.digest("hex");
+}
+
+/** @param {string} folder */
+function filesIn(folder) {
+  return readdirSync(join(ROOT, folder), { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map((entry) => join(entry.parentPath ?? entry.path, entry.name));
 }
 
 /** @param {string[]} words a program for Node.js, and its arguments */

@@ -3,12 +3,12 @@ import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkNodeId, type NodeId } from "../kernel/ids.ts";
 import type { Random } from "../kernel/random.ts";
 import { MAX_SERVERS } from "../lease/limits.ts";
-import { MemoryLeases } from "../lease/memory/store.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../lease/port.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../lease/settings.ts";
 import { realClock } from "../runtime/real-clock.ts";
 import { SystemRandom } from "../runtime/system-random.ts";
 import { checkCount, checkKeys } from "./arguments.ts";
+import { MemoryLeases } from "./memory-lease-store.ts";
 
 export interface MemoryLeasesOptions {
   /** How many servers: an odd number from 1 to 7. Default 3. */

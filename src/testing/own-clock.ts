@@ -1,6 +1,6 @@
 import type { Cancel, Clock, Now } from "../kernel/clock.ts";
-import type { VirtualClock } from "../kernel/virtual-clock.ts";
 import { LocalClock } from "./local-clock.ts";
+import type { VirtualClock } from "./virtual-clock.ts";
 
 interface Timer {
   readonly dueMs: number;

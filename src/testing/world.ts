@@ -1,6 +1,4 @@
-import { type FrameSeen, MemoryNetwork } from "../bus/memory.ts";
 import { fraction, type Random, SeededRandom } from "../kernel/random.ts";
-import { VirtualClock } from "../kernel/virtual-clock.ts";
 import { launch } from "../node/launch.ts";
 import { type NodeOptions, parseOptions } from "../node/options.ts";
 import type { ClusterNode } from "../node/types.ts";
@@ -8,7 +6,9 @@ import { keepOldest } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { drained } from "./guard.ts";
+import { type FrameSeen, MemoryNetwork } from "./memory-bus.ts";
 import { OwnClock } from "./own-clock.ts";
+import { VirtualClock } from "./virtual-clock.ts";
 
 interface ShellWorldOptions {
   readonly seed: string;

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { constants } from "node:os";
 import { expect, test } from "vitest";
-import type { Summary } from "../../src/sim/summary.ts";
+import type { Summary } from "../../tools/sim/summary.ts";
 import { eventually } from "../support/eventually.ts";
 import { OsProcess } from "../support/os-process.ts";
 

@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 import { afterEach, expect, test } from "vitest";
 import { eventually } from "../support/eventually.ts";
 
-const DEMO = fileURLToPath(new URL("../../dist/cli/demo.js", import.meta.url));
+const DEMO = fileURLToPath(new URL("../../dist/tools/demo/main.js", import.meta.url));
 
 const started: ChildProcess[] = [];
 const nodes = new Set<number>();

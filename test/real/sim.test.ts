@@ -2,20 +2,20 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { readOptions } from "../../src/cli/sim/options.ts";
-import { VirtualClock } from "../../src/kernel/virtual-clock.ts";
-import type { AnyPlan } from "../../src/sim/any-plan.ts";
-import type { LeasePlan } from "../../src/sim/leases/plan.ts";
-import type { Plan } from "../../src/sim/plan.ts";
-import { reportOf, textOfReport } from "../../src/sim/report.ts";
-import { runMany } from "../../src/sim/run-many.ts";
-import type { Summary } from "../../src/sim/summary.ts";
-import type { Tier } from "../../src/sim/tier.ts";
-import { onTier, TIERS, type TierName } from "../../src/sim/tiers.ts";
+import { VirtualClock } from "../../src/testing/virtual-clock.ts";
+import type { AnyPlan } from "../../tools/sim/any-plan.ts";
+import { readOptions } from "../../tools/sim/cli/options.ts";
+import type { LeasePlan } from "../../tools/sim/leases/plan.ts";
+import type { Plan } from "../../tools/sim/plan.ts";
+import { reportOf, textOfReport } from "../../tools/sim/report.ts";
+import { runMany } from "../../tools/sim/run-many.ts";
+import type { Summary } from "../../tools/sim/summary.ts";
+import type { Tier } from "../../tools/sim/tier.ts";
+import { onTier, TIERS, type TierName } from "../../tools/sim/tiers.ts";
 import { OsProcess } from "../support/os-process.ts";
 
 /** `npm run sim`, as it was built, in an OS process of its own. */
-const begin = (...words: readonly string[]) => new OsProcess(["dist/cli/sim.js", ...words]);
+const begin = (...words: readonly string[]) => new OsProcess(["dist/tools/sim/cli/main.js", ...words]);
 
 async function run(...words: readonly string[]) {
   const simulator = begin(...words);

@@ -1,9 +1,9 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import type { AnyPlan } from "../../src/sim/any-plan.ts";
-import { reportOf, textOfReport } from "../../src/sim/report.ts";
-import type { Tier } from "../../src/sim/tier.ts";
-import { onTier, type TierName } from "../../src/sim/tiers.ts";
+import type { AnyPlan } from "../../tools/sim/any-plan.ts";
+import { reportOf, textOfReport } from "../../tools/sim/report.ts";
+import type { Tier } from "../../tools/sim/tier.ts";
+import { onTier, type TierName } from "../../tools/sim/tiers.ts";
 
 interface Tried {
   readonly name: TierName;

@@ -43,5 +43,5 @@ export const ALLOWED: readonly Allowance[] = [
     "the clock that the processes of a machine share: that of `real-clock.ts` begins anew in each",
   ),
   ...allow("src/objects/stores/s3/bucket.ts", ["node:events"], "allows many listeners on one abort signal"),
-  ...allow("src/cli/demo.ts", ["node:events"], "waits for a server of Node's own to listen and to close"),
+  ...allow("tools/demo/main.ts", ["node:events"], "waits for a server of Node's own to listen and to close"),
 ];

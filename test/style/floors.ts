@@ -1,7 +1,7 @@
 /** The files that stand in `src` itself: what the package exports. */
 export const TOP = "(top)";
 
-/** The floor of the programs: a command line, a service, a simulator. */
+/** The floor of the programs: the command line and the HTTP service. */
 export const PROGRAMS = 11;
 
 /** Each folder of `src` and its floor. Imports go downward only. */
@@ -24,17 +24,11 @@ export const FLOORS: ReadonlyMap<string, number> = new Map([
   ["testing", 10],
   ["cli", PROGRAMS],
   ["http", PROGRAMS],
-  ["sim", PROGRAMS],
   [TOP, 12],
 ]);
 
 /** Imports between folders of one floor that are meant. */
 export const SIDEWAYS: readonly { readonly from: string; readonly to: string; readonly reason: string }[] = [
-  {
-    from: "cli",
-    to: "sim",
-    reason: "`npm run sim` is the simulator's command line",
-  },
   {
     from: "lease",
     to: "bus",

@@ -17,7 +17,7 @@ function sourcesIn(folder: string): readonly { readonly file: string; readonly s
     .map((file) => ({ file, source: readFileSync(join(root, file), "utf8") }));
 }
 
-const library = sourcesIn("src");
+const library = ["src", "tools"].flatMap(sourcesIn);
 const around = ["test", "bench", "examples"].flatMap(sourcesIn);
 const breaches = [
   ...library.flatMap(({ file, source }) => findBreaches(file, source, "library")),
@@ -60,7 +60,7 @@ describe("the code keeps its rules", () => {
     const always = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
     const optional = Object.keys(manifest.optionalDependencies ?? {});
     const missing = library.flatMap(({ file, source }) => {
-      const isProgram = /^src\/(?:cli|http)\//.test(file);
+      const isProgram = /^(?:src\/cli|src\/http|tools)\//.test(file);
       const declared = new Set([...always, ...(isProgram ? optional : [])]);
       return packagesImported(file, source)
         .filter((name) => !declared.has(name))
@@ -143,7 +143,7 @@ describe("the check sees what it should", () => {
     ["import upward, bus -> node", "src/bus/a.ts", 'type A = import("../node/a.ts").A;'],
     ["import upward, node -> (top)", "src/node/a.ts", 'import { a } from "../index.ts";'],
     ["import sideways, groups -> global", "src/groups/a.ts", 'import { a } from "../global/a.ts";'],
-    ["import of a program, http -> sim", "src/http/a.ts", 'import { a } from "../sim/a.ts";'],
+    ["import from outside src", "src/http/a.ts", 'import { a } from "../../tools/sim/a.ts";'],
     ["import of a program, (top) -> cli", "src/index.ts", 'export { a } from "./cli/a.ts";'],
     ["common is on no floor", "src/node/a.ts", 'import { a } from "../common/a.ts";'],
     ["import from outside src", "src/node/a.ts", 'import { a } from "../../test/a.ts";'],
@@ -171,7 +171,7 @@ describe("the check sees what it should", () => {
     ["src/bus/nats/a.ts", "../port.ts"],
     ["src/index.ts", "./node/a.ts"],
     ["src/cli/a.ts", "../index.ts"],
-    ["src/sim/a.ts", "../node/a.ts"],
+    ["tools/sim/a.ts", "../../src/node/a.ts"],
   ])("nothing in %s importing %s", (file, imported) => {
     expect(findBreaches(file, `import { a } from "${imported}";`, "library")).toEqual([]);
   });

@@ -145,8 +145,7 @@ function breachesOfFloors(file: string, imported: string): readonly string[] {
   const toFloor = FLOORS.get(to) ?? 0;
   // The programs of the top floor use the library as its users do. So nothing that they use may lead back to them.
   if (to === TOP && fromFloor === PROGRAMS) return [];
-  if (to === "sim" || (from === TOP && toFloor === PROGRAMS))
-    return [`import of a program, ${from} -> ${to}`];
+  if (from === TOP && toFloor === PROGRAMS) return [`import of a program, ${from} -> ${to}`];
   if (toFloor > fromFloor) return [`import upward, ${from} -> ${to}`];
   return toFloor === fromFloor ? [`import sideways, ${from} -> ${to}`] : [];
 }

@@ -1,5 +1,5 @@
 import type { Cancel, Clock, Now } from "../../src/kernel/clock.ts";
-import type { VirtualClock } from "../../src/kernel/virtual-clock.ts";
+import type { VirtualClock } from "../../src/testing/virtual-clock.ts";
 
 /** A virtual clock for a node whose callbacks use the CPU: `work` advances it, and the next turn of the event loop begins that much later. */
 export class BusyClock implements Clock {

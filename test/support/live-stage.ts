@@ -1,7 +1,7 @@
-import { type CuttableBus, cuttable } from "../../src/cli/demo/cuttable.ts";
 import { type Service, startService } from "../../src/http.ts";
 import { type ClusterNode, embeddedBus, startNode } from "../../src/index.ts";
 import { type MemoryLeaseStore, memoryLeases } from "../../src/testing.ts";
+import { type CuttableBus, cuttable } from "../../tools/demo/cuttable.ts";
 import { eventually } from "./eventually.ts";
 import { freePort } from "./free-port.ts";
 

@@ -1,18 +1,18 @@
 import type { NodeId, Pid } from "../../src/kernel/ids.ts";
 import type { Random } from "../../src/kernel/random.ts";
 import { Value } from "../../src/kernel/value.ts";
-import type { VirtualClock } from "../../src/kernel/virtual-clock.ts";
 import { type ClusterMessage, clusterMessages } from "../../src/machine/protocol.ts";
 import type { Answer, FailureDetection, NodeEffect, NodeInput } from "../../src/machine/types.ts";
 import { keepOldest } from "../../src/resolve/resolvers.ts";
 import type { Clash } from "../../src/resolve/types.ts";
-import type { Invariant } from "../../src/sim/invariant.ts";
-import { Agreement } from "../../src/sim/invariants/agreement.ts";
-import type { SimNode } from "../../src/sim/machine/node.ts";
-import { type Judgement, World } from "../../src/sim/machine/world.ts";
-import { leftHalfDone } from "../../src/sim/nothing-left.ts";
-import type { Plan } from "../../src/sim/plan.ts";
-import { Violation } from "../../src/sim/violation.ts";
+import type { VirtualClock } from "../../src/testing/virtual-clock.ts";
+import type { Invariant } from "../../tools/sim/invariant.ts";
+import { Agreement } from "../../tools/sim/invariants/agreement.ts";
+import type { SimNode } from "../../tools/sim/machine/node.ts";
+import { type Judgement, World } from "../../tools/sim/machine/world.ts";
+import { leftHalfDone } from "../../tools/sim/nothing-left.ts";
+import type { Plan } from "../../tools/sim/plan.ts";
+import { Violation } from "../../tools/sim/violation.ts";
 
 type Effect<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;
 

@@ -1,4 +1,4 @@
-import { explain, type NameOperation } from "../../src/sim/linearizable.ts";
+import { explain, type NameOperation } from "../../tools/sim/linearizable.ts";
 import type { Note, Span } from "./worker/witness-client.ts";
 
 /** One registration that was granted, as its process told of it. */

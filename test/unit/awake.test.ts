@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { afterAwake } from "../../src/kernel/awake.ts";
-import { VirtualClock } from "../../src/kernel/virtual-clock.ts";
+import { VirtualClock } from "../../src/testing/virtual-clock.ts";
 
 test("a wait that counts only while the event loop goes takes its time, and can be withdrawn", () => {
   const clock = new VirtualClock();

@@ -15,7 +15,7 @@ export const addPrograms: AddCommand = (program, done) => {
     .helpOption(false)
     // Without it, garbage collection takes a third of the time.
     .action(async (words: readonly string[]) =>
-      done(await runBeside("sim", words, ["--max-semi-space-size=64"])),
+      done(await runTool("sim/cli", words, ["--max-semi-space-size=64"])),
     );
   program
     .command("demo")
@@ -24,14 +24,17 @@ export const addPrograms: AddCommand = (program, done) => {
     .allowUnknownOption()
     .passThroughOptions()
     .helpOption(false)
-    .action(async (words: readonly string[]) => done(await runBeside("demo", words)));
+    .action(async (words: readonly string[]) => done(await runTool("demo", words)));
 };
 
 /** What is for the program that runs, not for this one. */
 const HANDED_ON = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGCONT"] as const;
 
-function runBeside(name: string, words: readonly string[], flags: readonly string[] = []): Promise<number> {
-  const file = fileURLToPath(new URL(`../${name}${extname(import.meta.url)}`, import.meta.url));
+function runTool(folder: string, words: readonly string[], flags: readonly string[] = []): Promise<number> {
+  // The repository has `tools` beside `src`, and the package has it inside `dist`.
+  const isSource = extname(import.meta.url) === ".ts";
+  const path = isSource ? `../../../tools/${folder}/main.ts` : `../../tools/${folder}/main.js`;
+  const file = fileURLToPath(new URL(path, import.meta.url));
   // In a session of its own, where no Ctrl-C comes by itself: what a terminal sends to all of a group and what somebody sends to
   // this process alone look the same here, and who is sent it twice ends as it stands. A console of Windows has no such sessions.
   const isApart = process.platform !== "win32";

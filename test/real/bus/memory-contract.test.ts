@@ -1,5 +1,5 @@
-import { MemoryNetwork } from "../../../src/bus/memory.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
+import { MemoryNetwork } from "../../../src/testing/memory-bus.ts";
 import { type BusHarness, describeBus } from "../../contract/bus.contract.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
 import { RealClock } from "../../support/real-clock.ts";

@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
-import { MemoryNetwork, type MemoryNetworkOptions } from "../../../src/bus/memory.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
+import { MemoryNetwork, type MemoryNetworkOptions } from "../../../src/testing/memory-bus.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
 
 let clock: VirtualClock;

@@ -11,7 +11,7 @@ import { firstOf } from "../../../src/bus/nats/first-of.ts";
 import { natsBus } from "../../../src/bus/nats.ts";
 import type { Bus } from "../../../src/bus/port.ts";
 import { readGreeting } from "../../../src/clients/nats/greeting.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
 import { makeCertificates } from "../../support/certificates.ts";
 import { eventually } from "../../support/eventually.ts";

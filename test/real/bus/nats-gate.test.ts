@@ -7,7 +7,7 @@ import {
   type NatsEvent,
   type NatsServerInfo,
 } from "../../../src/clients/nats/client.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
 
 /**

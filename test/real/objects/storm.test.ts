@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { natsBus, startNode } from "../../../src/index.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { Draw } from "../../../src/sim/draw.ts";
+import { Draw } from "../../../tools/sim/draw.ts";
 import { programOf } from "../../programs/program.ts";
 import { Ledger } from "../../support/ledger.ts";
 import { NatsServer } from "../../support/nats-server.ts";

@@ -15,7 +15,7 @@ import {
   SLOW_STORE,
   SMOOTH,
   TOKENS_RISE,
-} from "../../../src/sim/objects/rules.ts";
+} from "../../../tools/sim/objects/rules.ts";
 import type { Mutant } from "./mutant.ts";
 
 const SINGLETON = "src/node/singleton.ts";

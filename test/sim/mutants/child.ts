@@ -1,4 +1,4 @@
-import type { TierName } from "../../../src/sim/tiers.ts";
+import type { TierName } from "../../../tools/sim/tiers.ts";
 import { trySeed } from "./trial.ts";
 
 // Bundled with a mutated core and run by itself: `node <bundle> <tier> <seeds> [one to try before the others]`. Prints a line for

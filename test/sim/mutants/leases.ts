@@ -1,4 +1,4 @@
-import { LINEARIZABLE, ONE_HOLDER, TOKENS_RISE } from "../../../src/sim/leases/invariants.ts";
+import { LINEARIZABLE, ONE_HOLDER, TOKENS_RISE } from "../../../tools/sim/leases/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
 const QUORUM = "src/lease/quorum";

@@ -1,4 +1,4 @@
-import type { TierName } from "../../../src/sim/tiers.ts";
+import type { TierName } from "../../../tools/sim/tiers.ts";
 
 /** One place of the source, as it is and as the mutant has it. */
 export interface Edit {

@@ -12,7 +12,7 @@ import {
   RINGS,
   SERVED,
   SMOOTH,
-} from "../../../src/sim/objects/rules.ts";
+} from "../../../tools/sim/objects/rules.ts";
 import type { Mutant } from "./mutant.ts";
 
 const OBJECTS_FOLDER = "src/objects";

@@ -1,5 +1,5 @@
-import { replayOf } from "../../../src/sim/report.ts";
-import { TIERS } from "../../../src/sim/tiers.ts";
+import { replayOf } from "../../../tools/sim/report.ts";
+import { TIERS } from "../../../tools/sim/tiers.ts";
 import type { Finding } from "./hunt.ts";
 import type { Mutant } from "./mutant.ts";
 

@@ -1,5 +1,5 @@
-import { NOTHING_THROWS } from "../../../src/sim/run.ts";
-import { onTier, type TierName } from "../../../src/sim/tiers.ts";
+import { NOTHING_THROWS } from "../../../tools/sim/run.ts";
+import { onTier, type TierName } from "../../../tools/sim/tiers.ts";
 
 export interface Failure {
   readonly seed: number;

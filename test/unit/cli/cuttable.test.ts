@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import type { Bus, BusConnection, BusConnectOptions, BusStatus } from "../../../src/bus/port.ts";
-import { cuttable } from "../../../src/cli/demo/cuttable.ts";
 import { makeIncarnation, makeNodeId } from "../../../src/kernel/ids.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { Subjects } from "../../../src/wire/subjects.ts";
+import { cuttable } from "../../../tools/demo/cuttable.ts";
 
 test("a node that is cut off from others takes nothing from them, all from the rest, and all again once it is healed", async () => {
   const { bus, wire, messages } = await connected();

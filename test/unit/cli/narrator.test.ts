@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { Narrator, pageOf } from "../../../src/cli/demo/narrator.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
+import { Narrator, pageOf } from "../../../tools/demo/narrator.ts";
 
 describe("the story", () => {
   test("the story has a time on each line, and none of a terminal's codes where there is no terminal", () => {

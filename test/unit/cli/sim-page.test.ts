@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { isBad, summaryText } from "../../../src/cli/sim/page.ts";
-import type { Summary } from "../../../src/sim/summary.ts";
-import { TIERS } from "../../../src/sim/tiers.ts";
+import { isBad, summaryText } from "../../../tools/sim/cli/page.ts";
+import type { Summary } from "../../../tools/sim/summary.ts";
+import { TIERS } from "../../../tools/sim/tiers.ts";
 
 const GOOD: Summary = {
   seeds: 1,

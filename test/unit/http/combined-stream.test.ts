@@ -4,7 +4,7 @@ import type { EventStream } from "../../../src/http/event-stream.ts";
 import { Feed } from "../../../src/http/feed.ts";
 import { Turns } from "../../../src/http/turns.ts";
 import { EvictingBudget } from "../../../src/kernel/evicting-budget.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 const CAPACITY = 10;
 

@@ -3,7 +3,7 @@ import { Feed } from "../../../src/http/feed.ts";
 import { type FeedSink, FeedStream } from "../../../src/http/feed-stream.ts";
 import { Turns } from "../../../src/http/turns.ts";
 import { EvictingBudget } from "../../../src/kernel/evicting-budget.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 /** A client that reads as much as it is told to. */
 class Sink implements FeedSink {

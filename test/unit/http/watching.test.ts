@@ -2,8 +2,8 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../src/http/limits.ts";
 import { WATCH_KINDS, Watching } from "../../../src/http/watching.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import type { ClusterNode, Scope } from "../../../src/node/types.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 /** A watch that tells what it is given until it is ended. */
 class Watch {

@@ -1,7 +1,7 @@
 import type { LeaseEffect, Refusal } from "../../../src/lease/quorum/types.ts";
 import type { Vote } from "../../../src/lease/requests.ts";
-import type { SimLeaseNode } from "../../../src/sim/leases/node.ts";
-import { LeaseWorld, type LeaseWorldOptions } from "../../../src/sim/leases/world.ts";
+import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
+import { LeaseWorld, type LeaseWorldOptions } from "../../../tools/sim/leases/world.ts";
 
 export interface Grant {
   readonly name: string;

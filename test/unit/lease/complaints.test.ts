@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import { Complaints } from "../../../src/lease/jetstream/complaints.ts";
 import { REFUSED_MS, TOLD_AGAIN_MS } from "../../../src/lease/jetstream/limits.ts";
 import { NO_ANSWER, NOBODY, type Refusal } from "../../../src/lease/jetstream/remedies.ts";
 import { planOf } from "../../../src/lease/jetstream/stream.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 const STEP_MS = 100;
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import { REFUSAL_MS } from "../../../src/lease/jetstream/limits.ts";
 import { Refusals } from "../../../src/lease/jetstream/refusals.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 function setUp() {
   const clock = new VirtualClock();

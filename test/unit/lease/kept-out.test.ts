@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import type { SimLeaseNode } from "../../../src/sim/leases/node.ts";
+import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
 import { Cast } from "./cast.ts";
 
 const TTL_MS = 10_000;

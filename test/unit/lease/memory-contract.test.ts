@@ -1,6 +1,6 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { MemoryLeases } from "../../../src/lease/memory/store.ts";
 import type { LeaseStore } from "../../../src/lease/port.ts";
+import { MemoryLeases } from "../../../src/testing/memory-lease-store.ts";
 import { describeLeases, type LeaseHarness } from "../../contract/lease.contract.ts";
 import { RealClock } from "../../support/real-clock.ts";
 

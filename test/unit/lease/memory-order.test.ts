@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import type { Clock } from "../../../src/kernel/clock.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { MemoryLeases } from "../../../src/lease/memory/store.ts";
+import { MemoryLeases } from "../../../src/testing/memory-lease-store.ts";
 
 test("servers in memory carry requests out in order, in whatever order timers fire", () => {
   const timers: (() => void)[] = [];

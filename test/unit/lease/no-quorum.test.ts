@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { leaseTimes } from "../../../src/lease/settings.ts";
-import type { SimLeaseNode } from "../../../src/sim/leases/node.ts";
+import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
 import { Cast } from "./cast.ts";
 
 const TTL_MS = 15_000;

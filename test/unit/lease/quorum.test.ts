@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { BALLOTS_AT_ONCE, ITEMS_PER_REQUEST, MAX_OWED } from "../../../src/lease/limits.ts";
-import type { SimLeaseNode } from "../../../src/sim/leases/node.ts";
+import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
 import { Cast, type Grant } from "./cast.ts";
 
 const TTL_MS = 10_000;

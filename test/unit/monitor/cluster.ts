@@ -1,6 +1,5 @@
 import { makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
 import { fraction, type Random, SeededRandom } from "../../../src/kernel/random.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import { Membership } from "../../../src/monitor/membership.ts";
 import type {
   MembershipEffect,
@@ -9,6 +8,7 @@ import type {
 } from "../../../src/monitor/membership-types.ts";
 import type { MembershipMessage } from "../../../src/monitor/protocol.ts";
 import { DEFAULT_TIMES, type DetectionTimes } from "../../../src/monitor/settings.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 /** What one node does that a test may ask about. */
 export interface Happening {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { MemoryNetwork } from "../../../src/bus/memory.ts";
 import { CallFailedError, LimitExceededError } from "../../../src/kernel/errors.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
+import { MemoryNetwork } from "../../../src/testing/memory-bus.ts";
 import { Shells } from "../../support/shells.ts";
 
 /** The cause of a call that fails. */

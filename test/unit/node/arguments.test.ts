@@ -1,8 +1,8 @@
 import { afterEach, expect, test } from "vitest";
 import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { MemoryLeases } from "../../../src/lease/memory/store.ts";
 import type { ClusterNode } from "../../../src/node/types.ts";
+import { MemoryLeases } from "../../../src/testing/memory-lease-store.ts";
 import { Shells } from "../../support/shells.ts";
 
 /** As from JavaScript, where nobody checks the keys. */

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import { EarlyMessages } from "../../../src/node/inbox.ts";
 import { Deadlines } from "../../../src/runtime/deadlines.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { USER_FAMILY } from "../../../src/wire/frame.ts";
 
 const MIB = 1024 * 1024;

@@ -3,13 +3,13 @@ import { embeddedBus } from "../../../src/bus/embedded/bus.ts";
 import { natsBus } from "../../../src/bus/nats.ts";
 import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
 import { quote } from "../../../src/kernel/quote.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import type { Clash } from "../../../src/resolve/types.ts";
 import { Callbacks } from "../../../src/runtime/callbacks.ts";
 import { Counts } from "../../../src/runtime/counts.ts";
 import { Deadlines } from "../../../src/runtime/deadlines.ts";
 import { ResolverTable } from "../../../src/runtime/resolver-table.ts";
 import { RunQueue } from "../../../src/runtime/run-queue.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { Shells } from "../../support/shells.ts";
 
 async function refusal(act: () => unknown): Promise<InvalidArgumentError> {

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { BusClosedError, LimitExceededError } from "../../../src/kernel/errors.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import { AbortListeners } from "../../../src/runtime/abort-listeners.ts";
 import { EventStreams, type Watcher, WatchQuota } from "../../../src/runtime/event-streams.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 /** A table that is one number, and the streams of those who watch it. */
 function setUp(options: { watchQueue?: number; watches?: number } = {}) {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import { FailedStarts } from "../../../src/objects/failed-starts.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 test("only the latest failed starts keep their error, and older ones the start of its message", () => {
   const failures = new FailedStarts(new VirtualClock());

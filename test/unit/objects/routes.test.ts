@@ -3,13 +3,13 @@ import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import type { Pid } from "../../../src/kernel/ids.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { Value } from "../../../src/kernel/value.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import type { Cluster, HostView } from "../../../src/objects/cluster.ts";
 import { ObjectCounts } from "../../../src/objects/counts.ts";
 import { type Answer, CALL, NOT_MINE, type Question, VALUE } from "../../../src/objects/messages.ts";
 import { Objects } from "../../../src/objects/objects.ts";
 import { Refusals } from "../../../src/objects/refusals.ts";
 import { bitsOf, SHARDS, shardOf } from "../../../src/objects/shards.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 const HOST: HostView = {
   pid: "host@1/1" as Pid,

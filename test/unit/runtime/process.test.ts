@@ -2,7 +2,6 @@ import { describe, expect, test } from "vitest";
 import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import type { ExitReason } from "../../../src/kernel/exit-reason.ts";
 import { makeIncarnation, makeNodeId, makePid } from "../../../src/kernel/ids.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import { checkReason } from "../../../src/node/process-host.ts";
 import { Callbacks } from "../../../src/runtime/callbacks.ts";
 import { Deadlines } from "../../../src/runtime/deadlines.ts";
@@ -14,6 +13,7 @@ import type { Failure, ReplyTo } from "../../../src/runtime/reply.ts";
 import { RunQueue } from "../../../src/runtime/run-queue.ts";
 import { Turn } from "../../../src/runtime/turn.ts";
 import type { Handler } from "../../../src/runtime/types.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 const node = makeNodeId("n", makeIncarnation(1_700_000_000_000, [1, 2]));
 

@@ -8,11 +8,11 @@ import {
   TimeoutError,
 } from "../../../src/kernel/errors.ts";
 import { makeIncarnation, makeNodeId, makePid } from "../../../src/kernel/ids.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import { AbortListeners } from "../../../src/runtime/abort-listeners.ts";
 import { Alarm } from "../../../src/runtime/alarm.ts";
 import { Calls } from "../../../src/runtime/calls.ts";
 import { Deadlines, type Due } from "../../../src/runtime/deadlines.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 const [a, b] = ["a", "b"].map((name) => makeNodeId(name, makeIncarnation(1_700_000_000_000, [1, 2]))) as [
   ReturnType<typeof makeNodeId>,

@@ -1,10 +1,10 @@
 import { execFileSync } from "node:child_process";
 import { describe, expect, test } from "vitest";
-import { generate } from "../../../src/sim/generate.ts";
-import { guarded, LeakError } from "../../../src/sim/guard.ts";
-import type { TraceLine } from "../../../src/sim/machine/trace-lines.ts";
-import type { Plan } from "../../../src/sim/plan.ts";
-import { runSeed } from "../../../src/sim/run.ts";
+import { generate } from "../../../tools/sim/generate.ts";
+import { guarded, LeakError } from "../../../tools/sim/guard.ts";
+import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
+import type { Plan } from "../../../tools/sim/plan.ts";
+import { runSeed } from "../../../tools/sim/run.ts";
 
 const SAMPLE = Array.from({ length: 25 }, (_, index) => `sample ${index}`);
 
@@ -23,7 +23,7 @@ describe("a run repeats", () => {
   test("a seed gives the same trace in another OS process", () => {
     const root = new URL("../../../", import.meta.url).pathname;
     const program = `
-      import { runSeed } from "${root}src/sim/run.ts";
+      import { runSeed } from "${root}tools/sim/run.ts";
       const prints = ${JSON.stringify(SAMPLE)}.map((seed) => runSeed(seed)).map(({ hash, events }) => hash + " " + events);
       process.stdout.write(JSON.stringify(prints));`;
     const said = execFileSync(process.execPath, ["--import", "tsx", "--input-type=module", "-e", program], {

@@ -6,10 +6,10 @@ import { RunningNode } from "../../../src/node/running-node.ts";
 import { ScopeGroups } from "../../../src/node/scope-groups.ts";
 import { ScopeNames } from "../../../src/node/scope-names.ts";
 import { ScopeStrictNames } from "../../../src/node/strict/scope-strict-names.ts";
-import type { Operation } from "../../../src/sim/plan.ts";
-import { generateForShells } from "../../../src/sim/shell/generate.ts";
-import { runShellSeed } from "../../../src/sim/shell/run.ts";
-import { generateForMachines } from "../../../src/sim/stories.ts";
+import type { Operation } from "../../../tools/sim/plan.ts";
+import { generateForShells } from "../../../tools/sim/shell/generate.ts";
+import { runShellSeed } from "../../../tools/sim/shell/run.ts";
+import { generateForMachines } from "../../../tools/sim/stories.ts";
 
 /** What users call, by the word that the docs have for it. */
 const PUBLIC = {

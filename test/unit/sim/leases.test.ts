@@ -1,16 +1,16 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { svgOf } from "../../../src/sim/diagram-svg.ts";
-import { Draw } from "../../../src/sim/draw.ts";
-import { generate } from "../../../src/sim/generate.ts";
-import { generateLeases } from "../../../src/sim/leases/generate.ts";
-import { type LeaseFault, type LeasePlan, parseLeasePlan } from "../../../src/sim/leases/plan.ts";
-import { runLeases } from "../../../src/sim/leases/run.ts";
-import { lastAnswer, lateRelease, type Story, tokenUnderWay } from "../../../src/sim/leases/stories.ts";
-import { parsePlan } from "../../../src/sim/plan.ts";
-import { type Report, reportOf, textOfPlan, textOfReport } from "../../../src/sim/report.ts";
-import type { Tier } from "../../../src/sim/tier.ts";
-import { TIERS } from "../../../src/sim/tiers.ts";
+import { svgOf } from "../../../tools/sim/diagram-svg.ts";
+import { Draw } from "../../../tools/sim/draw.ts";
+import { generate } from "../../../tools/sim/generate.ts";
+import { generateLeases } from "../../../tools/sim/leases/generate.ts";
+import { type LeaseFault, type LeasePlan, parseLeasePlan } from "../../../tools/sim/leases/plan.ts";
+import { runLeases } from "../../../tools/sim/leases/run.ts";
+import { lastAnswer, lateRelease, type Story, tokenUnderWay } from "../../../tools/sim/leases/stories.ts";
+import { parsePlan } from "../../../tools/sim/plan.ts";
+import { type Report, reportOf, textOfPlan, textOfReport } from "../../../tools/sim/report.ts";
+import type { Tier } from "../../../tools/sim/tier.ts";
+import { TIERS } from "../../../tools/sim/tiers.ts";
 
 const SEEDS = 60;
 

@@ -5,7 +5,7 @@ import {
   type NameAction,
   type NameOperation,
   TooTangledError,
-} from "../../../src/sim/linearizable.ts";
+} from "../../../tools/sim/linearizable.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
 const at = (beganMs: number, endedMs: number, action: NameAction): NameOperation => ({

@@ -33,7 +33,7 @@ describe("planted bugs", () => {
   });
 
   test("a mutant of a file that the simulator does not use is an error", async () => {
-    const edit = { file: "src/cli/demo.ts", find: "import", replace: "import" };
+    const edit = { file: "tools/demo/main.ts", find: "import", replace: "import" };
     await expect(bundleMutant({ ...CANARY, edits: [edit] }, "child", folder)).rejects.toThrow();
   });
 

@@ -6,10 +6,10 @@ import type { Listener } from "../../../src/node/pubsub/types.ts";
 import { RunningNode } from "../../../src/node/running-node.ts";
 import { Subscriptions } from "../../../src/pubsub/subscriptions.ts";
 import { LocalProcess } from "../../../src/runtime/process.ts";
-import { type Plan, parsePlan } from "../../../src/sim/plan.ts";
-import { generateForShells } from "../../../src/sim/shell/generate.ts";
-import { runShellSeed } from "../../../src/sim/shell/run.ts";
 import { FrameGate } from "../../../src/wire/frame-gate.ts";
+import { type Plan, parsePlan } from "../../../tools/sim/plan.ts";
+import { generateForShells } from "../../../tools/sim/shell/generate.ts";
+import { runShellSeed } from "../../../tools/sim/shell/run.ts";
 
 afterEach(() => {
   vi.restoreAllMocks();

@@ -2,17 +2,17 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { RunningNode } from "../../../src/node/running-node.ts";
-import { svgOf } from "../../../src/sim/diagram-svg.ts";
-import { generate } from "../../../src/sim/generate.ts";
-import type { TraceLine } from "../../../src/sim/machine/trace-lines.ts";
-import { type Plan, parsePlan } from "../../../src/sim/plan.ts";
-import { reportOf, textOfPlan, textOfReport } from "../../../src/sim/report.ts";
-import { generateForShells } from "../../../src/sim/shell/generate.ts";
-import { runShellSeed } from "../../../src/sim/shell/run.ts";
-import type { Said } from "../../../src/sim/shell/said.ts";
-import { TIERS } from "../../../src/sim/tiers.ts";
-import { isCalm } from "../../../src/sim/undisturbed.ts";
 import { type AdmittedFrame, FrameGate } from "../../../src/wire/frame-gate.ts";
+import { svgOf } from "../../../tools/sim/diagram-svg.ts";
+import { generate } from "../../../tools/sim/generate.ts";
+import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
+import { type Plan, parsePlan } from "../../../tools/sim/plan.ts";
+import { reportOf, textOfPlan, textOfReport } from "../../../tools/sim/report.ts";
+import { generateForShells } from "../../../tools/sim/shell/generate.ts";
+import { runShellSeed } from "../../../tools/sim/shell/run.ts";
+import type { Said } from "../../../tools/sim/shell/said.ts";
+import { TIERS } from "../../../tools/sim/tiers.ts";
+import { isCalm } from "../../../tools/sim/undisturbed.ts";
 
 const regressions = new URL("../../sim/regressions/", import.meta.url).pathname;
 

@@ -1,15 +1,15 @@
 import { beforeAll, describe, expect, test } from "vitest";
-import { svgOf } from "../../../src/sim/diagram-svg.ts";
-import { generate } from "../../../src/sim/generate.ts";
-import type { Invariant } from "../../../src/sim/invariant.ts";
-import type { TraceLine } from "../../../src/sim/machine/trace-lines.ts";
-import type { World } from "../../../src/sim/machine/world.ts";
-import { type Plan, parsePlan } from "../../../src/sim/plan.ts";
-import { type Report, reportOf, textOfPlan, textOfReport } from "../../../src/sim/report.ts";
-import { type RunOptions, runSeed } from "../../../src/sim/run.ts";
-import { shrink } from "../../../src/sim/shrink.ts";
-import type { Tier } from "../../../src/sim/tier.ts";
-import { TIERS } from "../../../src/sim/tiers.ts";
+import { svgOf } from "../../../tools/sim/diagram-svg.ts";
+import { generate } from "../../../tools/sim/generate.ts";
+import type { Invariant } from "../../../tools/sim/invariant.ts";
+import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
+import type { World } from "../../../tools/sim/machine/world.ts";
+import { type Plan, parsePlan } from "../../../tools/sim/plan.ts";
+import { type Report, reportOf, textOfPlan, textOfReport } from "../../../tools/sim/report.ts";
+import { type RunOptions, runSeed } from "../../../tools/sim/run.ts";
+import { shrink } from "../../../tools/sim/shrink.ts";
+import type { Tier } from "../../../tools/sim/tier.ts";
+import { TIERS } from "../../../tools/sim/tiers.ts";
 
 const CANARY = {
   invariants: [(world: World): Invariant => ({ settled: () => world.fail("canary", "it sings") })],

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
-import { generate } from "../../../src/sim/generate.ts";
-import { EXPECTED_MARKS } from "../../../src/sim/marks.ts";
-import type { Plan } from "../../../src/sim/plan.ts";
-import { runSeed } from "../../../src/sim/run.ts";
-import { runMany } from "../../../src/sim/run-many.ts";
-import { Tally } from "../../../src/sim/summary.ts";
-import { TIERS } from "../../../src/sim/tiers.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
+import { generate } from "../../../tools/sim/generate.ts";
+import { EXPECTED_MARKS } from "../../../tools/sim/marks.ts";
+import type { Plan } from "../../../tools/sim/plan.ts";
+import { runSeed } from "../../../tools/sim/run.ts";
+import { runMany } from "../../../tools/sim/run-many.ts";
+import { Tally } from "../../../tools/sim/summary.ts";
+import { TIERS } from "../../../tools/sim/tiers.ts";
 
 const QUIET: Partial<Plan> = { nodes: 2, processes: 1, restAtMs: 3_000, operations: [] };
 

@@ -3,9 +3,9 @@ import type { BusConnection } from "../../../src/bus/port.ts";
 import { LimitExceededError } from "../../../src/kernel/errors.ts";
 import { HybridClock } from "../../../src/kernel/hlc.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
-import { VirtualClock } from "../../../src/kernel/virtual-clock.ts";
 import { PieceTable } from "../../../src/machine/piece-table.ts";
 import { clusterMessages } from "../../../src/machine/protocol.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import {
   FrameWriter,
   RepeatedReader,

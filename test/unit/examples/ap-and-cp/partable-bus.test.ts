@@ -3,7 +3,7 @@ import { partable } from "../../../../examples/ap-and-cp/partable-bus.ts";
 import type { Bus, BusConnection, BusConnectOptions } from "../../../../src/bus/port.ts";
 import { makeIncarnation, makeNodeId } from "../../../../src/kernel/ids.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
-import { VirtualClock } from "../../../../src/kernel/virtual-clock.ts";
+import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 import { Subjects } from "../../../../src/wire/subjects.ts";
 
 const INCARNATION = makeIncarnation(1_700_000_000_000, [1, 2]);

@@ -1,7 +1,7 @@
 import { SeededRandom } from "../../../../src/kernel/random.ts";
-import { MemoryLeases } from "../../../../src/lease/memory/store.ts";
 import type { NodeOptions } from "../../../../src/node/options.ts";
 import type { ClusterNode } from "../../../../src/node/types.ts";
+import { MemoryLeases } from "../../../../src/testing/memory-lease-store.ts";
 import { Shells } from "../../../support/shells.ts";
 
 export const TTL_MS = 10_000;

@@ -1,0 +1,126 @@
+import { parseArgs } from "node:util";
+import { messageOf } from "../../../src/kernel/errors.ts";
+import { CLUSTER, LEASES, WORKLOADS } from "../any-plan.ts";
+import { DEPTHS, type TierName } from "../tiers.ts";
+
+export const USAGE = `npm run sim -- [options]
+
+  --seeds N      how many seeds to run (default 1000)
+  --from N       the number of the first (default 0)
+  --workload W   cluster, leases (what strict names stand on) or objects (default cluster)
+  --tier NAME    of the cluster: ${DEPTHS.join(" or ")} (default ${DEPTHS[0]})
+  --seed S       runs one seed, by its name (s8399), and reports on it if it fails
+  --plan FILE    runs one plan, and reports on it if it fails
+  --svg FILE     with --seed or --plan: draws the failing run into this file
+  --jobs K       so many OS processes, each with its share of the seeds (default 1)
+  --json         writes JSON to standard output
+
+Ctrl-C ends it with the summary so far.`;
+
+export interface SimOptions {
+  readonly seeds: number;
+  readonly from: number;
+  readonly tier: TierName;
+  readonly seed: string | undefined;
+  readonly plan: string | undefined;
+  readonly svg: string | undefined;
+  readonly jobs: number;
+  readonly json: boolean;
+  /** For a process with a share: it speaks to the one that started it. */
+  readonly isShare: boolean;
+}
+
+const DEFAULT_SEEDS = 1_000;
+const MOST_SEEDS = 1_000_000_000;
+const MOST_JOBS = 256;
+
+/** Options that say nothing of one run. */
+const MANY = ["seeds", "from", "jobs"] as const;
+
+/** What was asked for cannot be done. The message says why: no stack is needed. */
+export class UsageError extends Error {}
+
+/**
+ * Undefined: help was asked for.
+ *
+ * @throws UsageError
+ */
+export function readOptions(argv: readonly string[]): SimOptions | undefined {
+  const values = parse(argv);
+  if (values.help) return undefined;
+  const { seed, plan, svg, json, share } = values;
+  const tier = readTier(values.workload, values.tier);
+  if (seed === "") throw usage("--seed must be the name of a seed, such as s8399.");
+  if (svg !== undefined && seed === undefined && plan === undefined)
+    throw usage("--svg draws a single run. Choose it with --seed or --plan.");
+  if (seed !== undefined && plan !== undefined) throw usage("Use either --seed or --plan, not both.");
+  const forMany = MANY.find((option) => values[option] !== undefined);
+  if (forMany !== undefined && (seed !== undefined || plan !== undefined))
+    throw usage(
+      `--${forMany} cannot be used with --${seed === undefined ? "plan" : "seed"}, which asks for a single run.`,
+    );
+  return {
+    seeds: readNumber("seeds", values.seeds, DEFAULT_SEEDS, 1, MOST_SEEDS),
+    from: readNumber("from", values.from, 0, 0, MOST_SEEDS),
+    jobs: readNumber("jobs", values.jobs, 1, 1, MOST_JOBS),
+    tier,
+    seed,
+    plan,
+    svg,
+    json,
+    isShare: share,
+  };
+}
+
+function parse(argv: readonly string[]) {
+  const config = {
+    args: [...argv],
+    options: {
+      seeds: { type: "string" },
+      from: { type: "string" },
+      workload: { type: "string", default: "cluster" },
+      tier: { type: "string" },
+      seed: { type: "string" },
+      plan: { type: "string" },
+      svg: { type: "string" },
+      jobs: { type: "string" },
+      json: { type: "boolean", default: false },
+      share: { type: "boolean", default: false },
+      help: { type: "boolean", short: "h", default: false },
+    },
+  } as const;
+  try {
+    return parseArgs(config).values;
+  } catch (error) {
+    throw usage(messageOf(error));
+  }
+}
+
+function readTier(workload: string, depth: string | undefined): TierName {
+  if (!WORKLOADS.some((known) => known === workload))
+    throw usage(`--workload is ${JSON.stringify(workload)}. It must be cluster, leases or objects.`);
+  if (workload !== CLUSTER && depth !== undefined)
+    throw usage(`--tier cannot be used with --workload ${workload}.`);
+  if (workload !== CLUSTER) return workload === LEASES ? "leases" : "objects";
+  const tier = DEPTHS.find((known) => known === (depth ?? DEPTHS[0]));
+  if (tier === undefined)
+    throw usage(`--tier is ${JSON.stringify(depth)}. It must be ${DEPTHS.join(" or ")}.`);
+  return tier;
+}
+
+function readNumber(
+  option: string,
+  given: string | undefined,
+  byDefault: number,
+  least: number,
+  most: number,
+): number {
+  if (given === undefined) return byDefault;
+  const number = given.trim() === "" ? Number.NaN : Number(given);
+  if (Number.isInteger(number) && number >= least && number <= most) return number;
+  throw usage(`--${option} is ${JSON.stringify(given)}. It must be a whole number from ${least} to ${most}.`);
+}
+
+function usage(message: string): UsageError {
+  return new UsageError(`${message}\n\n${USAGE}`);
+}

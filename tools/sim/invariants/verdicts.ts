@@ -1,0 +1,46 @@
+import type { NameEvent } from "../../../src/global/types.ts";
+import type { Pid } from "../../../src/kernel/ids.ts";
+import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
+import type { Contender } from "../../../src/resolve/types.ts";
+import type { Invariant } from "../invariant.ts";
+import type { SimNode } from "../machine/node.ts";
+import type { World } from "../machine/world.ts";
+
+/** A resolver that may take longer than this may count as one that never answers. */
+const TIMELY_MS = 4_000;
+
+/** Watchers are told what the resolver came to; where that failed, the oldest contender has the name. */
+export class VerdictsAreCarriedOut implements Invariant {
+  readonly #world: World;
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  told(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+    for (const effect of effects)
+      if (effect.kind === "nameEvent" && effect.event.kind === "clash") this.#look(node, effect.event);
+  }
+
+  #look(node: SimNode, { contenders, name, verdict }: Extract<NameEvent, { kind: "clash" }>): void {
+    const world = this.#world;
+    const shown = keyOf(contenders);
+    const mayBeLate = world.plan.resolverMs[1] > TIMELY_MS;
+    const allowed = new Set<Pid | "none" | undefined>();
+    for (const { clash, winner } of world.judgements) {
+      if (clash.name !== name || keyOf(clash.contenders) !== shown) continue;
+      if (winner !== undefined) allowed.add(winner);
+      if (winner === undefined || mayBeLate) allowed.add(clash.contenders[0]?.pid);
+      if (winner === undefined) world.mark("the oldest stays where a resolver fails");
+    }
+    if (!allowed.has(verdict.keep))
+      world.fail(
+        "a verdict is carried out",
+        `${name} on ${node.id}: ${verdict.keep}, not ${[...allowed].join(" or ")}`,
+      );
+  }
+}
+
+function keyOf(contenders: readonly Contender[]): string {
+  return contenders.map(({ pid, registeredAt }) => `${pid} ${registeredAt}`).join();
+}

@@ -1,0 +1,76 @@
+import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
+import type { Member } from "../../../src/testing/world.ts";
+import type { RunRecord } from "./record.ts";
+
+interface Handling {
+  /** How many messages it may take at once. */
+  readonly most: number;
+  atWork: number;
+  /** From when on it could take one more. */
+  freeSinceMs: number;
+}
+
+/** How long it takes two nodes to meet, and to find each other again after a fault, and what waited for that to be sent. */
+const MEETING_MS = 2_000;
+const HEALING_MS = 8_000;
+
+/** How many messages each process handles: never more at once than it may, and no fewer, as long as others wait. */
+export class Hands {
+  readonly #record: RunRecord;
+  readonly #all = new Map<Pid, Handling>();
+
+  constructor(record: RunRecord) {
+    this.#record = record;
+  }
+
+  /** A process is spawned, with this `concurrency`. */
+  hire(pid: Pid, most: number): void {
+    this.#all.set(pid, { most, atWork: 0, freeSinceMs: this.#record.world.nowMs });
+  }
+
+  /** How many messages its handlers are busy with. */
+  atWork(pid: Pid): number {
+    return this.#all.get(pid)?.atWork ?? 0;
+  }
+
+  mostOf(pid: Pid): number {
+    return this.#all.get(pid)?.most ?? 1;
+  }
+
+  begin(pid: Pid): void {
+    const handling = this.#all.get(pid);
+    if (handling === undefined) return;
+    handling.atWork += 1;
+    const { atWork, most } = handling;
+    if (atWork > most)
+      this.#record.fail("no more handlers at once than `concurrency`", `${atWork} of ${pid}, not ${most}`);
+    if (atWork > 1) this.#record.mark("a process takes two messages at once");
+    if (atWork > 2) this.#record.mark("a process takes three messages at once");
+  }
+
+  end(pid: Pid): void {
+    const handling = this.#all.get(pid);
+    if (handling === undefined) return;
+    if (handling.atWork >= handling.most) handling.freeSinceMs = this.#record.world.nowMs;
+    handling.atWork -= 1;
+  }
+
+  /** A message begins now: it has waited for nothing but its way, and until there was room for it. */
+  checkPrompt(pid: Pid, what: string, from: Member, sentAtMs: number): void {
+    const record = this.#record;
+    const to = record.members.get(nodeOfPid(pid));
+    const handling = this.#all.get(pid);
+    if (to === undefined || handling === undefined) return;
+    const { plan, world } = record;
+    const wayMs = from === to ? 2 * plan.turnMs[1] + 1 : record.wayMs;
+    if (world.nowMs <= Math.max(sentAtMs, handling.freeSinceMs) + wayMs) return;
+    // What is for a node that is not known yet, or not known again, is late.
+    if (sentAtMs < Math.max(from.startedAtMs, to.startedAtMs) + MEETING_MS) return;
+    const sinceMs = from === to ? sentAtMs : sentAtMs - HEALING_MS;
+    if (record.wasDisturbed(sinceMs, world.nowMs, [from.name, to.name])) return;
+    record.fail(
+      "where there is room for a message it does not wait",
+      `${what} of ${sentAtMs.toFixed(1)} ms, for ${pid}, which had room from ${handling.freeSinceMs.toFixed(1)} ms on`,
+    );
+  }
+}

@@ -1,0 +1,199 @@
+import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
+import { fraction, type Random } from "../../../src/kernel/random.ts";
+import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
+import type { Names } from "../../../src/node/types.ts";
+import type { Clash, Resolver, Verdict } from "../../../src/resolve/types.ts";
+import type { Member } from "../../../src/testing/world.ts";
+import { decide } from "../machine/user-code.ts";
+import { isWhole } from "../undisturbed.ts";
+import { placeOf, type RunRecord } from "./record.ts";
+
+/** From then on a resolver may be late, and its verdict void. */
+const TIMELY_MS = 4_000;
+
+/** What a verdict may say of the winner, besides texts: all that JavaScript takes for false. */
+const METAS = [0, "", false, null] as const;
+
+interface Judgement {
+  readonly member: Member;
+  readonly atMs: number;
+  readonly winner: Pid | undefined;
+}
+
+/** The user's resolver, in whatever mood the plan has it; and what must hold of how it is called. */
+export class Judge {
+  readonly #record: RunRecord;
+  readonly #random: Random;
+  readonly #isRunning: (pid: Pid) => boolean;
+  readonly #heard = new Set<Pid>();
+  readonly #judged = new Map<string, Judgement>();
+  /** By name and process: the resolvers that this may have there; undefined stands for that of its node. */
+  readonly #chosen = new Map<string, Set<number | undefined>>();
+  #resolvers = 0;
+  #verdicts = 0;
+  /** What the last verdict on a name had its winner say of itself. */
+  readonly #metas = new Map<
+    string,
+    { readonly atMs: number; readonly meta: unknown; readonly winner: Pid; readonly by: Member }
+  >();
+
+  constructor(record: RunRecord, isRunning: (pid: Pid) => boolean) {
+    this.#record = record;
+    this.#random = record.world.random.fork("user code");
+    this.#isRunning = isRunning;
+  }
+
+  /** Whether a clash that this process was in has been shown to anybody. */
+  hasHeard(pid: Pid): boolean {
+    return this.#heard.has(pid);
+  }
+
+  /** Whether the last verdict on a name gave it to this one, with these metadata. */
+  hasSaid(name: string, pid: Pid, meta: unknown): boolean {
+    const said = this.#metas.get(name);
+    return said?.winner === pid && said.meta === meta;
+  }
+
+  /** What is left to chance in the end: equal in equal runs. */
+  get unseed(): number {
+    return this.#random.u32();
+  }
+
+  /**
+   * A program of this node is about to have a process hold a name.
+   *
+   * @returns a resolver of that name's own, for every other one; and what is to be called when it has it
+   */
+  choose(
+    member: Member,
+    name: string,
+    pid: Pid,
+    how: "register" | "takeover" | "transfer",
+  ): { readonly resolve: Resolver | undefined; readonly isDone: () => void } {
+    this.#resolvers += 1;
+    const mayChoose = how !== "transfer" && nodeOfPid(pid) === member.node?.id;
+    const isOwn = mayChoose && this.#resolvers % 2 === 0;
+    const own = isOwn ? this.#resolvers : undefined;
+    const key = `${name} ${pid}`;
+    const chosen = new Set(this.#chosen.get(key)).add(own);
+    this.#chosen.set(key, chosen);
+    return {
+      resolve: isOwn ? this.resolver(() => member, own) : undefined,
+      // From here on it has no other one, unless somebody has asked for that meanwhile.
+      isDone: () => {
+        if (isOwn && this.#chosen.get(key) === chosen) this.#chosen.set(key, new Set([own]));
+      },
+    };
+  }
+
+  /**
+   * That of a second scope, on every other node: the others decide there, too, with that of the node.
+   *
+   * @returns undefined where there is none
+   */
+  ofScope(member: Member, scope: string): Resolver | undefined {
+    if (placeOf(member.name) % 2 === 0) return undefined;
+    return this.resolver(() => member, undefined, scope);
+  }
+
+  /**
+   * @param own its number, if it is not that of the node
+   * @param of the scope that it is for, if it is not that of the node
+   */
+  resolver(member: () => Member, own?: number, of?: string): (clash: Clash) => Promise<Verdict> {
+    return async (clash) => {
+      const { resolver, resolverMs } = this.#record.plan;
+      const hasOwn = clash.scope !== DEFAULT_SCOPE && placeOf(member().name) % 2 === 1;
+      if (of !== (hasOwn ? clash.scope : undefined))
+        this.#record.fail(
+          "a scope has its own resolver",
+          `${of} decides about ${clash.name} in ${clash.scope}`,
+        );
+      if (hasOwn) this.#record.mark("a scope's own resolver decides");
+      this.#isItsTurn(member(), clash, own);
+      const outcome = decide(resolver, clash, fraction(this.#random));
+      this.#note(member(), clash, outcome?.kind === "keep" ? outcome.winner : undefined);
+      const [least, most] = resolverMs;
+      const ms = least + fraction(this.#random) * (most - least);
+      if (ms > 0) await new Promise<void>((resolve) => member().clock.after(ms, resolve));
+      if (outcome === undefined) return new Promise<Verdict>(() => {});
+      if (outcome.kind === "keep") {
+        const { losers, winner } = outcome;
+        this.#verdicts += 1;
+        const meta = METAS[this.#verdicts % (METAS.length + 1)] ?? `kept ${this.#verdicts}`;
+        // A second scope may have a name that is called the same.
+        if (clash.scope === DEFAULT_SCOPE && ms < TIMELY_MS)
+          this.#metas.set(clash.name, { atMs: this.#record.world.nowMs, meta, winner, by: member() });
+        return { keep: winner, losers, meta };
+      }
+      if (outcome.kind === "none") return { keep: "none", notify: outcome.notify };
+      if (resolver === "junk") return { keep: "nobody that was asked about" } as unknown as Verdict;
+      throw new Error("a resolver that throws");
+    };
+  }
+
+  /** Whoever won shows what the verdict said, if nobody has written anything since, and nothing went wrong. */
+  atRest(names: Names): void {
+    const { plan } = this.#record;
+    for (const [name, { atMs, by, meta, winner }] of this.#metas) {
+      const found = names.whereis(name);
+      const isWritten = plan.operations.some(
+        (each) =>
+          (("name" in each && each.name === name) || ("of" in each && each.of === name)) &&
+          each.atMs > atMs - 3_000,
+      );
+      if (
+        found?.pid !== winner ||
+        // It left before it could say so.
+        by.state !== "running" ||
+        isWritten ||
+        this.#record.wasDisturbed(atMs - 500, Number.POSITIVE_INFINITY)
+      )
+        continue;
+      this.#record.mark("a verdict comes with metadata");
+      if (found.meta !== meta)
+        this.#record.fail(
+          "a winner shows what the verdict said",
+          `${name} of ${winner}: ${JSON.stringify(found.meta)}, not ${JSON.stringify(meta)}`,
+        );
+    }
+  }
+
+  /** It runs where the oldest holder is, and is the one that this was registered with. */
+  #isItsTurn({ name: at, node }: Member, { contenders, name, scope }: Clash, own: number | undefined): void {
+    const [oldest] = contenders;
+    if (oldest === undefined || scope !== DEFAULT_SCOPE) return;
+    const chosen = this.#chosen.get(`${name} ${oldest.pid}`) ?? new Set([undefined]);
+    if (own !== undefined) this.#record.mark("a name has a resolver of its own");
+    if (!chosen.has(own) || nodeOfPid(oldest.pid) !== node?.id)
+      this.#record.fail(
+        "the resolver of the oldest holder decides",
+        `${own} on ${at}, about ${name} of ${oldest.pid}, which has ${[...chosen].join()}`,
+      );
+  }
+
+  #note(member: Member, clash: Clash, winner: Pid | undefined): void {
+    const record = this.#record;
+    const { nowMs } = record.world;
+    const pids = clash.contenders.map(({ pid }) => pid);
+    record.observe(member.name, `judges ${clash.name}: ${pids.join()}`);
+    record.mark(`clash shown to a resolver that is ${record.plan.resolver}`);
+    record.mark(`a clash of ${Math.min(pids.length, 3)}`);
+    for (const pid of pids) this.#heard.add(pid);
+    if (isWhole(record.plan))
+      record.fail("no clash without partition or crash", `${clash.name}: ${pids.join()}`);
+    if (pids.length < 2) record.fail("a clash has two contenders", `${clash.name}: ${pids.join()}`);
+    const key = `${clash.name} in ${clash.scope}: ${clash.contenders.map(({ pid, registeredAt }) => pid + registeredAt).join()}`;
+    const former = this.#judged.get(key);
+    this.#judged.set(key, { member, atMs: nowMs, winner });
+    if (former === undefined) return;
+    const excused =
+      former.member.state !== "running" ||
+      former.winner === undefined ||
+      !this.#isRunning(former.winner) ||
+      record.wasDisturbed(former.atMs, nowMs);
+    // Too rare to be asked of 1,000 runs.
+    if (excused) record.mark("a clash judged again, with cause");
+    else record.fail("a clash is judged once", `${key}: at ${former.atMs.toFixed(1)} ms, and again`);
+  }
+}

@@ -1,0 +1,79 @@
+import { TimeoutError } from "../../../src/kernel/errors.ts";
+import type { Pid } from "../../../src/kernel/ids.ts";
+import type { PickStrategy } from "../../../src/node/types.ts";
+import type { Operation } from "../plan.ts";
+import type { Program } from "./program.ts";
+import type { Programs } from "./programs.ts";
+import type { RunRecord } from "./record.ts";
+
+type Of<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
+
+/** Programs that look for somebody to talk to: the holder of a name, once there is one, or a member of a group. */
+export class Lookups {
+  readonly #record: RunRecord;
+  readonly #programs: Programs;
+
+  constructor(record: RunRecord, programs: Programs) {
+    this.#record = record;
+    this.#programs = programs;
+  }
+
+  waitFor({ node, member }: Program, { name, withinMs }: Of<"waitFor">): void {
+    const record = this.#record;
+    const { nowMs } = record.world;
+    const held = node.names.whereis(name)?.pid;
+    const waiting = node.names.waitFor(name, { timeoutMs: withinMs }).then(
+      (registration) => {
+        if (registration.name !== name || (held !== undefined && registration.pid !== held))
+          record.fail("who waits for a name is told its holder", `${registration.pid}, not ${held}`);
+        if (held !== undefined && record.world.nowMs !== nowMs)
+          record.fail("nobody waits for a holder that is known", name);
+        record.mark(held === undefined ? "a holder is waited for" : "a holder is known");
+      },
+      (error: unknown) => {
+        if (!(error instanceof TimeoutError)) throw error;
+        const missed = node.names.whereis(name)?.pid;
+        if (missed !== undefined)
+          record.fail("who waits for a name is told its holder", `${missed} holds ${name}`);
+        record.mark("nobody comes to hold a name");
+      },
+    );
+    this.#programs.promises.watch(member, `waitFor ${name}`, waiting);
+  }
+
+  pick(program: Program, { group }: Of<"pick">): void {
+    const { groups, id } = program.node;
+    const members = groups.members(group);
+    const pids = members.map(({ pid }) => pid);
+    const here = members.filter(({ node }) => node === id).map(({ pid }) => pid);
+    const shared = groups.sharedMembers(group).map(({ pid }) => pid);
+    if (
+      shared.join() !== pids.join() ||
+      groups.count(group) !== pids.length ||
+      groups.count(group, { node: id }) !== here.length
+    )
+      this.#record.fail("all ways to read say the same", `members of ${group} on ${program.member.name}`);
+    this.#picks(program, group, "nearest", here.length > 0 ? here : pids);
+    this.#picks(program, group, "random", pids);
+    const turns = pids.map(() => this.#picks(program, group, "roundRobin", pids));
+    if (new Set(turns).size !== pids.length)
+      this.#record.fail("all members have their turn", `${turns.join()} of ${pids.join()}`);
+    const strategy = { hash: program.member.name };
+    const picked = this.#picks(program, group, strategy, pids);
+    for (const other of this.#programs.all) {
+      if (other.member.state !== "running") continue;
+      const known = other.node.groups.members(group).map(({ pid }) => pid);
+      if (known.toSorted().join() !== pids.toSorted().join()) continue;
+      if (other.node.groups.pick(group, strategy)?.pid !== picked)
+        this.#record.fail("who knows the same members picks the same for a key", group);
+      if (other !== program && pids.length > 1) this.#record.mark("two nodes pick a member for one key");
+    }
+  }
+
+  #picks({ node }: Program, group: string, strategy: PickStrategy, among: readonly Pid[]): Pid | undefined {
+    const picked = node.groups.pick(group, strategy)?.pid;
+    if (picked === undefined ? among.length > 0 : !among.includes(picked))
+      this.#record.fail("a pick is a member", `${picked} by ${JSON.stringify(strategy)} of ${among.join()}`);
+    return picked;
+  }
+}

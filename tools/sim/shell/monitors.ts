@@ -1,0 +1,154 @@
+import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
+import type { Down } from "../../../src/monitor/types.ts";
+import type { Monitor } from "../../../src/node/types.ts";
+import type { Operation } from "../plan.ts";
+import { FELT_MS } from "../times.ts";
+import type { Program } from "./program.ts";
+import type { Programs } from "./programs.ts";
+import type { RunRecord } from "./record.ts";
+
+type Of<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
+type Target = { readonly pid: Pid } | { readonly node: NodeId };
+
+interface Watch {
+  readonly program: Program;
+  readonly target: Target;
+  readonly atMs: number;
+  /** Whether its node knew the watched one then. A stranger is taken for dead at once. */
+  readonly isKnown: boolean;
+  state: "open" | "fired" | "cancelled";
+}
+
+/** Who watches whom: one down each, never before a cause, and nothing of the dead is left by then. */
+export class Monitors {
+  readonly #record: RunRecord;
+  readonly #programs: Programs;
+  readonly #watches: Watch[] = [];
+
+  constructor(record: RunRecord, programs: Programs) {
+    this.#record = record;
+    this.#programs = programs;
+  }
+
+  /** Whoever watched something that has come to its end was told. */
+  atRest(): void {
+    const open = new Map(this.#programs.all.map((program) => [program, 0]));
+    for (const { program, target, state } of this.#watches) {
+      if (program.member.state !== "running" || state !== "open") continue;
+      open.set(program, (open.get(program) ?? 0) + 1);
+      if (this.#programs.isOver(target))
+        this.#record.fail("every monitor fires", `on ${shown(target)}, of ${program.member.name}`);
+    }
+    for (const [{ node }, count] of open) {
+      const { monitors, cluster } = node.stats();
+      if (monitors !== count || cluster["monitors.monitors"] !== count)
+        this.#record.fail(
+          "monitors are counted",
+          `${monitors}, and ${cluster["monitors.monitors"]} in its machine, on ${node.id}: of ${count}`,
+        );
+    }
+  }
+
+  begin(program: Program, operation: Of<"monitor" | "monitorNode" | "monitorHolder">): void {
+    if (operation.kind === "monitorHolder") {
+      const pid = program.node.names.whereis(operation.name)?.pid;
+      if (pid === undefined) {
+        this.#ofNobody(program, operation.name);
+        return;
+      }
+      this.#record.mark("a holder is monitored by its name");
+      this.watch(program, { pid }, program.node.monitor({ name: operation.name }));
+      return;
+    }
+    const owner = this.#programs.at(operation.kind === "monitor" ? operation.owner : operation.watched);
+    if (owner === undefined) return;
+    const pid = operation.kind === "monitor" ? owner.processes[operation.process]?.pid : undefined;
+    if (operation.kind === "monitor" && pid === undefined) return;
+    const target: Target = pid === undefined ? { node: owner.node.id } : { pid };
+    const monitor = program.node.monitor(pid === undefined ? { node: owner.node.id } : pid);
+    this.watch(program, target, monitor, operation.forMs ?? 0);
+  }
+
+  /** @param forMs when it is cancelled; 0: never */
+  watch(program: Program, target: Target, monitor: Monitor, forMs = 0): void {
+    const node = "pid" in target ? nodeOfPid(target.pid) : target.node;
+    const isKnown = program.node.nodes().some(({ id }) => id === node);
+    const watch: Watch = { program, target, atMs: this.#record.world.nowMs, isKnown, state: "open" };
+    this.#watches.push(watch);
+    void monitor.down.then((down) => this.#down(watch, down));
+    if (forMs === 0) return;
+    program.member.clock.after(forMs, () => {
+      const wasOpen = watch.state === "open";
+      const isCancelled = monitor.cancel();
+      if (isCancelled && !wasOpen)
+        this.#record.fail("a monitor that has fired is not cancelled", shown(target));
+      if (isCancelled) watch.state = "cancelled";
+    });
+  }
+
+  /** That is over before it has begun. */
+  #ofNobody({ node, member }: Program, name: string): void {
+    const monitor = node.monitor({ name });
+    if (monitor.cancel()) this.#record.fail("a monitor that has fired is not cancelled", `of ${name}`);
+    void monitor.down.then(({ reason }) => {
+      this.#record.mark("a name that nobody holds is monitored");
+      if (reason.kind !== "noSuchProcess")
+        this.#record.fail("no down before a cause", `${name} on ${member.name}: ${reason.kind}`);
+    });
+  }
+
+  /** It was there when it was first watched, unless it ended just then. */
+  #reason({ atMs, isKnown, program }: Watch, pid: Pid, { reason }: Down): void {
+    const { nowMs } = this.#record.world;
+    const endedAtMs = this.#programs.endedAtMs(pid) ?? 0;
+    const { name } = program.member;
+    const names = [name, this.#record.members.get(nodeOfPid(pid))?.name ?? ""];
+    const mustKnow =
+      isKnown &&
+      endedAtMs >= atMs + BEGUN_MS &&
+      !this.#record.wasDisturbed(endedAtMs - FELT_MS, nowMs, names);
+    this.#programs.ends.told(name, pid, reason, mustKnow);
+  }
+
+  #down(watch: Watch, down: Down): void {
+    const record = this.#record;
+    const { target, program } = watch;
+    record.observe(program.member.name, `down ${shown(target)}: ${down.reason.kind}`);
+    if (watch.state !== "open")
+      record.fail("one down for each monitor", `${shown(target)}, which was ${watch.state}`);
+    watch.state = "fired";
+    const node = "pid" in target ? nodeOfPid(target.pid) : target.node;
+    // The processes of a node that stops end as it does, which is no news to itself. Its tables cannot be read any more.
+    if ("pid" in target && down.reason.kind === "shutdown" && node === program.node.id) {
+      record.fail("a node is not told of its own stop", shown(target));
+      return;
+    }
+    if ("pid" in target) {
+      const { pid } = target;
+      const scopes = [program.node, ...(program.aside === undefined ? [] : [program.aside])];
+      const held = scopes.flatMap(({ names, groups }) => [...names.namesOf(pid), ...groups.groupsOf(pid)]);
+      if (held.length > 0)
+        record.fail(
+          "whoever is down holds nothing any more",
+          `${held.join()} on ${program.member.name}, ${shown(target)}`,
+        );
+    }
+    if (down.node !== node || down.pid !== ("pid" in target ? target.pid : undefined))
+      record.fail("a down is about what is watched", `${down.pid ?? down.node} for ${shown(target)}`);
+    record.mark(`a monitor fires: ${down.reason.kind}`);
+    if ("pid" in target) this.#reason(watch, target.pid, down);
+    if (this.#programs.isOver(target)) return;
+    const { nowMs } = record.world;
+    const names = [program.member.name, record.members.get(node)?.name ?? ""];
+    const fits = down.reason.kind === "nodeDown" || (down.reason.kind === "noSuchProcess" && !watch.isKnown);
+    if (!fits || !record.wasDisturbed(nowMs - FELT_MS, nowMs, names))
+      record.fail("no down before a cause", `${shown(target)} runs: ${down.reason.kind}`);
+  }
+}
+
+/** How long it takes at most until the watched one's node knows that it is watched. */
+const BEGUN_MS = 1_500;
+
+function shown(target: Target): string {
+  return "pid" in target ? target.pid : target.node;
+}

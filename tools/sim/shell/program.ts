@@ -1,0 +1,27 @@
+import type { Presence, PubSub } from "../../../src/node/pubsub/types.ts";
+import type { ClusterNode, Scope } from "../../../src/node/types.ts";
+import type { Process } from "../../../src/runtime/types.ts";
+import type { Member } from "../../../src/testing/world.ts";
+import type { Hearsay } from "./hearsay.ts";
+import type { Views } from "./views.ts";
+
+/** What runs on one node. */
+export interface Program {
+  readonly member: Member;
+  readonly node: ClusterNode;
+  readonly topics: PubSub;
+  readonly presence: Presence;
+  /** One that ends is replaced, in its place. */
+  readonly processes: Process[];
+  /** Others, which come and go as they like. */
+  readonly enlisted: Process[];
+  readonly views: Views;
+  readonly hearsay: Hearsay;
+  /** A scope that two nodes of three open. Undefined until it is open. */
+  aside: Scope | undefined;
+}
+
+/** Whether the handlers here throw at this message. */
+export function failsAt(number: number): boolean {
+  return number % 11 === 5;
+}

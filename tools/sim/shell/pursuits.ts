@@ -1,0 +1,115 @@
+import type { Random } from "../../../src/kernel/random.ts";
+import { Draw } from "../draw.ts";
+import type { Operation, Plan } from "../plan.ts";
+import { isCalm } from "../undisturbed.ts";
+
+/** A topic whose presences nobody watches. */
+export const UNWATCHED = "yard";
+
+/** Whoever has been there for so long is known to all. */
+export const KNOWN_MS = 2_100;
+
+/** What programs do with the options that few of them use. Each has a stream of its own. */
+export function drawPursuits(random: Random, plan: Plan): Operation[] {
+  return [
+    ...drawWorkers(new Draw(random.fork("workers")), plan),
+    ...drawUnwatched(new Draw(random.fork("unwatched")), plan),
+    ...drawExcess(new Draw(random.fork("excess")), plan),
+    ...drawNamesakes(new Draw(random.fork("namesakes")), plan),
+    ...drawClaims(new Draw(random.fork("claims")), plan),
+    ...drawCircular(new Draw(random.fork("circulars")), plan),
+  ];
+}
+
+/** Processes come and go where nobody watches; some go from everywhere at once. */
+function drawUnwatched(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+  if (draw.chance(0.5)) return [];
+  const fromMs = draw.between(400, restAtMs - 300);
+  return Array.from({ length: draw.between(4, 20) }, (): Operation => {
+    const how = draw.pick([
+      "track",
+      "track",
+      "track",
+      "update",
+      "untrack",
+      "untrackTopic",
+      "untrackAll",
+    ] as const);
+    return {
+      ...{ kind: "present", atMs: draw.between(fromMs, restAtMs), node: draw.between(0, nodes - 1), how },
+      ...{ process: draw.between(0, processes - 1), topic: UNWATCHED, key: draw.pick(["ann", "bob"]) },
+      meta: draw.between(0, 1_000),
+    };
+  });
+}
+
+/** A program that wants more of everything than there is. */
+function drawExcess(draw: Draw, { nodes, restAtMs }: Plan): Operation[] {
+  if (draw.chance(0.8)) return [];
+  return [{ kind: "useUp", atMs: draw.between(400, restAtMs), node: draw.between(0, nodes - 1) }];
+}
+
+/** Somebody starts a program twice. Where one may be out of reach, the second might take its place. */
+function drawNamesakes(draw: Draw, plan: Plan): Operation[] {
+  if (!isCalm(plan) || draw.chance(0.4)) return [];
+  const { nodes, restAtMs } = plan;
+  return [{ kind: "namesake", atMs: draw.between(400, restAtMs), node: draw.between(0, nodes - 1) }];
+}
+
+/** Some want the same names one after another, as if they were locks; some of them wait, and not all for long enough. */
+function drawClaims(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+  if (draw.chance(0.4)) return [];
+  const fromMs = draw.between(400, Math.max(400, restAtMs - 1_500));
+  return Array.from({ length: draw.between(2, 8) }, (): Operation => {
+    const node = draw.between(0, nodes - 1);
+    return {
+      kind: "claim",
+      atMs: Math.min(restAtMs, fromMs + draw.between(0, 1_500)),
+      node,
+      name: draw.pick(["lock", "lock", "latch"]),
+      owner: draw.chance(0.7) ? node : draw.between(0, nodes - 1),
+      process: draw.between(0, processes - 1),
+      waits: draw.chance(0.8),
+      withinMs: draw.pick([20, 200, 2_000, 8_000]),
+      by: draw.pick(["time", "signal"] as const),
+      keepsMs: draw.pick([1, 100, 400]),
+    };
+  });
+}
+
+/** Calls to several at once, some of whom have ended before. */
+function drawCircular(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+  const anyone = () => ({ owner: draw.between(0, nodes - 1), process: draw.between(0, processes - 1) });
+  return Array.from({ length: draw.between(0, 3) }, (): Operation[] => {
+    const atMs = draw.between(Math.min(KNOWN_MS, restAtMs), restAtMs);
+    const { owner: node, process } = anyone();
+    const to = Array.from({ length: draw.between(2, 5) }, () => ({ ...anyone(), former: draw.chance(0.4) }));
+    return [{ kind: "askThese", atMs, node, process, to }];
+  }).flat();
+}
+
+/** Processes that get more to do than they can take, and some that end over it. */
+function drawWorkers(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+  if (draw.chance(0.4)) return [];
+  return Array.from({ length: draw.between(1, 2) }, (): Operation => {
+    const tasks = Array.from({ length: draw.between(4, 14) }, () => ({
+      afterMs: draw.between(10, 150),
+      how: draw.pick(["send", "send", "call"] as const),
+      does: draw.pick(["answer", "answer", "slow", "slow", "slow", "throw", "exit"] as const),
+      times: draw.pick([1, 2, 2, 5]),
+    }));
+    const node = draw.between(0, nodes - 1);
+    return {
+      kind: "work",
+      atMs: draw.between(Math.min(KNOWN_MS, restAtMs - 500), restAtMs - 500),
+      node,
+      process: draw.between(0, processes - 1),
+      owner: draw.chance(0.3) ? node : draw.between(0, nodes - 1),
+      mailbox: draw.between(1, 5),
+      onError: draw.pick(["continue", "exit"] as const),
+      concurrency: draw.pick([1, 1, 2, 3]),
+      // Most of them go on.
+      tasks: draw.chance(0.3) ? tasks : tasks.filter(({ does }) => does !== "exit"),
+    };
+  });
+}

@@ -1,0 +1,145 @@
+import type { NodeId } from "../../../src/kernel/ids.ts";
+import { type Member, ShellWorld } from "../../../src/testing/world.ts";
+import type { Tell } from "../machine/trace-lines.ts";
+import type { Fault, Plan } from "../plan.ts";
+import { TraceHash } from "../trace.ts";
+import { isCalm } from "../undisturbed.ts";
+import { Violation } from "../violation.ts";
+import { Repeats } from "./repeats.ts";
+import { Teller } from "./trace-lines.ts";
+
+/** No run of a sound core comes near this many events. */
+const LIVELOCK_EVENTS = 400_000;
+
+/** No message is under way for longer, whatever slows it down. */
+const UNDER_WAY_MS = 1_500;
+
+interface Disturbance {
+  readonly fromMs: number;
+  readonly untilMs: number;
+  /** Undefined: everybody's. */
+  readonly names: readonly string[] | undefined;
+  /** Nothing but the connection of this node, or of everybody, was gone. */
+  readonly isOutage: boolean;
+}
+
+/** What a run has seen, and the first thing that was wrong with it. Everything seen goes into its fingerprint. */
+export class RunRecord {
+  readonly plan: Plan;
+  readonly world: ShellWorld;
+  readonly isCalm: boolean;
+  readonly trace = new TraceHash();
+  readonly marks = new Set<string>();
+  readonly injected = new Map<Fault["kind"], number>();
+  /** By the ids that nodes have given themselves. */
+  readonly members = new Map<NodeId, Member>();
+  /** The nodes beside which a second one of their name was started, and when that has ended. */
+  readonly namesakes = new Map<NodeId, number>();
+  violation: Violation | undefined;
+  readonly #disturbances: Disturbance[] = [];
+  readonly #teller: Teller | undefined;
+
+  /** @param tell for a reader: a line for each thing that happens */
+  constructor(plan: Plan, tell?: Tell) {
+    this.plan = plan;
+    const teller = tell && new Teller(plan, tell, () => this.world.nowMs);
+    this.#teller = teller;
+    this.isCalm = isCalm(plan);
+    const repeats = new Repeats(this);
+    this.world = new ShellWorld({
+      seed: plan.seed,
+      delayMs: plan.delayMs,
+      turnMs: plan.turnMs,
+      frameBytes: plan.frameBytes,
+      tell: teller && ((who, what, kind) => teller.line(who, what, kind)),
+      onFrame: (frame) => {
+        teller?.frame(frame);
+        repeats.frame(frame);
+      },
+      look: () => this.look(),
+    });
+  }
+
+  /**
+   * Something that a program could see has happened.
+   *
+   * @param kind as of a `TraceLine`
+   */
+  observe(who: string, what: string, kind = "seen"): void {
+    this.trace.add(Math.round(this.world.nowMs * 1_000));
+    this.trace.addText(who);
+    this.trace.addText(what);
+    this.#teller?.line(who, what, kind);
+  }
+
+  /** How long a message is under way at most, where it is not lost. */
+  get wayMs(): number {
+    const { delayMs, turnMs, faults } = this.plan;
+    const clogged = faults.reduce((sum, fault) => sum + (fault.kind === "clog" ? fault.byMs : 0), 0);
+    return delayMs[1] + 2 * turnMs[1] + clogged + 5;
+  }
+
+  mark(name: string): void {
+    this.marks.add(name);
+  }
+
+  /** Said from anywhere, also from code whose throws are caught: the run ends after this event. The first one counts. */
+  fail(invariant: string, seen: string): void {
+    this.violation ??= new Violation(invariant, seen, this.world.nowMs);
+  }
+
+  disturb(names: readonly string[] | undefined, forMs: number, isOutage = false): void {
+    const { nowMs } = this.world;
+    this.#disturbances.push({ names, fromMs: nowMs, untilMs: nowMs + forMs, isOutage });
+  }
+
+  /**
+   * Whether anything that went wrong could be felt by these nodes in this time.
+   *
+   * @param but the outages of this node do not count, nor those of the whole bus
+   */
+  wasDisturbed(fromMs: number, untilMs: number, names?: readonly string[], but?: string): boolean {
+    return this.#disturbances.some(
+      (each) =>
+        each.fromMs <= untilMs &&
+        each.untilMs >= fromMs &&
+        !(but !== undefined && each.isOutage && (each.names === undefined || each.names[0] === but)) &&
+        (each.names === undefined || names === undefined || each.names.some((name) => names.includes(name))),
+    );
+  }
+
+  /** From when on these could hear of what one of them did then: who has no connection tells it when that is back. */
+  heardFromMs(atMs: number, names: readonly string[]): number {
+    const outages = this.#disturbances.filter(
+      (each) =>
+        each.isOutage &&
+        each.fromMs <= atMs + UNDER_WAY_MS &&
+        each.untilMs >= atMs &&
+        (each.names === undefined || each.names.some((name) => names.includes(name))),
+    );
+    return Math.max(atMs, ...outages.map(({ untilMs }) => untilMs));
+  }
+
+  /** Whether the whole bus goes while what is said now is under way: it may have been taken, and not passed on. */
+  diesSoonAfter(atMs: number): boolean {
+    return this.#disturbances.some(
+      ({ fromMs, isOutage, names }) =>
+        isOutage && names === undefined && fromMs >= atMs && fromMs <= atMs + UNDER_WAY_MS,
+    );
+  }
+
+  /** Ends the run if something was wrong. */
+  look(): void {
+    if (this.violation !== undefined) throw this.violation;
+    if (this.world.events > LIVELOCK_EVENTS)
+      throw new Violation("no livelock", `${this.world.events} events`, this.world.nowMs);
+  }
+}
+
+export function placeOf(name: string): number {
+  return Number(name.slice(1));
+}
+
+export function nameOfPlace(place: number): string {
+  return `n${place}`;
+}

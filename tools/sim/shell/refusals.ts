@@ -1,0 +1,103 @@
+import { BusClosedError, LimitExceededError } from "../../../src/kernel/errors.ts";
+import type { Program } from "./program.ts";
+import type { RunRecord } from "./record.ts";
+
+/** How many of each every other node may have: more than programs need, and few enough to be used up. */
+export const FEW = { monitors: 250, processes: 250, subscriptions: 250, watches: 250 } as const;
+
+/** Uses up what a node may have of each kind, and gives it back: the next one is refused, by the name of its limit. */
+export function useUp(record: RunRecord, { member, node, topics }: Program): void {
+  const make: Readonly<Record<keyof typeof FEW, () => () => void>> = {
+    monitors: () => {
+      const { cancel } = node.monitor({ node: node.id });
+      return cancel;
+    },
+    processes: () => {
+      const process = node.spawn();
+      return () => process.exit();
+    },
+    subscriptions: () => {
+      const { unsubscribe } = topics.subscribe("full", filler);
+      return unsubscribe;
+    },
+    watches: () => {
+      const watch = node.groups.watch("nobody's");
+      return () => void watch.return();
+    },
+  };
+  const filler = node.spawn();
+  for (const kind of Object.keys(FEW) as (keyof typeof FEW)[]) {
+    const before = node.stats()[kind];
+    const undo: (() => void)[] = [];
+    let refusal: unknown;
+    while (refusal === undefined && undo.length <= FEW[kind]) {
+      try {
+        undo.push(make[kind]());
+      } catch (error) {
+        refusal = error;
+      }
+    }
+    const isTold =
+      refusal instanceof LimitExceededError && refusal.limit === kind && refusal.allowed === FEW[kind];
+    if (!isTold || before + undo.length !== FEW[kind])
+      record.fail(
+        "a limit is reached at its number",
+        `${kind} on ${member.name}: ${undo.length} more than ${before}, then ${String(refusal)}`,
+      );
+    for (const each of undo) each();
+    const after = node.stats()[kind];
+    if (after !== before)
+      record.fail("what is given back is free again", `${kind} on ${member.name}: ${after}, not ${before}`);
+  }
+  filler.exit();
+  record.mark("limits are used up");
+}
+
+/** A node that has stopped says so to whoever asks it for anything, and does nothing. */
+export function askAfterStop(
+  record: RunRecord,
+  { aside, member, node, presence, processes, topics }: Program,
+): void {
+  const [process] = processes;
+  if (process === undefined) return;
+  const { pid } = process;
+  const scopes = [node, ...(aside === undefined ? [] : [aside])];
+  const asked: Readonly<Record<string, () => unknown>> = {
+    ...{ nodes: () => node.nodes(), stats: () => node.stats(), spawn: () => node.spawn() },
+    ...{
+      monitor: () => node.monitor(pid),
+      watchNodes: () => node.watchNodes(),
+      send: () => node.send(pid, 1),
+    },
+    ...{
+      call: () => node.call(pid, 1),
+      multicall: () => node.multicall([pid], 1),
+      drain: () => node.drain(),
+    },
+    ...{ settled: () => node.settled(), flushed: () => node.flushed(), scope: () => node.scope("later") },
+    ...{ subscribe: () => topics.subscribe("t", () => {}), broadcast: () => topics.broadcast("t", 1) },
+    ...{ track: () => presence.track(pid, "t", "k"), "presence.list": () => presence.list("t") },
+  };
+  const ofScopes = scopes.flatMap(({ groups, names }) => [
+    ...[() => names.register("n", pid), () => names.reregister("n", pid), () => names.update("n", () => 1)],
+    ...[() => names.transfer("n", pid), () => names.unregister("n"), () => names.waitFor("n")],
+    ...[() => names.whereis("n"), () => names.list(), () => names.count(), () => names.namesOf(pid)],
+    ...[() => names.watch(), () => groups.watch(), () => groups.join("g", pid), () => groups.leave("g", pid)],
+    ...[() => groups.members("g"), () => groups.list(), () => groups.groupsOf(pid), () => groups.count("g")],
+    ...[() => groups.pick("g"), () => groups.publish("g", 1), () => groups.localMembers("g")],
+  ]);
+  const all = [...Object.entries(asked), ...ofScopes.map((ask) => [String(ask), ask] as const)];
+  for (const [what, ask] of all) {
+    const judge = (error: unknown): void => {
+      if (!(error instanceof BusClosedError))
+        record.fail("who has stopped refuses everything", `${what} on ${member.name}: ${String(error)}`);
+    };
+    try {
+      const answer: unknown = ask();
+      if (answer instanceof Promise) answer.then(judge, judge);
+      else judge("it is done");
+    } catch (error) {
+      judge(error);
+    }
+  }
+}

@@ -1,0 +1,103 @@
+import { Guard } from "../../../src/testing/guard.ts";
+import type { Tell } from "../machine/trace-lines.ts";
+import type { Fault, Plan } from "../plan.ts";
+import { Violation } from "../violation.ts";
+import { Faults } from "./faults.ts";
+import { Operations } from "./operations.ts";
+import { Programs } from "./programs.ts";
+import { RunRecord } from "./record.ts";
+import { checkNothingLeft, checkRest } from "./rest.ts";
+
+/** How long after the last fault everything has come to rest: a bus grace, a death, and repairs. */
+export const SHELL_REST_MS = 25_000;
+/** Until everybody has heard what was said last; and how often it is looked meanwhile what waits for the bus. */
+const LAST_WORDS_MS = 500;
+const LOOKS = 20;
+/** How long `stop()` takes at most, and until what was under way has arrived. */
+const STOP_MS = 5_000;
+
+export interface ShellResult {
+  readonly events: number;
+  /** The fingerprint of everything that programs could see, and of the chance that is left. */
+  readonly hash: string;
+  readonly marks: ReadonlySet<string>;
+  readonly injected: ReadonlyMap<Fault["kind"], number>;
+  /** How often each kind of fault found something to harm. */
+  readonly effects: Readonly<Record<string, number>>;
+  readonly violation?: Violation;
+}
+
+/** Runs a plan on real nodes, by their public interface. One at a time in one OS process: it takes real time's place. */
+export async function runShellSeed(
+  plan: Plan,
+  options: { readonly tell?: Tell | undefined } = {},
+): Promise<ShellResult> {
+  const record = new RunRecord(plan, options.tell);
+  const programs = new Programs(record);
+  const guard = new Guard((problem, cause) => record.fail(problem, stackOf(cause)));
+  guard.install();
+  try {
+    await carryOut(record, programs);
+  } catch (error) {
+    // What the interface may refuse is caught where it is asked for.
+    if (!(error instanceof Violation)) record.fail("no method throws by surprise", stackOf(error));
+    else record.violation ??= error;
+  } finally {
+    guard.remove();
+  }
+  record.trace.add(programs.judge.unseed);
+  const { events, network } = record.world;
+  return {
+    events,
+    hash: record.trace.value,
+    marks: record.marks,
+    injected: record.injected,
+    effects: { ...network.effects },
+    ...(record.violation === undefined ? {} : { violation: record.violation }),
+  };
+}
+
+async function carryOut(record: RunRecord, programs: Programs): Promise<void> {
+  const { plan, world } = record;
+  const operations = new Operations(record, programs);
+  const faults = new Faults(record, programs);
+  for (let place = 0; place < plan.nodes; place += 1) programs.start(place);
+  for (const operation of plan.operations)
+    world.clock.after(operation.atMs, () => operations.carryOut(operation));
+  for (const fault of plan.faults) world.clock.after(fault.atMs, () => faults.inject(fault));
+  await world.runFor(plan.restAtMs);
+  faults.endAll();
+  await world.runFor(SHELL_REST_MS);
+  for (const program of programs.all) programs.topics.tellMissed(program);
+  await checkOutbound(record, programs);
+  checkRest(record, programs);
+  programs.promises.atRest();
+  programs.mail.atRest();
+  programs.asks.atRest();
+  programs.topics.atRest(programs.all);
+  operations.atRest();
+  record.look();
+  for (const member of world.present) void programs.stop(member);
+  await world.runFor(STOP_MS);
+  checkNothingLeft(record);
+  programs.promises.atRest();
+  record.look();
+}
+
+/** What the bus has taken does not wait for it any more: between two heartbeats nothing does. */
+async function checkOutbound(record: RunRecord, programs: Programs): Promise<void> {
+  const waiting = new Set(programs.all);
+  for (let look = 0; look < LOOKS; look += 1) {
+    await record.world.runFor(LAST_WORDS_MS / LOOKS);
+    for (const program of waiting)
+      if (program.node.stats().outbound.queuedBytes === 0) waiting.delete(program);
+  }
+  for (const { node } of waiting) {
+    const { queuedBytes } = node.stats().outbound;
+    record.fail("nothing waits for a bus that has taken it", `${queuedBytes} bytes on ${node.id}`);
+  }
+}
+
+function stackOf(error: unknown): string {
+  return error instanceof Error ? (error.stack ?? error.message) : String(error);
+}

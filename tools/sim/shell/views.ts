@@ -1,0 +1,303 @@
+import type { NameEvent } from "../../../src/global/types.ts";
+import type { GroupEvent, Member as GroupMember } from "../../../src/groups/types.ts";
+import type { Pid } from "../../../src/kernel/ids.ts";
+import type { NodeEvent, NodeView } from "../../../src/monitor/types.ts";
+import type { Presence } from "../../../src/node/pubsub/types.ts";
+import type { ClusterNode } from "../../../src/node/types.ts";
+import { fromMemberMeta, type PresenceEvent, type Presences } from "../../../src/pubsub/presence.ts";
+import type { Registration } from "../../../src/resolve/types.ts";
+import type { WatchIterator } from "../../../src/runtime/types.ts";
+import type { Member } from "../../../src/testing/world.ts";
+import { endOf, outcomeOf } from "../coverage.ts";
+import { differenceOf } from "../difference.ts";
+import type { Ends } from "./ends.ts";
+import { TOPICS } from "./generate.ts";
+import { placeOf, type RunRecord } from "./record.ts";
+
+/** What is watched. */
+export interface Watched {
+  readonly node: ClusterNode;
+  readonly presence: Presence;
+}
+
+export interface ViewsOptions {
+  readonly ends: Ends;
+  readonly onNode?: ((event: NodeEvent) => void) | undefined;
+  /** Watches a single name and a single group. Default: as the plan has it for this node. */
+  readonly watchesOne?: boolean | undefined;
+  /** How long the reader takes for each event. */
+  readonly paceMs?: number | undefined;
+  /** Ends the watches. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** In one moment: there may be several turns in one, but not so many. */
+const MOST_RESYNCS = 100;
+
+/** What those watch who do not watch everything. */
+const ONE = { name: "x", group: "g" } as const;
+
+/** What those who watch a node have made of the events that they were told. */
+export class Views {
+  readonly names = new Map<string, string>();
+  readonly groups = new Map<string, string>();
+  readonly nodes = new Map<string, string>();
+  /** By topic and reference. */
+  readonly presences = new Map<string, string>();
+  readonly #record: RunRecord;
+  readonly #member: Member;
+  readonly #ends: Ends;
+  readonly #only: typeof ONE | undefined;
+  readonly #paceMs: number;
+  readonly #watches: WatchIterator<unknown>[] = [];
+  #readAtMs = 0;
+
+  constructor(record: RunRecord, member: Member, { node, presence }: Watched, options: ViewsOptions) {
+    const { ends, onNode, paceMs = 0, signal } = options;
+    const isOne = options.watchesOne ?? record.plan.watchingOne?.includes(placeOf(member.name));
+    this.#record = record;
+    this.#member = member;
+    this.#ends = ends;
+    this.#paceMs = paceMs;
+    this.#only = isOne === true ? ONE : undefined;
+    this.#follow("names", node.names.watch(this.#only?.name, { signal }), (event) => this.#name(event));
+    this.#follow("groups", node.groups.watch(this.#only?.group, { signal }), (event) => this.#group(event));
+    this.#follow("nodes", node.watchNodes({ signal }), (event) => {
+      this.#node(event);
+      onNode?.(event);
+    });
+    for (const topic of TOPICS)
+      this.#follow("presences", presence.watch(topic, { signal }), (event) => this.#presence(topic, event));
+  }
+
+  /** How many watches there are. */
+  get size(): number {
+    return this.#watches.length;
+  }
+
+  /** Whether a slow reader still has something before it. */
+  get isReading(): boolean {
+    return this.#paceMs > 0 && this.#record.world.nowMs <= this.#readAtMs + this.#paceMs;
+  }
+
+  /** Ends so many of the watches by hand. */
+  end(count = this.size): void {
+    for (const watch of this.#watches.slice(0, count)) void watch.return();
+  }
+
+  /** That a watcher was told enough to know what the tables hold. */
+  compare({ node, presence }: Watched): void {
+    const only = this.#only;
+    const names = new Map(
+      [...node.names.list()].filter(({ name }) => only === undefined || name === only.name).map(nameEntry),
+    );
+    const groups = new Map(
+      node.groups
+        .list()
+        .filter((group) => only === undefined || group === only.group)
+        .flatMap((group) => node.groups.members(group).map((member) => groupEntry(group, member))),
+    );
+    const nodes = new Map(node.nodes().map(nodeEntry));
+    this.#same("names", names, this.names);
+    this.#same("groups", groups, this.groups);
+    const presences = new Map(TOPICS.flatMap((topic) => saidByMembers(node, topic)));
+    this.#same("presences", presences, this.presences);
+    // What is listed and what is watched come from one table: so each is held against the members themselves.
+    for (const topic of TOPICS) {
+      const listed = presence.list(topic);
+      const byKey = Object.keys(listed).map(
+        (key) => [key, { metas: presence.getByKey(topic, key) }] as const,
+      );
+      const truth = new Map(saidByMembers(node, topic));
+      this.#same("presences, listed", truth, new Map(presenceEntries(topic, listed)));
+      this.#same("presences by key", truth, new Map(presenceEntries(topic, Object.fromEntries(byKey))));
+    }
+    this.#same("nodes", nodes, this.nodes);
+  }
+
+  #same(what: string, truth: ReadonlyMap<string, string>, seen: ReadonlyMap<string, string>): void {
+    const differing = differenceOf(truth, seen);
+    if (differing === undefined) return;
+    const { key, left, right } = differing;
+    this.#record.fail(
+      "who watches knows what the tables hold",
+      `${what} on ${this.#member.name}: ${key} is ${left}, watched as ${right}`,
+    );
+  }
+
+  #follow<E extends NameEvent | GroupEvent | NodeEvent | PresenceEvent>(
+    what: string,
+    events: WatchIterator<E>,
+    apply: (event: E) => void,
+  ): void {
+    const record = this.#record;
+    this.#watches.push(events);
+    const read = async (): Promise<void> => {
+      let isFirst = true;
+      let resyncs = { atMs: 0, count: 0 };
+      for await (const event of events) {
+        if (isFirst !== (event.kind === "state"))
+          record.fail("a watch starts with the state", `${what} on ${this.#member.name}: ${event.kind}`);
+        isFirst = false;
+        if (event.kind === "resync") {
+          record.mark("a reader falls behind");
+          const { nowMs } = record.world;
+          resyncs = { atMs: nowMs, count: resyncs.atMs === nowMs ? resyncs.count + 1 : 1 };
+          // A reader that is told so for ever never lets anything else happen.
+          if (resyncs.count > MOST_RESYNCS) {
+            record.fail("who falls behind is told the state once", `${what} on ${this.#member.name}`);
+            return;
+          }
+        }
+        record.observe(this.#member.name, `sees ${told(event)}`, what === "nodes" ? "nodeEvent" : "seen");
+        apply(event);
+        this.#readAtMs = record.world.nowMs;
+        if (this.#paceMs > 0)
+          await new Promise<void>((resolve) => this.#member.clock.after(this.#paceMs, resolve));
+      }
+    };
+    read().catch((error: unknown) => {
+      record.observe(this.#member.name, `${what}: the watch ends with ${String(error)}`);
+    });
+  }
+
+  #name(event: NameEvent): void {
+    switch (event.kind) {
+      case "state":
+      case "resync":
+        this.names.clear();
+        for (const registration of event.registrations) this.names.set(...nameEntry(registration));
+        return;
+      case "registered":
+      case "updated": {
+        const [name, entry] = nameEntry(event.registration);
+        const before = this.names.get(name);
+        const isHeld = before?.startsWith(`${event.registration.pid} `) === true;
+        if (event.kind === "updated" ? !isHeld : before !== undefined)
+          this.#record.fail(
+            "a name is free, then registered, then updated",
+            `${event.kind} ${entry} on ${this.#member.name}, where ${name} was ${before}`,
+          );
+        this.names.set(name, entry);
+        return;
+      }
+      case "unregistered": {
+        this.#record.mark(`a name ends: ${endOf(event.reason)}`);
+        this.#ends.told(this.#member.name, event.registration.pid, event.reason);
+        const [name, entry] = nameEntry(event.registration);
+        const before = this.names.get(name);
+        if (before !== entry)
+          this.#record.fail(
+            "only what was registered is unregistered",
+            `${name} of ${entry} on ${this.#member.name}, where it was ${before}`,
+          );
+        this.names.delete(name);
+        return;
+      }
+      case "clash":
+        this.#record.mark(`a verdict is told: ${outcomeOf(event.verdict)}`);
+        return;
+    }
+  }
+
+  #group(event: GroupEvent): void {
+    switch (event.kind) {
+      case "state":
+      case "resync":
+        this.groups.clear();
+        for (const [group, members] of event.groups)
+          for (const member of members) this.groups.set(...groupEntry(group, member));
+        return;
+      case "joined":
+      case "updated":
+        this.groups.set(...groupEntry(event.group, event.member));
+        return;
+      case "left":
+        this.#ends.told(this.#member.name, event.member.pid, event.reason);
+        if (!this.groups.delete(groupEntry(event.group, event.member)[0]))
+          this.#record.fail("only who joined leaves", `${event.group} on ${this.#member.name}`);
+        return;
+    }
+  }
+
+  #presence(topic: string, event: PresenceEvent): void {
+    if (event.kind !== "diff") {
+      for (const key of [...this.presences.keys()])
+        if (key.startsWith(`${topic} `)) this.presences.delete(key);
+      for (const entry of presenceEntries(topic, event.presences)) this.presences.set(...entry);
+      return;
+    }
+    const joins = presenceEntries(topic, event.joins);
+    const leaves = presenceEntries(topic, event.leaves);
+    if (joins.length > 0 && leaves.length > 0) this.#record.mark("a diff of joins and leaves");
+    if (leaves.length > 1) this.#record.mark("a diff of several leaves");
+    for (const [key, entry] of joins) {
+      if (this.presences.has(key))
+        this.#record.fail("who is there does not join", `${entry} on ${this.#member.name}`);
+      this.presences.set(key, entry);
+    }
+    for (const [key, entry] of leaves) {
+      if (!this.presences.delete(key))
+        this.#record.fail("only who is there leaves", `${entry} on ${this.#member.name}`);
+    }
+  }
+
+  #node(event: NodeEvent): void {
+    switch (event.kind) {
+      case "state":
+      case "resync":
+        this.nodes.clear();
+        for (const node of event.nodes) this.nodes.set(...nodeEntry(node));
+        return;
+      case "down":
+        this.nodes.delete(event.node.id);
+        return;
+      case "up":
+      case "suspect":
+        this.nodes.set(...nodeEntry(event.node));
+        return;
+    }
+  }
+}
+
+function nameEntry({ name, pid, meta }: Registration): [string, string] {
+  return [name, `${pid} ${JSON.stringify(meta)}`];
+}
+
+function nodeEntry({ id, state }: NodeView): [string, string] {
+  return [id, state];
+}
+
+export function groupEntry(group: string, { pid, joins, meta }: GroupMember): [string, string] {
+  return [`${group} ${pid}`, `${joins} ${JSON.stringify(meta)}`];
+}
+
+export function presenceEntries(topic: string, presences: Presences): readonly [string, string][] {
+  return Object.entries(presences).flatMap(([key, { metas }]) =>
+    metas.map((meta): [string, string] => [
+      `${topic} ${meta.phx_ref}`,
+      `${topic} ${key} ${JSON.stringify(meta)}`,
+    ]),
+  );
+}
+
+/** @param of only what this one says */
+export function saidByMembers(node: ClusterNode, topic: string, of?: Pid): readonly [string, string][] {
+  return node.groups
+    .members(`presence:default:${topic}`)
+    .filter(({ pid }) => of === undefined || pid === of)
+    .flatMap(({ meta }) => fromMemberMeta(meta))
+    .flatMap(({ key, meta }) => presenceEntries(topic, Object.fromEntries([[key, { metas: [meta] }]])));
+}
+
+/** An event in a line, for the fingerprint and for readers. */
+function told(event: NameEvent | GroupEvent | NodeEvent | PresenceEvent): string {
+  const reason = "reason" in event ? `: ${event.reason.kind}` : "";
+  if ("registration" in event)
+    return `${event.kind} ${event.registration.name} ${event.registration.pid}${reason}`;
+  if ("member" in event) return `${event.kind} ${event.group} ${event.member.pid}${reason}`;
+  if ("node" in event) return `${event.kind} ${event.node.id}${reason}`;
+  if (event.kind === "diff")
+    return `diff of ${Object.keys(event.joins).join()} and, gone, ${Object.keys(event.leaves).join()}`;
+  return event.kind;
+}

@@ -1,10 +1,10 @@
 import { z } from "zod";
+import { readRedisAddress } from "../clients/redis/address.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkNodeName } from "../kernel/ids.ts";
 import { readVariable, type Variables } from "../kernel/variables.ts";
 import { LEAST_ROOM } from "../lease/jetstream/limits.ts";
 import { MAX_SERVERS } from "../lease/limits.ts";
-import { readRedisAddress } from "../lease/redis/address.ts";
 import {
   type ClusterVariables,
   commaList,

@@ -6,12 +6,10 @@ import { neededFor } from "./access.ts";
 import { readBody } from "./body.ts";
 import type { ServiceEnv, ServiceParts } from "./context.ts";
 import { VERSION } from "./files.ts";
-import { handOn } from "./hand-on.ts";
 import { withLineEnd } from "./line-end.ts";
 import { withOwnKeys } from "./own-keys.ts";
 import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "./problem.ts";
 import { headersOf } from "./problem-headers.ts";
-import { isHandedOn } from "./relay.ts";
 import { addClusterRoutes } from "./routes/cluster.ts";
 import { addHealthRoutes } from "./routes/health.ts";
 import { addObjectRoutes } from "./routes/objects.ts";
@@ -19,7 +17,9 @@ import { addPage } from "./routes/page.ts";
 import { addSessionRoutes } from "./routes/sessions.ts";
 import { addStreamRoutes } from "./routes/streams.ts";
 import { faultIn } from "./schemas.ts";
-import { SessionElsewhere } from "./session-id.ts";
+import { handOn } from "./sessions/forwarding.ts";
+import { isHandedOn } from "./sessions/relay.ts";
+import { SessionElsewhere } from "./sessions/session-id.ts";
 
 /** How long a browser may take a page for one that is let in. */
 const CORS_SECONDS = 600;

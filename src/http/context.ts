@@ -4,12 +4,12 @@ import type { ClusterNode } from "../node/types.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { Access } from "./access.ts";
 import type { Buckets } from "./buckets.ts";
+import type { Watching } from "./feeds/watching.ts";
 import type { Readiness } from "./health.ts";
 import type { ServiceLimits } from "./limits.ts";
-import type { Operations } from "./operations.ts";
-import type { Relay } from "./relay.ts";
-import type { Sessions } from "./sessions.ts";
-import type { Watching } from "./watching.ts";
+import type { Operations } from "./sessions/operations.ts";
+import type { Relay } from "./sessions/relay.ts";
+import type { Sessions } from "./sessions/sessions.ts";
 
 /** What the parts of one service share. */
 export interface ServiceParts {

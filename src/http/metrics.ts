@@ -1,7 +1,7 @@
 import { Counter, collectDefaultMetrics, Gauge, Registry } from "prom-client";
 import { withoutCommon } from "../kernel/strict-object.ts";
 import type { ServiceParts } from "./context.ts";
-import type { WebSockets } from "./websocket.ts";
+import type { WebSockets } from "./sessions/websocket.ts";
 
 const PREFIX = "rollcall_";
 

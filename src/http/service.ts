@@ -10,19 +10,19 @@ import { Access } from "./access.ts";
 import { createApp } from "./app.ts";
 import { Buckets } from "./buckets.ts";
 import type { ServiceParts } from "./context.ts";
-import { handOnUpgrade } from "./hand-on.ts";
+import { hasLeases, Watching } from "./feeds/watching.ts";
 import { Readiness } from "./health.ts";
 import { createMetrics } from "./metrics.ts";
-import { Operations } from "./operations.ts";
 import { isLoopback, parseServiceOptions, type ServiceOptions, type ServiceSettings } from "./options.ts";
 import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "./problem.ts";
 import { headersOf } from "./problem-headers.ts";
-import { isHandedOn, Relay } from "./relay.ts";
 import { secretId } from "./secrets.ts";
-import { SessionElsewhere } from "./session-id.ts";
-import { Sessions } from "./sessions.ts";
-import { hasLeases, Watching } from "./watching.ts";
-import { WebSockets } from "./websocket.ts";
+import { handOnUpgrade } from "./sessions/forwarding.ts";
+import { Operations } from "./sessions/operations.ts";
+import { isHandedOn, Relay } from "./sessions/relay.ts";
+import { SessionElsewhere } from "./sessions/session-id.ts";
+import { Sessions } from "./sessions/sessions.ts";
+import { WebSockets } from "./sessions/websocket.ts";
 
 /** An HTTP server in front of one node. */
 export interface Service {

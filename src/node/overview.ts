@@ -1,8 +1,8 @@
 import { compareText, type NodeId } from "../kernel/ids.ts";
+import { MISSED_GROUP } from "../objects/caller/missed-types.ts";
 import { hostMetaOf, typeOfGroup } from "../objects/host-meta.ts";
 import { type FailingObject, type HostReport, readReport } from "../objects/host-report.ts";
 import { REPORT } from "../objects/messages.ts";
-import { MISSED_GROUP } from "../objects/missed-types.ts";
 import { hasBit, SHARDS } from "../objects/shards.ts";
 import { type Standing, singletonOfGroup } from "./singleton.ts";
 import type { ClusterNode } from "./types.ts";

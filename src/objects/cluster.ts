@@ -11,7 +11,7 @@ import type { RunQueue } from "../runtime/run-queue.ts";
 import type { Handler, Process, SpawnOptions, WaitingOptions } from "../runtime/types.ts";
 import type { ObjectCounts } from "./counts.ts";
 import type { ObjectMemory } from "./memory.ts";
-import type { StoreLimits } from "./store-queue.ts";
+import type { StoreLimits } from "./stores/client/queue.ts";
 
 /** A node that runs objects of a type, as it tells the others. */
 export interface HostView {

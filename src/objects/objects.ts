@@ -4,20 +4,20 @@ import { checkText } from "../kernel/text.ts";
 import type { Value } from "../kernel/value.ts";
 import { checkKeys, keysOf, waiting } from "../runtime/option-checks.ts";
 import { copyArguments } from "./arguments.ts";
+import { makeHandle } from "./caller/handle.ts";
+import { MissedTypes } from "./caller/missed-types.ts";
+import { type CallSettings, nameOfCall, ObjectCall } from "./caller/object-call.ts";
+import { Routes } from "./caller/routes.ts";
+import { Search } from "./caller/search.ts";
 import type { Probe } from "./circles.ts";
 import type { Cluster } from "./cluster.ts";
 import type { ObjectStats } from "./counts.ts";
-import { makeHandle } from "./handle.ts";
-import { TypeHost } from "./host.ts";
+import { TypeHost } from "./host/host.ts";
 import { groupOf, hostMetaOf } from "./host-meta.ts";
 import { type Answer, CALL, type Link, NOT_MINE, PROBE, VALUE } from "./messages.ts";
-import { MissedTypes } from "./missed-types.ts";
-import { type CallSettings, nameOfCall, ObjectCall } from "./remote.ts";
-import { Routes } from "./routes.ts";
-import { Search } from "./search.ts";
 import { checkKey, keyOfText, shardOf, shardOfObject } from "./shards.ts";
 import type { Key, ObjectStore } from "./store.ts";
-import { StoreClient } from "./store-client.ts";
+import { StoreClient } from "./stores/client/store-client.ts";
 import type { Caller } from "./turn.ts";
 import type {
   AnyDefinition,

@@ -1,6 +1,6 @@
 import { Validator } from "@seriousme/openapi-schema-validator";
 import { expect, test } from "vitest";
-import { homeOf } from "../../src/http/session-id.ts";
+import { homeOf } from "../../src/http/sessions/session-id.ts";
 import { ServiceStage } from "../support/service-stage.ts";
 
 interface Operation {

@@ -72,7 +72,7 @@ describe("the code keeps its rules", () => {
   test.each([
     [
       "ioredis",
-      ["src/lease/redis/connection.ts"],
+      ["src/clients/redis/connection.ts"],
       // How an address is written is known without it. The command line loads the rest when it is to use Redis, and not before.
       /(?<!await import\()"[^"]*\/redis(?:\/(?!address\.ts)|\.ts)/,
       "src/redis.ts",
@@ -90,7 +90,7 @@ describe("the code keeps its rules", () => {
       expect(needing.map(({ file }) => file)).toEqual(files);
       const reaching = library.filter(
         ({ file, source }) =>
-          !/^src\/(?:lease|objects\/stores)\/(?:redis|s3)/.test(file) && reaches.test(source),
+          !/^src\/(?:clients|lease|objects\/stores)\/(?:redis|s3)/.test(file) && reaches.test(source),
       );
       expect(reaching.map(({ file }) => file)).toEqual([entrance]);
     },

@@ -1,5 +1,5 @@
+import { parseRedisAddress, type RedisAddress } from "../../clients/redis/address.ts";
 import { messageOf } from "../../kernel/errors.ts";
-import { parseRedisAddress, type RedisAddress } from "../../lease/redis/address.ts";
 import { majorityOf } from "../../lease/settings.ts";
 import { realClock } from "../../runtime/real-clock.ts";
 import type { Environment } from "../environment.ts";
@@ -170,7 +170,7 @@ function fieldOf(info: string | undefined, field: string): string | undefined {
 
 async function look(address: RedisAddress, stateKey: string): Promise<RedisSeen> {
   // Only here and only now: its package is installed by those who use Redis, and by nobody else.
-  const { RedisConnection } = await import("../../lease/redis/connection.ts");
+  const { RedisConnection } = await import("../../clients/redis/connection.ts");
   const greeting = await import("../../lease/redis/greeting.ts");
   return new Promise<RedisSeen>((resolve) => {
     const settings = { address, tls: undefined, silentMs: ANSWER_MS };

@@ -3,9 +3,9 @@ import { z } from "@hono/zod-openapi";
 import { InvariantError } from "../../kernel/errors.ts";
 import { checkText } from "../../kernel/text.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
-import { endpoint, jsonBody } from "../endpoint.ts";
+import { shownHolder, shownMember, shownNode, shownRegistration } from "../feeds/tables.ts";
 import * as schemas from "../schemas.ts";
-import { shownHolder, shownMember, shownNode, shownRegistration } from "../tables.ts";
+import { endpoint, jsonBody } from "./endpoint.ts";
 
 const next = z
   .string()

@@ -1,7 +1,7 @@
 import { type OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Registry } from "prom-client";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
-import { rawEndpoint } from "../endpoint.ts";
+import { rawEndpoint } from "./endpoint.ts";
 
 const check = z.object({ name: z.string(), ok: z.boolean(), detail: z.string() });
 

@@ -1,8 +1,8 @@
 import type { OpenAPIHono } from "@hono/zod-openapi";
 import { z } from "@hono/zod-openapi";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
-import { endpoint } from "../endpoint.ts";
 import * as schemas from "../schemas.ts";
+import { endpoint } from "./endpoint.ts";
 
 const listObjects = endpoint({
   method: "get",

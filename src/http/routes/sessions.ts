@@ -1,8 +1,8 @@
 import { type OpenAPIHono, z } from "@hono/zod-openapi";
 import { withoutCommon } from "../../kernel/strict-object.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
-import { endpoint, jsonBody } from "../endpoint.ts";
 import * as schemas from "../schemas.ts";
+import { endpoint, jsonBody } from "./endpoint.ts";
 
 const inSession = z.object({ session: z.string() });
 const ofName = inSession.extend({ name: schemas.nameSchema });

@@ -2,18 +2,18 @@ import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { type OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Context } from "hono";
 import { LimitExceededError } from "../../kernel/errors.ts";
-import { CombinedStream } from "../combined-stream.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
-import { rawEndpoint } from "../endpoint.ts";
-import { EventStream, sseEvent } from "../event-stream.ts";
-import type { Feed } from "../feed.ts";
-import { FeedStream } from "../feed-stream.ts";
+import { CombinedStream } from "../feeds/combined-stream.ts";
+import { EventStream, sseEvent } from "../feeds/event-stream.ts";
+import type { Feed } from "../feeds/feed.ts";
+import { FeedStream } from "../feeds/feed-stream.ts";
+import { WATCH_KINDS } from "../feeds/watching.ts";
 import { VERSION } from "../files.ts";
-import type { InboxEvent } from "../inbox.ts";
 import { ServiceError } from "../problem.ts";
 import * as schemas from "../schemas.ts";
-import type { Session } from "../session.ts";
-import { WATCH_KINDS } from "../watching.ts";
+import type { InboxEvent } from "../sessions/inbox.ts";
+import type { Session } from "../sessions/session.ts";
+import { rawEndpoint } from "./endpoint.ts";
 
 const SSE = "text/event-stream";
 /**

@@ -1,6 +1,6 @@
-import type { RedisAddress } from "./address.ts";
-import { outcome, type RedisConnection } from "./connection.ts";
-import { logIn } from "./login.ts";
+import type { RedisAddress } from "../../clients/redis/address.ts";
+import { outcome, type RedisConnection } from "../../clients/redis/connection.ts";
+import { logIn } from "../../clients/redis/login.ts";
 import { SCRIPT } from "./script/script.ts";
 
 /** What is found of a server when a connection to it begins. */

@@ -1,11 +1,12 @@
+import type { Argument } from "../../clients/redis/connection.ts";
+import { type ConnectionSettings, outcome, RedisConnection } from "../../clients/redis/connection.ts";
 import type { Cancel } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { type LinkHandlers, type LinkNeeds, Redial } from "../link.ts";
 import type { LeaseReply, LeaseRequest } from "../requests.ts";
-import { type ConnectionSettings, outcome, RedisConnection } from "./connection.ts";
 import { greet, look, refusedFor } from "./greeting.ts";
 import { SCRIPT, SCRIPT_SHA } from "./script/script.ts";
-import { type Argument, argumentsOf, decodeReply } from "./wire.ts";
+import { argumentsOf, decodeReply } from "./wire.ts";
 
 /** Between two dials, in milliseconds: drawn from up to the first, doubled up to the last. For ever. */
 const REDIAL_MS = { first: 100, last: 3_000 } as const;

@@ -1,12 +1,12 @@
 import type { ConnectionOptions } from "node:tls";
 import { z } from "zod";
 import { checkBusOptions } from "../../clients/options.ts";
+import { type RedisAddress, readRedisAddress } from "../../clients/redis/address.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { quote } from "../../kernel/quote.ts";
 import { isRecord } from "../../kernel/unknown-fields.ts";
 import { MAX_SERVERS } from "../limits.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../settings.ts";
-import { type RedisAddress, readRedisAddress } from "./address.ts";
 
 /** All nodes that share the servers must give the same, but for `tls`: whoever differs is refused. */
 export interface RedisLeasesOptions {

@@ -1,3 +1,4 @@
+import type { Argument } from "../../clients/redis/connection.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
 import type {
   AcquireItem,
@@ -13,8 +14,6 @@ import type {
   SessionId,
   Vote,
 } from "../requests.ts";
-
-export type Argument = string | number | Uint8Array;
 
 /**
  * What the script is given from `ARGV[6]` on.

@@ -1,6 +1,6 @@
 import { realClock } from "../../runtime/real-clock.ts";
-import { StoreDeadline, transferMs } from "../deadline.ts";
 import type { StoreRequest } from "../store.ts";
+import { StoreDeadline, transferMs } from "./deadline.ts";
 
 /** A request without its signal. */
 export type RequestTime = Omit<StoreRequest, "signal">;

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { CombinedStream } from "../../../src/http/combined-stream.ts";
-import type { EventStream } from "../../../src/http/event-stream.ts";
-import { Feed } from "../../../src/http/feed.ts";
-import { Turns } from "../../../src/http/turns.ts";
+import { CombinedStream } from "../../../src/http/feeds/combined-stream.ts";
+import type { EventStream } from "../../../src/http/feeds/event-stream.ts";
+import { Feed } from "../../../src/http/feeds/feed.ts";
+import { Turns } from "../../../src/http/feeds/turns.ts";
 import { EvictingBudget } from "../../../src/kernel/evicting-budget.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { Feed } from "../../../src/http/feed.ts";
-import { type FeedSink, FeedStream } from "../../../src/http/feed-stream.ts";
-import { Turns } from "../../../src/http/turns.ts";
+import { Feed } from "../../../src/http/feeds/feed.ts";
+import { type FeedSink, FeedStream } from "../../../src/http/feeds/feed-stream.ts";
+import { Turns } from "../../../src/http/feeds/turns.ts";
 import { EvictingBudget } from "../../../src/kernel/evicting-budget.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 

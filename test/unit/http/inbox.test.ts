@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { Inbox } from "../../../src/http/inbox.ts";
+import { Inbox } from "../../../src/http/sessions/inbox.ts";
 import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 
 const LIMITS = { inboxEvents: 3, inboxBytes: 1_000, essentialEvents: 5 };

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { LostNodesTable } from "../../../src/http/lost-nodes.ts";
+import { LostNodesTable } from "../../../src/http/feeds/lost-nodes.ts";
 
 const NOON = "2026-01-01T12:00:00.000Z";
 const LATER = "2026-01-01T12:00:20.000Z";

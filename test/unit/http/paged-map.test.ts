@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { PagedMap, pageOf } from "../../../src/http/page.ts";
+import { PagedMap, pageOf } from "../../../src/http/feeds/paged-map.ts";
 import { countCollectionWork } from "../../support/counted-collections.ts";
 
 function filled(size: number): PagedMap<number> {

@@ -2,9 +2,9 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { Access, type AccessScope, parseTokens } from "../../../src/http/access.ts";
 import { Buckets } from "../../../src/http/buckets.ts";
+import { pageOf } from "../../../src/http/feeds/paged-map.ts";
 import { toJson } from "../../../src/http/json.ts";
 import { parseServiceOptions } from "../../../src/http/options.ts";
-import { pageOf } from "../../../src/http/page.ts";
 import { problemOf, ServiceError } from "../../../src/http/problem.ts";
 import { InvalidArgumentError, LimitExceededError, NameTakenError, type Pid } from "../../../src/index.ts";
 

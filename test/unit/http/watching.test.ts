@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
+import { WATCH_KINDS, Watching } from "../../../src/http/feeds/watching.ts";
 import { DEFAULT_LIMITS } from "../../../src/http/limits.ts";
-import { WATCH_KINDS, Watching } from "../../../src/http/watching.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import type { ClusterNode, Scope } from "../../../src/node/types.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
+import { parseRedisAddress } from "../../../src/clients/redis/address.ts";
 import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
-import { parseRedisAddress } from "../../../src/lease/redis/address.ts";
 import { judge } from "../../../src/lease/redis/greeting.ts";
 import { redisLeases } from "../../../src/redis.ts";
 

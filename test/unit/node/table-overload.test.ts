@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
+import { Watching } from "../../../src/http/feeds/watching.ts";
 import { DEFAULT_LIMITS } from "../../../src/http/limits.ts";
-import { Watching } from "../../../src/http/watching.ts";
 import { type ClusterNode, createPubSub, type Limits } from "../../../src/index.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { REQUEST_WEIGHT, WINDOW } from "../../../src/runtime/request-queue.ts";

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { pause } from "../../../src/kernel/clock.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { AlarmSearch } from "../../../src/objects/alarm-search.ts";
+import { AlarmSearch } from "../../../src/objects/host/alarm-search.ts";
 import { SHARDS } from "../../../src/objects/shards.ts";
 import type { ObjectStore } from "../../../src/objects/store.ts";
-import { StoreClient } from "../../../src/objects/store-client.ts";
+import { StoreClient } from "../../../src/objects/stores/client/store-client.ts";
 import { Shells } from "../../support/shells.ts";
 
 const ALL = Array.from({ length: SHARDS }, (_, shard) => shard);

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { FailedStarts } from "../../../src/objects/failed-starts.ts";
+import { FailedStarts } from "../../../src/objects/host/failed-starts.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 test("only the latest failed starts keep their error, and older ones the start of its message", () => {

@@ -5,9 +5,9 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import { Value } from "../../../src/kernel/value.ts";
 import type { Cluster, HostView } from "../../../src/objects/cluster.ts";
 import { ObjectCounts } from "../../../src/objects/counts.ts";
+import { Refusals } from "../../../src/objects/host/refusals.ts";
 import { type Answer, CALL, NOT_MINE, type Question, VALUE } from "../../../src/objects/messages.ts";
 import { Objects } from "../../../src/objects/objects.ts";
-import { Refusals } from "../../../src/objects/refusals.ts";
 import { bitsOf, SHARDS, shardOf } from "../../../src/objects/shards.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 

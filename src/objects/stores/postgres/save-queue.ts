@@ -1,8 +1,8 @@
 import { monotonicNow } from "../../../kernel/clock.ts";
 import { forgetOldest } from "../../../kernel/forget-oldest.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
-import { StoreTimeoutError, transferMs } from "../../deadline.ts";
 import type { ObjectRecord, StoreRequest } from "../../store.ts";
+import { StoreTimeoutError, transferMs } from "../deadline.ts";
 import type { WrittenId } from "../id.ts";
 import { withDeadline } from "../request.ts";
 import type { LOCKED } from "./locks.ts";

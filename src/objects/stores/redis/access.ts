@@ -1,10 +1,10 @@
 import type { Socket } from "node:net";
 import type { ConnectionOptions } from "node:tls";
+import type { RedisAddress } from "../../../clients/redis/address.ts";
+import type { Argument } from "../../../clients/redis/connection.ts";
+import { outcome, RedisConnection } from "../../../clients/redis/connection.ts";
+import { logIn } from "../../../clients/redis/login.ts";
 import { valueAt } from "../../../kernel/unknown-fields.ts";
-import type { RedisAddress } from "../../../lease/redis/address.ts";
-import { outcome, RedisConnection } from "../../../lease/redis/connection.ts";
-import { logIn } from "../../../lease/redis/login.ts";
-import type { Argument } from "../../../lease/redis/wire.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
 import { extendWhileReceiving, type RequestTime, withDeadline } from "../request.ts";
 import { explain, RedisFailure } from "./failure.ts";

@@ -1,9 +1,9 @@
 import type { ConnectionOptions } from "node:tls";
 import { z } from "zod";
 import { checkBusOptions } from "../../../clients/options.ts";
+import { readRedisAddress } from "../../../clients/redis/address.ts";
 import { InvalidArgumentError } from "../../../kernel/errors.ts";
 import { hasMethod, isRecord } from "../../../kernel/unknown-fields.ts";
-import { readRedisAddress } from "../../../lease/redis/address.ts";
 import { GivenClient, OwnConnection, type RedisAccess, type RedisClient } from "./access.ts";
 
 export interface RedisObjectsOptions {

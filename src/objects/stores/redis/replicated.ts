@@ -1,4 +1,4 @@
-import { STORE_MS } from "../../deadline.ts";
+import { STORE_MS } from "../deadline.ts";
 import type { RedisAccess } from "./access.ts";
 import { RedisFailure } from "./failure.ts";
 import { numberOf } from "./replies.ts";

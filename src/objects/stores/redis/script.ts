@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import type { Argument } from "../../../lease/redis/wire.ts";
+import type { Argument } from "../../../clients/redis/connection.ts";
 import { SHARDS } from "../../shards.ts";
 import type { RequestTime } from "../request.ts";
 import { RedisFailure } from "./failure.ts";

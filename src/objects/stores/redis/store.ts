@@ -1,4 +1,4 @@
-import type { Argument } from "../../../lease/redis/wire.ts";
+import type { Argument } from "../../../clients/redis/connection.ts";
 import { SHARDS } from "../../shards.ts";
 import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore, StoreRequest } from "../../store.ts";
 import { checkType, readKey, writeId } from "../id.ts";

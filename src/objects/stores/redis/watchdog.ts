@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
+import type { Argument } from "../../../clients/redis/connection.ts";
 import { monotonicNow } from "../../../kernel/clock.ts";
 import { hasMethod, valueAt } from "../../../kernel/unknown-fields.ts";
-import type { Argument } from "../../../lease/redis/wire.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
 import { KEY_PREFIX, largeStateIn } from "./script.ts";
 

@@ -13,9 +13,9 @@ import { quote } from "../../../kernel/quote.ts";
 import type { Random } from "../../../kernel/random.ts";
 import { valueAt } from "../../../kernel/unknown-fields.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
-import { STORE_MS } from "../../deadline.ts";
 import type { StoreRequest } from "../../store.ts";
 import { CachedCheck } from "../cached-check.ts";
+import { STORE_MS } from "../deadline.ts";
 import { withDeadline } from "../request.ts";
 import { type Page, readBody, readEtag, readPage } from "./replies.ts";
 

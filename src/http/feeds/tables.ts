@@ -1,0 +1,250 @@
+import type { NameEvent } from "../../global/types.ts";
+import type { GroupEvent, Member } from "../../groups/types.ts";
+import type { NodeEvent, NodeView } from "../../monitor/types.ts";
+import type { StrictHolder, StrictNameEvent } from "../../node/strict/types.ts";
+import type { Registration } from "../../resolve/types.ts";
+import { toJson } from "../json.ts";
+import type { Feed, Row } from "./feed.ts";
+import { type Page, PagedMap, type PageQuery } from "./paged-map.ts";
+
+/*
+ * The tables that are watched, as the watches of the node tell them: kept beside the feeds, so that a snapshot and the changes
+ * after it fit together. Rows are shared with the node's own tables.
+ */
+
+/** One event of the timeline. */
+export interface Story {
+  readonly event: string;
+  readonly key: string;
+  readonly told: Readonly<Record<string, unknown>>;
+}
+
+/** Made when something changes, and shared by all snapshots: thousands may begin at once, after a server was restarted. */
+class TableRow<T> implements Row {
+  readonly key: string;
+  readonly value: T;
+  readonly #show: Shown<T>;
+
+  constructor(key: string, value: T, show: Shown<T>) {
+    this.key = key;
+    this.value = value;
+    this.#show = show;
+  }
+
+  text(): string {
+    return JSON.stringify(this.#show(this.key, this.value));
+  }
+}
+
+type Shown<T> = (key: string, value: T) => unknown;
+
+type Tell = (story: Story) => void;
+
+/** Those who watch the table are told of a change, and so is the timeline, where it may go by another name. */
+function tellAll(feed: Feed, tell: Tell, { event, key, told }: Story, story = event): void {
+  feed.append({ key, event, text: JSON.stringify(told) });
+  tell({ event: story, key, told });
+}
+
+class Table<T> {
+  protected readonly byKey = new PagedMap<TableRow<T>>();
+  readonly #show: Shown<T>;
+
+  constructor(show: Shown<T>) {
+    this.#show = show;
+  }
+
+  get size(): number {
+    return this.byKey.size;
+  }
+
+  rows(): Iterable<TableRow<T>> {
+    return this.byKey.values();
+  }
+
+  page(query: PageQuery): Page<readonly [key: string, row: TableRow<T>]> {
+    return this.byKey.page(query);
+  }
+
+  protected put(key: string, value: T): void {
+    this.byKey.set(key, new TableRow(key, value, this.#show));
+  }
+
+  protected replace(values: Iterable<readonly [key: string, value: T]>, feed: Feed): void {
+    this.byKey.clear();
+    for (const [key, value] of values) this.put(key, value);
+    feed.restart();
+  }
+}
+
+export function shownRegistration({ meta, name, node, pid }: Registration) {
+  return { name, pid, node, meta: toJson(meta) };
+}
+
+export function shownMember(group: string, { joins, meta, node, pid }: Member) {
+  return { group, pid, node, meta: toJson(meta), joins };
+}
+
+export function shownHolder(name: string, { meta, node, pid, token }: StrictHolder) {
+  return { name, pid, node, token: token.toString(), meta: toJson(meta) };
+}
+
+export function shownNode({ id, name, scopes, state }: NodeView) {
+  return { id, name, state, scopes: [...scopes] };
+}
+
+export class NamesTable extends Table<Registration> {
+  constructor() {
+    super((_name, registration) => shownRegistration(registration));
+  }
+
+  apply(event: NameEvent, feed: Feed, tell: Tell): void {
+    switch (event.kind) {
+      case "state":
+      case "resync": {
+        const { registrations } = event;
+        this.replace(
+          registrations.map((registration) => [registration.name, registration]),
+          feed,
+        );
+        return;
+      }
+      case "registered":
+      case "updated": {
+        const { kind, registration } = event;
+        const { name } = registration;
+        this.put(name, registration);
+        tellAll(feed, tell, { event: kind, key: name, told: shownRegistration(registration) });
+        return;
+      }
+      case "unregistered": {
+        const { name, node, pid } = event.registration;
+        this.byKey.delete(name);
+        const told = { name, pid, node, reason: toJson(event.reason) };
+        tellAll(feed, tell, { event: "unregistered", key: name, told });
+        return;
+      }
+      case "clash": {
+        const { contenders, name, verdict } = event;
+        const told = {
+          name,
+          contenders: contenders.map(({ meta, node, pid }) => ({ pid, node, meta: toJson(meta) })),
+          verdict: toJson(verdict),
+        };
+        tellAll(feed, tell, { event: "clash", key: name, told });
+      }
+    }
+  }
+}
+
+export class GroupsTable {
+  readonly #rows = new PagedMap<PagedMap<TableRow<Member>>>();
+  #members = 0;
+
+  get groups(): number {
+    return this.#rows.size;
+  }
+
+  get members(): number {
+    return this.#members;
+  }
+
+  *rows(): Iterable<Row> {
+    for (const members of this.#rows.values()) yield* members.values();
+  }
+
+  page(query: PageQuery): Page<readonly [group: string, members: { readonly size: number }]> {
+    return this.#rows.page(query);
+  }
+
+  pageOfMembers(group: string, query: PageQuery): Page<readonly [pid: string, row: TableRow<Member>]> {
+    return this.#rows.get(group)?.page(query) ?? { items: [] };
+  }
+
+  apply(event: GroupEvent, feed: Feed, tell: Tell): void {
+    if ("groups" in event) {
+      this.#rows.clear();
+      this.#members = 0;
+      for (const [group, members] of event.groups) {
+        const rows = new PagedMap<TableRow<Member>>();
+        for (const member of members) rows.set(member.pid, rowOf(group, member));
+        this.#rows.set(group, rows);
+        this.#members += rows.size;
+      }
+      feed.restart();
+      return;
+    }
+    const { group, member } = event;
+    const members = this.#rows.get(group) ?? new PagedMap<TableRow<Member>>();
+    this.#members -= members.size;
+    if (event.kind === "left") members.delete(member.pid);
+    else members.set(member.pid, rowOf(group, member));
+    this.#members += members.size;
+    if (members.size === 0) this.#rows.delete(group);
+    else this.#rows.set(group, members);
+    const told =
+      event.kind === "left"
+        ? { group, pid: member.pid, node: member.node, reason: toJson(event.reason) }
+        : shownMember(group, member);
+    tellAll(feed, tell, { event: event.kind, key: group, told });
+  }
+}
+
+function rowOf(group: string, member: Member): TableRow<Member> {
+  return new TableRow(group, member, shownMember);
+}
+
+export class StrictNamesTable extends Table<StrictHolder> {
+  constructor() {
+    super(shownHolder);
+  }
+
+  apply(event: StrictNameEvent, feed: Feed, tell: Tell): void {
+    if ("holders" in event) {
+      this.replace(event.holders, feed);
+      return;
+    }
+    const { holder, kind, name } = event;
+    if (kind === "registered") this.put(name, holder);
+    else if (this.byKey.get(name)?.value.token === holder.token) this.byKey.delete(name);
+    const story = kind === "registered" ? "granted" : "ended";
+    tellAll(feed, tell, { event: kind, key: name, told: shownHolder(name, holder) }, story);
+  }
+}
+
+export class NodesTable extends Table<NodeView> {
+  constructor() {
+    super((_id, node) => shownNode(node));
+  }
+
+  has(id: string): boolean {
+    return this.byKey.has(id);
+  }
+
+  hasName(name: string): boolean {
+    for (const { value } of this.rows()) if (value.name === name) return true;
+    return false;
+  }
+
+  count(state: NodeView["state"]): number {
+    let count = 0;
+    for (const { value } of this.rows()) if (value.state === state) count += 1;
+    return count;
+  }
+
+  apply(event: NodeEvent, feed: Feed, tell: Tell): void {
+    if ("nodes" in event) {
+      this.replace(
+        event.nodes.map((node) => [node.id, node]),
+        feed,
+      );
+      return;
+    }
+    const { kind, node } = event;
+    if (kind === "down") this.byKey.delete(node.id);
+    else this.put(node.id, node);
+    const told =
+      kind === "down" ? { ...shownNode(node), state: "down", reason: toJson(event.reason) } : shownNode(node);
+    tellAll(feed, tell, { event: kind, key: node.id, told });
+  }
+}

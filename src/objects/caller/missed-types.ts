@@ -1,0 +1,71 @@
+import { monotonicNow } from "../../kernel/clock.ts";
+import { forgetOldest } from "../../kernel/forget-oldest.ts";
+import type { Process } from "../../runtime/types.ts";
+import type { Cluster } from "../cluster.ts";
+
+/** The members of this group say which types their nodes have called in vain: no node hosts them. */
+export const MISSED_GROUP = "objects-missed";
+
+const LOOK_MS = 1_000;
+/** How long and how many are told of. Their names may come from outside. */
+const KEPT_MS = 300_000;
+const MOST = 16;
+
+/** Types that this node has called lately and that nobody hosts. Operators see it: else only the callers would know. */
+export class MissedTypes {
+  readonly #cluster: Cluster;
+  readonly #missedAtMs = new Map<string, number>();
+  #process: Process | undefined;
+  #told = "";
+  #isLooking = false;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  add(type: string): void {
+    this.#missedAtMs.delete(type);
+    this.#missedAtMs.set(type, this.#nowMs);
+    forgetOldest(this.#missedAtMs, MOST);
+    this.#lookLater();
+  }
+
+  get #nowMs(): number {
+    return monotonicNow(this.#cluster.clock);
+  }
+
+  #lookLater(): void {
+    if (this.#isLooking) return;
+    this.#isLooking = true;
+    this.#cluster.clock.after(LOOK_MS, () => {
+      this.#isLooking = false;
+      this.#look();
+    });
+  }
+
+  #look(): void {
+    const oldestMs = this.#nowMs - KEPT_MS;
+    for (const [type, atMs] of this.#missedAtMs) if (atMs < oldestMs) this.#missedAtMs.delete(type);
+    try {
+      this.#tell([...this.#missedAtMs.keys()].sort());
+    } catch {
+      // The node is leaving, and has nothing more to tell.
+      return;
+    }
+    if (this.#missedAtMs.size > 0) this.#lookLater();
+  }
+
+  /** @throws BusClosedError */
+  #tell(types: readonly string[]): void {
+    const said = JSON.stringify(types);
+    if (said === this.#told) return;
+    this.#told = said;
+    if (types.length === 0) {
+      this.#process?.exit();
+      this.#process = undefined;
+    } else if (this.#process === undefined) {
+      this.#process = this.#cluster.spawn(() => undefined, {});
+      this.#cluster.join(MISSED_GROUP, this.#process, types);
+    } else this.#cluster.update(MISSED_GROUP, this.#process, types);
+  }
+}

@@ -1,0 +1,275 @@
+import { type Cancel, monotonicNow } from "../../kernel/clock.ts";
+import {
+  CallCircleError,
+  CallFailedError,
+  InvalidArgumentError,
+  LimitExceededError,
+  NodeDownError,
+  NoSuchProcessError,
+  ObjectMovedError,
+  type Outcome,
+  RollcallError,
+  TimeoutError,
+} from "../../kernel/errors.ts";
+import type { Pid } from "../../kernel/ids.ts";
+import { quote } from "../../kernel/quote.ts";
+import { Value } from "../../kernel/value.ts";
+import { thawed } from "../../pubsub/mutable-copy.ts";
+import { isUnsentAnswer } from "../../runtime/reply.ts";
+import type { Cluster } from "../cluster.ts";
+import { TOGETHER_DIFFERS } from "../host-meta.ts";
+import {
+  type Answer,
+  CALL,
+  CIRCLE,
+  FULL,
+  MOVED,
+  NO_METHOD,
+  NOT_STARTED,
+  PARTLY_SAVED,
+  type Question,
+  REPORT,
+  RETURNED,
+  VALUE,
+} from "../messages.ts";
+import type { Key } from "../store.ts";
+import type { RoutedCall, Routes } from "./routes.ts";
+
+export interface CallSettings {
+  readonly type: string;
+  readonly key: Key;
+  readonly method: string;
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal | undefined;
+  readonly id: string | undefined;
+}
+
+/** The memory of a call besides its arguments: promises, closures and its place in a queue. */
+const CALL_BYTES = 1_024;
+
+function memoryOf(question: Question): number {
+  return CALL_BYTES + (question[0] === CALL ? question[3].length : 0);
+}
+
+const NO_QUESTION: Question = [REPORT];
+
+/** What errors call it. */
+export function nameOfCall({ key, method, type }: Pick<CallSettings, "key" | "method" | "type">): string {
+  return `${type}(${quote(key)}).${method}()`;
+}
+
+/** One call to an object: from the caller's question to an answer, over however many owners. */
+export class ObjectCall implements RoutedCall {
+  shard: number;
+  corrections = 0;
+  question: Question;
+  readonly promise: Promise<unknown>;
+  readonly signal: AbortSignal | undefined;
+  readonly #cluster: Cluster;
+  readonly #routes: Routes;
+  readonly #settings: CallSettings;
+  readonly #endsAtMs: number;
+  #resolve: (value: unknown) => void = () => undefined;
+  #reject: (error: unknown) => void = () => undefined;
+  /** What it counts against `limits.pendingBytes` while it waits for an owner. Once it is sent, the call to the host counts instead. */
+  #bytes = 0;
+  #isOver = false;
+  /** It may have begun. */
+  #wasSent = false;
+  /** It may have begun where it was sent before, as only named calls do. */
+  #wasRepeated = false;
+  #cancelTimer: Cancel | undefined;
+
+  constructor(cluster: Cluster, routes: Routes, shard: number, settings: CallSettings, question: Question) {
+    const { signal, timeoutMs } = settings;
+    this.#cluster = cluster;
+    this.#routes = routes;
+    this.#settings = settings;
+    this.shard = shard;
+    this.signal = signal;
+    this.question = question;
+    this.#endsAtMs = monotonicNow(cluster.clock) + timeoutMs;
+    this.promise = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+    if (!cluster.pending.hasRoom(memoryOf(question))) {
+      this.fail(cluster.pending.error("Waiting requests take too much memory"));
+      return;
+    }
+    routes.submit(this);
+    // Most are under way by now, and have their end from there.
+    if (!this.#wasSent && !this.#isOver) this.#wait();
+  }
+
+  isOver(): boolean {
+    return this.#isOver;
+  }
+
+  remainingMs(): number {
+    return Math.max(1, this.#endsAtMs - monotonicNow(this.#cluster.clock));
+  }
+
+  sent(): void {
+    this.#wasSent = true;
+    this.#stopWaiting();
+  }
+
+  sentBack(): void {
+    this.#wasSent = this.#wasRepeated;
+    this.#wait();
+  }
+
+  answered(answer: Answer, by: Pid): void {
+    const { id, key, type } = this.#settings;
+    switch (answer[0]) {
+      case VALUE:
+        this.#end();
+        // A copy that is its caller's own, as the types say.
+        this.#resolve(thawed(answer[1]));
+        break;
+      case RETURNED:
+        this.#end();
+        this.#resolve(Value.fromBytes(answer[1]).mutableCopy());
+        break;
+      case NOT_STARTED:
+        this.fail(new CallFailedError(by, answer[1], this.#name), "none");
+        break;
+      case PARTLY_SAVED:
+        this.fail(new CallFailedError(by, answer[1], this.#name), "unknown");
+        break;
+      case FULL:
+        this.fail(this.#refusal(answer[1], answer[2]), "none");
+        break;
+      case CIRCLE: {
+        const circle = [...answer[1], ...answer[1].slice(0, 1)];
+        const names = circle.map(([ofType, ofKey]) => `${ofType} ${quote(ofKey)}`);
+        this.fail(
+          new CallCircleError(
+            circle.map(([, , pid]) => pid),
+            names,
+          ),
+          "none",
+        );
+        break;
+      }
+      case MOVED:
+        if (id === undefined || answer[2] === true)
+          this.fail(new ObjectMovedError(type, key, answer[1]), answer[1]);
+        else this.#again();
+        break;
+      case NO_METHOD: {
+        const { method } = this.#settings;
+        const known = answer[1].join(", ");
+        const message = `Objects of type ${quote(type)} have no call or read ${quote(method)}. Known: ${known}.`;
+        this.fail(new InvalidArgumentError("method", method, `one of ${known}`, message), "none");
+        break;
+      }
+      default:
+        this.fail(new ObjectMovedError(type, key, "unknown"), "unknown");
+    }
+  }
+
+  failed(error: unknown): boolean {
+    const isGone = error instanceof NodeDownError || error instanceof NoSuchProcessError;
+    if (isGone && this.#settings.id !== undefined && !this.#isOver) {
+      this.#wasRepeated = true;
+      this.#wait();
+      return true;
+    }
+    this.fail(this.#named(error), outcomeOf(error));
+    return false;
+  }
+
+  get #name(): string {
+    return nameOfCall(this.#settings);
+  }
+
+  /** As the caller knows the call. Between the nodes it is one to the process that hosts the type. */
+  #named(error: unknown): unknown {
+    if (error instanceof CallFailedError) return new CallFailedError(error.callee, error.cause, this.#name);
+    if (error instanceof TimeoutError)
+      return this.#timeout(" It may have changed the object.", error.blockedBy);
+    return error;
+  }
+
+  #refusal(limit: string, allowed: number): LimitExceededError {
+    if (limit !== "timeoutMs")
+      return new LimitExceededError(limit, allowed, FULL_OF[limit] ?? "The node is full");
+    const { timeoutMs } = this.#settings;
+    const what = `${this.#name} has not begun: the object or its store is too busy to answer it in time`;
+    return new LimitExceededError(limit, timeoutMs, what, `timeoutMs is ${timeoutMs}`);
+  }
+
+  #timeout(hint: string, blockedBy?: string): TimeoutError {
+    const together = this.corrections > 1 ? ` ${TOGETHER_DIFFERS}` : "";
+    return new TimeoutError(this.#name, this.#settings.timeoutMs, [], hint + together, blockedBy);
+  }
+
+  fail(error: unknown, outcome: Outcome = this.#wasSent ? "unknown" : "none"): void {
+    if (this.#isOver) return;
+    this.#end();
+    // Whoever refuses it knows nothing of where it was sent before.
+    const value = outcome === "none" && this.#wasRepeated ? "unknown" : outcome;
+    if (error instanceof RollcallError) Object.defineProperty(error, "outcome", { value, enumerable: true });
+    this.#reject(error);
+  }
+
+  /** It is named, so that it changes the state once, however often it is sent. */
+  #again(): void {
+    this.#wasRepeated = true;
+    this.#wait();
+    this.#routes.submit(this);
+  }
+
+  #wait(): void {
+    this.#stopWaiting();
+    if (this.#isOver) return;
+    this.#bytes = memoryOf(this.question);
+    this.#cluster.pending.take(this.#bytes);
+    this.signal?.addEventListener("abort", this.#abort);
+    if (this.signal?.aborted === true) this.#abort();
+    else this.#cancelTimer = this.#cluster.clock.after(this.remainingMs(), () => this.#expire());
+  }
+
+  #stopWaiting(): void {
+    this.#cluster.pending.release(this.#bytes);
+    this.#bytes = 0;
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+    this.signal?.removeEventListener("abort", this.#abort);
+  }
+
+  #end(): void {
+    this.#isOver = true;
+    this.#stopWaiting();
+    // The call may stay in a queue for some more seconds. Its arguments must not.
+    this.question = NO_QUESTION;
+  }
+
+  readonly #abort = (): void => {
+    this.#end();
+    this.#reject(this.signal?.reason);
+  };
+
+  #expire(): void {
+    const { type } = this.#settings;
+    const hint = this.#routes.expired()
+      ? ` No node runs objects of type ${quote(type)}: none has called node.host(), or all have left.`
+      : "";
+    this.fail(this.#timeout(hint), this.#wasSent ? "unknown" : "none");
+  }
+}
+
+const FULL_OF: Readonly<Record<string, string>> = {
+  mailbox: "Too many calls wait for the object or its owner",
+  objectBytes: "Objects take too much memory on their node, and none can be evicted",
+  mailboxBytes: "The calls that wait for the object take too much memory",
+  maxObjects: "Too many objects are active on their node",
+};
+
+/** What is known of a call that ended with this error, when it was under way. */
+function outcomeOf(error: unknown): Outcome {
+  if (error instanceof CallFailedError) return isUnsentAnswer(error.cause) ? "unknown" : "unsaved";
+  return error instanceof InvalidArgumentError || error instanceof LimitExceededError ? "none" : "unknown";
+}

@@ -1,0 +1,478 @@
+import { type Clock, monotonicNow } from "../../../kernel/clock.ts";
+import { messageOf } from "../../../kernel/errors.ts";
+import type { Pid } from "../../../kernel/ids.ts";
+import { abortInEmptyContext } from "../../../kernel/user-code.ts";
+import { Value } from "../../../kernel/value.ts";
+import type { BlockedCall, CallbackSite } from "../../../runtime/callbacks.ts";
+import type { Budget, Runnable, RunQueue } from "../../../runtime/run-queue.ts";
+import type { Process } from "../../../runtime/types.ts";
+import { type Deferred, deferred } from "../../../runtime/waits.ts";
+import { CircleWatch, type Waiting } from "../../circles.ts";
+import type { ObjectCounts } from "../../counts.ts";
+import type { Link } from "../../messages.ts";
+import type { Claimed, Key, ObjectId } from "../../store.ts";
+import type { StoreClient } from "../../stores/client/store-client.ts";
+import { callbackName, callersOf, hookTurn, type Turn } from "../../turn.ts";
+import type { AnyObjectType, ObjectCallOptions, Remote, Self, StopReason } from "../../types.ts";
+import type { ActivationHost } from "./activation-host.ts";
+import { answerWhenSaved, runWhenSaved } from "./after-save.ts";
+import { Alarm, type AlarmOwner } from "./alarm.ts";
+import { BEGUN, droppedAnswerError } from "./answers.ts";
+import { alarmTurn, lateStartTurn } from "./hook-turns.ts";
+import type { LoadedState } from "./load-state.ts";
+import { type AccountOwner, MemoryAccount } from "./memory-account.ts";
+import { ObjectState } from "./object-state.ts";
+import { callerFor } from "./outgoing-calls.ts";
+import { NotSavedError, Saver, type SaverOwner } from "./saver.ts";
+import { ObjectSelf } from "./self.ts";
+import { nextTurn, type TurnBacklog } from "./turn-backlog.ts";
+import { ABANDONED, DAMAGED, NO_ON_ALARM } from "./warnings.ts";
+
+/** How long a call may go on when its object has to stop, and then, when `self.signal` has told it so. */
+export const FINISH_MS = 10_000;
+const ABORTED_MS = 1_000;
+/** How long the last changes may take to be saved. */
+const LAST_SAVE_MS = 10_000;
+
+/** The present turn. */
+interface Running extends CallbackSite {
+  readonly self: ObjectSelf;
+  readonly turn: Turn;
+  /** It has saved changes with `self.save()`. */
+  hasSaved: boolean;
+}
+
+/** One object, for as long as this node runs it: one turn at a time, and answers leave when all that they tell of is saved. */
+export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting, Runnable {
+  readonly id: ObjectId;
+  readonly token: bigint | undefined;
+  /** Queued calls and hooks, oldest first. */
+  readonly turns: Turn[] = [];
+  backlog: TurnBacklog | undefined;
+  queued = false;
+  /** On the monotonic clock. */
+  usedAtMs = 0;
+  readonly account: MemoryAccount;
+  readonly alarm: Alarm;
+  readonly saver: Saver;
+  readonly state: ObjectState;
+  /** The calls to other objects that the present turn waits for. */
+  asked: Map<Link, readonly [type: string, key: string]> | undefined;
+  callsMade = 0;
+  deferredEffects = 0;
+  readonly #host: ActivationHost<Activation>;
+  /** Made for the first call of another object that has to wait: most objects never have one. */
+  #circles: CircleWatch | undefined;
+  #running: Running | undefined;
+  #turnEnd: Deferred<void> | undefined;
+  #phase: "starting" | "running" | "stopping" | "over" = "starting";
+  #stopped: Promise<void> | undefined;
+  /** What `self.end` said. */
+  #ending: { readonly forget: boolean } | undefined;
+  /** `onStart` has returned, so `onStop` is due. With a state that the schema refuses, it runs only after the repair. */
+  #hasStarted = false;
+  #process: Process | undefined;
+  #controller: AbortController | undefined;
+
+  constructor(
+    host: ActivationHost<Activation>,
+    id: ObjectId,
+    token: bigint | undefined,
+    claimed: Claimed,
+    loaded: LoadedState,
+  ) {
+    this.#host = host;
+    this.id = id;
+    this.token = token;
+    this.saver = new Saver(this, claimed);
+    this.account = new MemoryAccount(host.cluster.memory, this, id.key, host.store !== undefined);
+    this.state = new ObjectState(host, this.saver, this.account, loaded);
+    this.alarm = new Alarm(this, claimed.record?.alarmMs);
+  }
+
+  get clock(): Clock {
+    return this.#host.cluster.clock;
+  }
+
+  get runQueue(): RunQueue {
+    return this.#host.cluster.runQueue;
+  }
+
+  get hasOnAlarm(): boolean {
+    return this.#host.definition.onAlarm !== undefined;
+  }
+
+  get counts(): ObjectCounts {
+    return this.#host.cluster.counts;
+  }
+
+  get store(): StoreClient | undefined {
+    return this.#host.store;
+  }
+
+  onSaved(): void {
+    this.state.onSaved();
+    this.account.onSaved();
+  }
+
+  evict(): boolean {
+    if (!this.isIdle || (this.hasOnAlarm && this.alarm.isImminent)) return false;
+    this.#host.leave(this, "idle");
+    return true;
+  }
+
+  resume(): void {
+    this.#next();
+  }
+
+  onSuperseded(): void {
+    this.#host.leave(this, "moved");
+  }
+
+  onSaveFailed(error: unknown): void {
+    this.warn("An object could not be saved. It is tried again.", error);
+  }
+
+  get pid(): Pid {
+    this.#process ??= this.#host.spawn();
+    return this.#process.pid;
+  }
+
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.#phase === "over") this.abort();
+    return this.#controller.signal;
+  }
+
+  /** Nothing would be lost, and nobody would notice, if it ended now. */
+  get isIdle(): boolean {
+    return (
+      this.#phase === "running" && this.#running === undefined && this.waiting === 0 && this.saver.isSaved
+    );
+  }
+
+  /** It has ended, or is about to. */
+  get isEnding(): boolean {
+    return this.#stopped !== undefined;
+  }
+
+  /** Nothing runs, and nothing waits for its turn. */
+  get isQuiet(): boolean {
+    return this.#running === undefined && this.turns.length === 0;
+  }
+
+  /** It is quiet, and all is saved. */
+  get isSettled(): boolean {
+    return this.isQuiet && this.saver.isSaved && !this.isEnding;
+  }
+
+  /** Its state is still the object's: it has not ended, and the node has its shard. */
+  get isCurrent(): boolean {
+    return !this.#isOver && this.#host.owns(this);
+  }
+
+  get turn(): Turn | undefined {
+    return this.#running?.turn;
+  }
+
+  get isRunningHook(): boolean {
+    return this.#running !== undefined;
+  }
+
+  /** How many wait: for their turn, or for a save. */
+  get waiting(): number {
+    return this.turns.length + this.saver.waiting;
+  }
+
+  /** Runs `onStart`, and then the calls that have come. @throws what `onStart` throws */
+  async start(): Promise<void> {
+    this.#touch();
+    const { onStart } = this.#host.definition;
+    const { damage } = this.state;
+    this.#hasStarted = onStart === undefined && damage === undefined;
+    if (damage !== undefined) this.warn(DAMAGED, damage);
+    else if (onStart !== undefined)
+      await this.runQueue.runOrWait(() => this.#phase === "starting" && this.#alone("onStart", onStart));
+    if (this.#phase !== "starting") return;
+    this.#phase = "running";
+    if (this.hasOnAlarm) this.alarm.set(this.alarm.atMs);
+    else if (this.alarm.atMs !== undefined) this.warn(NO_ON_ALARM, "onAlarm is missing");
+    this.#next();
+  }
+
+  /** Resolves when the present turn is over and saved, or, if the activation is ending, when it has ended. Never rejects. */
+  async settled(): Promise<void> {
+    if (this.queued) await this.runQueue.nextRound();
+    await this.#turnOver();
+    await (this.#stopped ?? this.saver.allSaved().catch(() => undefined));
+  }
+
+  add(turn: Turn): void {
+    this.turns.push(turn);
+    this.#next();
+    if (this.turns.length === 0) return;
+    if (this.#running !== undefined && turn.caller !== undefined)
+      this.#host.cluster.callbacks.queued(this.#running, turn.caller);
+    if (turn.chain.length === 0) return;
+    this.#circles ??= new CircleWatch(this.clock, this, this.#host.probe);
+    this.#circles.watch();
+  }
+
+  /** Runs a callback that does not wait for a turn: a read, or an effect of `self.after`. */
+  runBeside(name: string, callback: () => unknown, caller?: BlockedCall): unknown {
+    this.#touch();
+    return this.#host.cluster.callbacks.run(
+      { describe: () => callbackName(this.id, name), caller },
+      callback,
+    );
+  }
+
+  /** Ends it: what runs may finish, what is changed is saved. Turns that have not begun stay in `turns`. Never rejects. */
+  stop(why: StopReason, finishMs = FINISH_MS): Promise<void> {
+    this.#stopped ??= this.#stop(why, finishMs);
+    return this.#stopped;
+  }
+
+  /** Ends it in this moment: its node has stopped, and nothing can be saved, or all has been. */
+  abandon(): void {
+    this.#stopped ??= Promise.resolve();
+    if (this.#running !== undefined && !this.#isOver) this.#host.runningTurns -= 1;
+    this.#phase = "over";
+    this.alarm.stop();
+    this.#circles?.stop();
+    this.#running?.self.close();
+    this.#running?.turn.lose("unknown");
+    this.saver.end();
+    this.account.close();
+    this.abort();
+    this.#process?.exit();
+    this.#turnEnd?.resolve();
+  }
+
+  get #isOver(): boolean {
+    return this.#phase === "over";
+  }
+
+  async #stop(why: StopReason, finishMs: number): Promise<void> {
+    const { drainDeadline, runQueue } = this.#host.cluster;
+    const isStored = this.store !== undefined;
+    this.#phase = "stopping";
+    this.alarm.stop();
+    if (this.#running !== undefined) await drainDeadline.wait("calls", finishMs, this.#turnOver());
+    if (this.#running !== undefined) {
+      this.abort();
+      // A call that the deadline has cut short gets all the time that is left.
+      const graceMs = drainDeadline.hasPassed("calls") ? FINISH_MS : ABORTED_MS;
+      await drainDeadline.wait(isStored ? "handover" : "abortedCalls", graceMs, this.#turnOver());
+    }
+    // `stop` returns first, so that `isEnding` is true when `onStop` runs.
+    await Promise.resolve();
+    if (this.#isOver) return;
+    const { onStop } = this.#host.definition;
+    if (onStop !== undefined && this.#hasStarted && this.#running === undefined) {
+      await runQueue.runOrWait(() => {
+        if (this.#isOver) return undefined;
+        const stopped = this.#alone("onStop", (self) => onStop(self, why)).catch((error: unknown) =>
+          this.warn("onStop of an object threw an error.", error),
+        );
+        return drainDeadline.wait(isStored ? "storedStop" : "stopCallbacks", FINISH_MS, stopped);
+      });
+    }
+    if (this.#isOver) return;
+    if (this.#running !== undefined) this.warn(ABANDONED, `${this.#running.turn.name} has not finished`);
+    else if (isStored) {
+      const tidied = this.state.tidy(this.id.key);
+      if (tidied !== undefined) await drainDeadline.wait("storedStop", ABORTED_MS, tidied);
+    }
+    if (!this.saver.isSaved && !this.saver.isOver)
+      await drainDeadline.wait("saves", LAST_SAVE_MS, this.saver.allSaved());
+    if (this.deferredEffects > 0) await runQueue.runOrWait(() => undefined);
+    this.abandon();
+  }
+
+  /** `self.save()`: what the present turn has changed so far stays, whatever comes after. */
+  save(): Promise<void> {
+    const running = this.#running;
+    const id = running?.turn.id;
+    // A call with an `id` is marked as begun: it would change the state again if it ran again.
+    const begun = id === undefined ? undefined : ([id, BEGUN] as const);
+    if (this.state.commit(this.alarm.pendingMs, begun, false) && running !== undefined)
+      running.hasSaved = true;
+    this.state.keep();
+    return this.saver.allSaved();
+  }
+
+  /** After the present turn. */
+  end(forget: boolean): void {
+    this.#ending = { forget: forget || this.#ending?.forget === true };
+  }
+
+  object<D extends AnyObjectType>(
+    self: ObjectSelf,
+    type: D,
+    key: Key,
+    options: ObjectCallOptions | undefined,
+  ): Remote<D> {
+    const turn = this.#running?.self === self ? this.#running.turn : undefined;
+    return this.#host.object(type, key, options, callerFor(this, this.#host, turn));
+  }
+
+  runSome(budget: Budget): boolean {
+    while (this.#hasNext) {
+      if (this.#ending !== undefined || !this.#host.owns(this)) {
+        this.#host.leave(this, this.#ending === undefined ? "moved" : "ended");
+        return false;
+      }
+      if (!this.account.mayRun()) return false;
+      if (!budget.take()) return true;
+      const turn = this.#mustStart
+        ? lateStartTurn(this, this.#host.definition)
+        : nextTurn(this, this.#host.cluster);
+      if (turn !== undefined) this.#take(turn);
+    }
+    return false;
+  }
+
+  get #mustStart(): boolean {
+    return !this.#hasStarted && this.state.damage === undefined;
+  }
+
+  get #hasNext(): boolean {
+    if (this.#phase !== "running" || this.#running !== undefined) return false;
+    return this.#ending !== undefined || this.turns.length > 0 || this.#mustStart;
+  }
+
+  #next(): void {
+    if (this.#hasNext) this.runQueue.runOrAdd(this);
+  }
+
+  /** Whoever calls it goes on with the next turn, and not the turn itself: thousands may follow each other at once. */
+  #take(turn: Turn): void {
+    if (turn.caller !== undefined && this.saver.latest === undefined && !this.account.admitsFirstCall()) {
+      this.counts.refusedStarts += 1;
+      turn.refuse(this.#host.cluster.memory.refusal);
+      return;
+    }
+    const known = turn.id === undefined ? undefined : this.state.answerTo(turn.id);
+    if (known !== undefined) {
+      const [, bytes, isDropped] = known;
+      if (isDropped === true) turn.fail(droppedAnswerError(this.#host.cluster.answerBytes), true);
+      else if (bytes.length === 0) turn.lose("unknown", true);
+      else answerWhenSaved(this, turn, Value.fromBytes(bytes));
+      return;
+    }
+    this.#touch();
+    const self = new ObjectSelf(this, this.#host.cluster.clock);
+    this.#host.runningTurns += 1;
+    this.#running = {
+      self,
+      turn,
+      hasSaved: false,
+      // `onStop` is given up after `FINISH_MS`, so its warning has to come before that.
+      slowMs: this.#phase === "stopping" ? FINISH_MS - 1_000 : Number.POSITIVE_INFINITY,
+      describe: () => callbackName(this.id, turn.name),
+      blockedCalls: () => (this.#isOver ? undefined : callersOf(this.turns)),
+    };
+    try {
+      const result = this.#host.cluster.callbacks.run(this.#running, () => turn.run(self as Self<unknown>));
+      if (result instanceof Promise) {
+        const settle = (end: (turn: Turn, outcome: unknown) => void) => (outcome: unknown) => {
+          end.call(this, turn, outcome);
+          this.#next();
+        };
+        result.then(settle(this.#returned), settle(this.#threw));
+      } else this.#returned(turn, result);
+    } catch (error) {
+      this.#threw(turn, error);
+    }
+  }
+
+  #returned(turn: Turn, result: unknown): void {
+    if (this.#phase === "over") return;
+    const { caller, id } = turn;
+    const { effects = [] } = this.#running?.self ?? {};
+    let answer: Value;
+    try {
+      // Before anything is saved: an answer that cannot be sent fails the call. The result of a hook is not used.
+      answer = Value.encode(caller === undefined ? undefined : result, this.#host.answer, "answer");
+      const answered = id === undefined ? undefined : ([id, answer.bytes] as const);
+      if (this.#ending?.forget === true) this.state.forget();
+      else this.state.commit(this.alarm.atMs, answered, answered !== undefined);
+    } catch (error) {
+      this.#threw(turn, error);
+      return;
+    }
+    if (caller === undefined && turn.name === "onStart") this.#hasStarted = true;
+    if (effects.length > 0 || (caller !== undefined && this.state.isInUse)) this.state.keep();
+    // Without a store nothing is waited for, and effects run at once. They can use no more of the object than with one.
+    this.#running?.self.close();
+    if (effects.length > 0) runWhenSaved(this, effects, this.state.committed);
+    answerWhenSaved(this, turn, answer);
+    this.#over();
+  }
+
+  #threw(turn: Turn, error: unknown): void {
+    if (this.#phase === "over") return;
+    const hasSaved = this.#running?.hasSaved === true;
+    // The alarm is as it was before, or when the call last saved by hand.
+    const alarmMs = this.saver.latest?.alarmMs;
+    // One that has failed waits until it rings again, whatever calls throw meanwhile.
+    if (this.alarm.atMs !== alarmMs) this.alarm.set(alarmMs);
+    this.#ending = undefined;
+    // The error may tell of the first state.
+    if (turn.caller !== undefined && this.state.isInUse && this.state.isNew) this.state.keepForRead();
+    // It waited for a save by hand, and that is all that it is to be told.
+    if (error instanceof NotSavedError) turn.lose(error.outcome);
+    else turn.fail(error, hasSaved);
+    this.#over();
+  }
+
+  #over(): void {
+    this.#running?.self.close();
+    if (this.#running !== undefined && !this.#isOver) this.#host.runningTurns -= 1;
+    this.#running = undefined;
+    this.asked = undefined;
+    this.state.release();
+    this.alarm.endTurn();
+    this.#touch();
+    this.#turnEnd?.resolve();
+    this.#turnEnd = undefined;
+  }
+
+  /** Outside the queue: before its first turn, and after its last one. */
+  #alone(name: string, run: Turn["run"]): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const done = (): void => resolve();
+      this.#take(hookTurn(name, { run, answer: done, fail: reject, lose: done }));
+    });
+  }
+
+  onAlarm(): void {
+    const { onAlarm } = this.#host.definition;
+    if (onAlarm !== undefined) this.add(alarmTurn(this, onAlarm));
+  }
+
+  #turnOver(): Promise<void> {
+    if (this.#running === undefined && !this.account.isPaused) return Promise.resolve();
+    this.#turnEnd ??= deferred();
+    return this.#turnEnd.promise;
+  }
+
+  #touch(): void {
+    this.usedAtMs = monotonicNow(this.#host.cluster.clock);
+    this.account.markUsed();
+  }
+
+  /** Tells what runs to stop. */
+  abort(): void {
+    // It may ask for the signal only later.
+    if (this.#running !== undefined) this.#controller ??= new AbortController();
+    if (this.#controller?.signal.aborted === false)
+      abortInEmptyContext(this.#controller, new DOMException("The object has to stop.", "AbortError"));
+  }
+
+  warn(message: string, error: unknown): void {
+    const { key, type } = this.id;
+    this.#host.cluster.logger.warn({ object: type, key, error: messageOf(error) }, message);
+  }
+}

@@ -1,0 +1,80 @@
+import { runCaught } from "../../../kernel/user-code.ts";
+import type { Value } from "../../../kernel/value.ts";
+import type { RunQueue } from "../../../runtime/run-queue.ts";
+import type { Turn } from "../../turn.ts";
+import type { MemoryAccount } from "./memory-account.ts";
+import type { Saver } from "./saver.ts";
+import type { Snapshot } from "./snapshot.ts";
+
+/** The memory of a waiting call without its answer, and of a waiting effect without its state. */
+const WAITING_BYTES = { call: 1_024, effect: 256 } as const;
+
+const THREW = "What an object does after a save (self.after) threw an error.";
+/** An arrow function without parameters. Unlike other functions of length 0, it has no way to see an argument. */
+const IGNORES_ARGUMENTS = /^(?:async\s*)?\(\s*\)\s*=>/;
+
+type Effect = (state: never) => unknown;
+
+interface Owner {
+  readonly saver: Saver;
+  readonly account: MemoryAccount;
+  readonly runQueue: RunQueue;
+  /** Effects whose changes are saved, and that wait for the time budget. Answers wait behind them. */
+  deferredEffects: number;
+  runBeside(name: string, callback: () => unknown): unknown;
+  warn(message: string, error: unknown): void;
+}
+
+/** Answers the turn when all changes until now are saved. */
+export function answerWhenSaved(owner: Owner, turn: Turn, answer: Value): void {
+  const { account, saver } = owner;
+  if (saver.isSaved && owner.deferredEffects === 0) {
+    turn.answer(answer);
+    return;
+  }
+  // Even a short answer is a view of a buffer that also holds the encoded state.
+  const kept = answer.kept();
+  const bytes = WAITING_BYTES.call + kept.bytes.length;
+  turn.awaitSave?.();
+  account.addBacklog(bytes);
+  const send = (): void => {
+    turn.answer(kept);
+    account.releaseBacklog(bytes);
+  };
+  saver.whenSaved(
+    () => (owner.deferredEffects === 0 ? send() : defer(owner, send)),
+    (outcome) => turn.lose(outcome),
+  );
+}
+
+/** Runs the effects of `self.after` when all changes until now are saved. */
+export function runWhenSaved(owner: Owner, effects: readonly Effect[], snapshot: Snapshot): void {
+  const state = effects.every(ignoresState) ? undefined : snapshot;
+  const bytes = WAITING_BYTES.effect * effects.length + (state?.bytes.length ?? 0);
+  owner.account.addBacklog(bytes);
+  owner.saver.whenSaved(
+    () => {
+      for (const [index, effect] of effects.entries())
+        defer(owner, () => {
+          runCaught(
+            () => owner.runBeside("after", () => effect(state?.readOnly() as never)),
+            (error) => owner.warn(THREW, error),
+          );
+          if (index === effects.length - 1) owner.account.releaseBacklog(bytes);
+        });
+    },
+    () => undefined,
+  );
+}
+
+function defer(owner: Owner, run: () => void): void {
+  owner.deferredEffects += 1;
+  owner.runQueue.runTask(() => {
+    owner.deferredEffects -= 1;
+    run();
+  });
+}
+
+function ignoresState(effect: Effect): boolean {
+  return effect.length === 0 && IGNORES_ARGUMENTS.test(Function.prototype.toString.call(effect));
+}

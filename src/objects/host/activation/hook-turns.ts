@@ -1,0 +1,30 @@
+import { hookTurn, type Turn } from "../../turn.ts";
+import type { AnyDefinition } from "../../types.ts";
+import type { Alarm } from "./alarm.ts";
+
+interface HookOwner {
+  readonly alarm: Alarm;
+  readonly state: { readonly damage: unknown };
+  readonly isEnding: boolean;
+  end(forget: boolean): void;
+  warn(message: string, error: unknown): void;
+}
+
+/** `onStart`, once a call has repaired the state. */
+export function lateStartTurn(owner: HookOwner, { onStart }: AnyDefinition): Turn {
+  const fail = (error: unknown): void => {
+    owner.warn("onStart of an object threw an error.", error);
+    owner.end(false);
+  };
+  return hookTurn("onStart", { run: (self) => onStart?.(self), fail });
+}
+
+export function alarmTurn(owner: HookOwner, onAlarm: Turn["run"]): Turn {
+  const run: Turn["run"] = (self) => {
+    if (owner.state.damage !== undefined) throw owner.state.damage;
+    return onAlarm(self);
+  };
+  // The next activation has a timer of its own.
+  const isAwaited = (): boolean => !owner.isEnding;
+  return owner.alarm.turn(run, isAwaited, (message, error) => owner.warn(message, error));
+}

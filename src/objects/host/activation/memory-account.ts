@@ -1,0 +1,121 @@
+import type { Evictable, ObjectMemory } from "../../memory.ts";
+import { textOfKey } from "../../shards.ts";
+import type { Key } from "../../store.ts";
+
+/** The memory of an idle object besides its key and state, as the benchmark `object-memory-1k` measures it. */
+export const OBJECT_BYTES = 1_536;
+
+export interface AccountOwner {
+  /** Begins to stop the object, if nothing would be lost. @returns whether it has */
+  evict(): boolean;
+  /** Queued calls may run again. */
+  resume(): void;
+}
+
+/** What one activation counts against `limits.objectBytes`. */
+export class MemoryAccount implements Evictable {
+  older: Evictable | undefined;
+  newer: Evictable | undefined;
+  readonly #memory: ObjectMemory;
+  readonly #owner: AccountOwner;
+  readonly #isStored: boolean;
+  readonly #fixedBytes: number;
+  /** All that is counted, the part of it that saves will release, and the part of that which is answers and effects. */
+  #bytes = 0;
+  #unsavedBytes = 0;
+  #backlogBytes = 0;
+  #phase: "open" | "evicted" | "closed" = "open";
+  #hasAdmittedCall = false;
+  /** Set while queued calls wait for saves. */
+  #resume: (() => void) | undefined;
+
+  constructor(memory: ObjectMemory, owner: AccountOwner, key: Key, isStored: boolean) {
+    this.#memory = memory;
+    this.#owner = owner;
+    this.#isStored = isStored;
+    this.#fixedBytes = OBJECT_BYTES + 2 * textOfKey(key).length;
+    this.markUsed();
+  }
+
+  get isPaused(): boolean {
+    return this.#resume !== undefined;
+  }
+
+  markUsed(): void {
+    if (this.#isStored && this.#phase === "open") this.#memory.markUsed(this);
+  }
+
+  /** @param unsavedBytes earlier states, which are kept until the latest one is saved */
+  resize(stateBytes: number, unsavedBytes: number): void {
+    const unsaved = unsavedBytes + this.#backlogBytes;
+    this.#add(this.#fixedBytes + stateBytes + unsaved - this.#bytes, unsaved - this.#unsavedBytes);
+  }
+
+  /** Counts what waits for a save. */
+  addBacklog(bytes: number): void {
+    this.#backlogBytes += bytes;
+    this.#add(bytes, bytes);
+  }
+
+  releaseBacklog(bytes: number): void {
+    this.addBacklog(-bytes);
+    // Effects that waited for the time budget release their memory after the save.
+    if (this.#backlogBytes === 0 && this.isPaused) this.onSaved();
+  }
+
+  /** Objects with a store may always grow: others are evicted, or calls wait for saves. @throws LimitExceededError */
+  checkGrowth(bytes: number): void {
+    if (bytes > 0 && !this.#isStored) this.#memory.checkGrowth(bytes);
+  }
+
+  /** For a call to an object that has no state yet. In a burst, all starts find room before the first calls have filled it. */
+  admitsFirstCall(): boolean {
+    this.#hasAdmittedCall ||= this.#isStored || this.#memory.fitsStoreless("storelessStart", 0);
+    return this.#hasAdmittedCall;
+  }
+
+  /** Whether the next call may begin. If not, the owner's `resume` is called later. */
+  mayRun(): boolean {
+    if (!this.#isStored) return true;
+    const isBehind = this.#backlogBytes > this.#memory.share("backlog");
+    if (!isBehind && !this.#memory.pausesCalls) return true;
+    this.#resume ??= () => {
+      this.#resume = undefined;
+      this.#owner.resume();
+    };
+    if (!isBehind) this.#memory.pause(this.#resume);
+    return false;
+  }
+
+  onSaved(): void {
+    if (this.#resume === undefined) return;
+    this.#memory.unpause(this.#resume);
+    this.#resume();
+  }
+
+  evict(): boolean {
+    if (!this.#owner.evict()) return false;
+    this.#phase = "evicted";
+    this.#memory.evictedBytes += this.#bytes;
+    this.#memory.unlist(this);
+    return true;
+  }
+
+  close(): void {
+    if (this.#resume !== undefined) this.#memory.unpause(this.#resume);
+    this.#memory.unlist(this);
+    this.#add(-this.#bytes, -this.#unsavedBytes);
+    this.#phase = "closed";
+  }
+
+  #add(bytes: number, unsavedBytes: number): void {
+    if (this.#phase === "closed") return;
+    const memory = this.#memory;
+    this.#bytes += bytes;
+    this.#unsavedBytes += unsavedBytes;
+    memory.unsavedBytes += unsavedBytes;
+    if (!this.#isStored) memory.storelessBytes += bytes;
+    if (this.#phase === "evicted") memory.evictedBytes += bytes;
+    memory.add(bytes);
+  }
+}

@@ -1,0 +1,224 @@
+import { inEmptyContext } from "../../../kernel/user-code.ts";
+import type { Value } from "../../../kernel/value.ts";
+import type { Key, ObjectRecord } from "../../store.ts";
+import type { AnyDefinition } from "../../types.ts";
+import { type Answers, findAnswer, type RememberedCall, withAnswer } from "./answers.ts";
+import { applySchema, type LoadedState } from "./load-state.ts";
+import type { MemoryAccount } from "./memory-account.ts";
+import { encodeState, isSameState, packState, unpackState } from "./record.ts";
+import type { Saver } from "./saver.ts";
+import { Snapshot } from "./snapshot.ts";
+
+const NOT_DECODED: unique symbol = Symbol("not decoded");
+
+interface StateHost {
+  readonly definition: AnyDefinition;
+  readonly cluster: { readonly answerBytes: number };
+}
+
+/** What reads get while `record` is the saved one. */
+interface Shown {
+  readonly record: ObjectRecord | undefined;
+  readonly snapshot: Snapshot;
+  readonly error?: Error | undefined;
+  /** It is not what the record contains, so a read has to wait for a save. */
+  readonly isUnsaved?: boolean;
+}
+
+/**
+ * The state of one activation. Between calls it exists only in encoded form, and each call that uses it decodes its own copy. So a
+ * call sees exactly what it would see after a reload: nothing frozen, no `Buffer`, no reference to anything outside. The encoded
+ * state and the remembered answers are views of the latest record.
+ */
+export class ObjectState {
+  /** The store had no state when the activation began. */
+  readonly isNew: boolean;
+  readonly #host: StateHost;
+  readonly #saver: Saver;
+  readonly #account: MemoryAccount;
+  /** The running call's copy. */
+  #value: unknown = NOT_DECODED;
+  /** As of the last commit. */
+  #committed: Snapshot;
+  /** Its size, while it is not a view of the latest record. */
+  #extraBytes: number;
+  #answers: Answers;
+  #isUnsaved: boolean;
+  #schemaError: Error | undefined;
+  #shown: Shown | undefined;
+  /** The result of `state()`, if it was saved for a read and no call has used it. */
+  #savedForRead: ObjectRecord | undefined;
+  #isForgotten = false;
+
+  constructor(host: StateHost, saver: Saver, account: MemoryAccount, loaded: LoadedState) {
+    const { answers, isUnsaved, schemaError, state } = loaded;
+    this.isNew = saver.saved === undefined;
+    this.#host = host;
+    this.#saver = saver;
+    this.#committed = new Snapshot(state);
+    this.#account = account;
+    this.#extraBytes = this.isNew || state.buffer !== saver.saved?.state.buffer ? state.length : 0;
+    this.#answers = answers;
+    this.#isUnsaved = isUnsaved;
+    this.#schemaError = schemaError;
+    this.#shown = { record: saver.saved, snapshot: this.#committed, error: this.damage, isUnsaved };
+    this.#count();
+  }
+
+  get value(): unknown {
+    if (this.#value === NOT_DECODED) this.#value = this.#committed.mutableCopy();
+    return this.#value;
+  }
+
+  set value(value: unknown) {
+    this.#value = value;
+  }
+
+  /** As the last commit left it. */
+  get committed(): Snapshot {
+    return this.#committed;
+  }
+
+  /** The running call has looked at the state. */
+  get isInUse(): boolean {
+    return this.#value !== NOT_DECODED;
+  }
+
+  /** Why the schema refuses the stored state, until a call repairs it. A new object may start with a state that does not fit yet. */
+  get damage(): Error | undefined {
+    return this.isNew ? undefined : this.#schemaError;
+  }
+
+  /** The state has been deleted from the store, or never was in it and will not be. */
+  get isDeleted(): boolean {
+    return this.#isForgotten && this.#saver.saved === undefined;
+  }
+
+  /** The call is over. Whatever it has not committed is gone. */
+  release(): void {
+    this.#value = NOT_DECODED;
+  }
+
+  answerTo(id: string): RememberedCall | undefined {
+    return findAnswer(this.#answers, id);
+  }
+
+  /**
+   * Saves the running call's changes, if there are any.
+   *
+   * @param answer is stored with the state
+   * @param mustSave saves the answer even if nothing has changed
+   * @returns whether it saves anything
+   * @throws InvalidArgumentError, LimitExceededError for a state that cannot be saved; then nothing has changed
+   */
+  commit(alarmMs: number | undefined, answer: RememberedCall | undefined, mustSave: boolean): boolean {
+    if (this.#isForgotten) return false;
+    const encoded = this.#encode();
+    const changed = encoded === undefined || isSameState(encoded, this.#committed) ? undefined : encoded;
+    const saves = changed !== undefined || mustSave || alarmMs !== this.#saver.latest?.alarmMs;
+    const error = saves ? this.#schemaError : this.damage;
+    if (encoded === undefined && error !== undefined) throw error;
+    if (saves) this.#save(alarmMs, answer, changed);
+    if (encoded !== undefined) this.#schemaError = undefined;
+    return saves;
+  }
+
+  /** A call passes on what it has seen of the state. If a reload could give another state, this one is saved. */
+  keep(): void {
+    this.#savedForRead = undefined;
+    if (this.#isUnsaved && !this.#isForgotten) this.#save(this.#saver.latest?.alarmMs, undefined);
+  }
+
+  /** Deletes the state, also one that the schema refuses. @throws if what the call left, which `after` gets, is not a value */
+  forget(): void {
+    if (this.isInUse) this.#committed = new Snapshot(encodeState(this.#value).bytes);
+    if (this.#isForgotten) return;
+    this.#isForgotten = true;
+    this.#saver.change(undefined);
+  }
+
+  /** The last saved state, read-only. @throws InvalidArgumentError if the schema refuses it */
+  forReads(): unknown {
+    const { latest, saved } = this.#saver;
+    if (this.#shown === undefined || this.#shown.record !== saved) {
+      if (saved === latest || saved === undefined) return this.#committed.readOnly();
+      this.#shown = { record: saved, snapshot: new Snapshot(unpackState(saved.state).state) };
+    }
+    if (this.#shown.error !== undefined) throw this.#shown.error;
+    return this.#shown.snapshot.readOnly();
+  }
+
+  /** Whether `forReads` now gives a state that is not in the store. */
+  get showsUnsaved(): boolean {
+    return this.#shown?.isUnsaved === true && this.#shown.record === this.#saver.saved;
+  }
+
+  /** A save is through. Releases the record before it. */
+  onSaved(): void {
+    if (this.#shown?.record !== this.#saver.saved) this.#shown = undefined;
+    this.#count();
+  }
+
+  /** As `keep`, for a read or a failed call: `tidy` may take it back. */
+  keepForRead(): void {
+    if (!this.#isUnsaved) return;
+    this.keep();
+    if (this.isNew) this.#savedForRead = this.#saver.latest;
+  }
+
+  /** The activation ends. Reading unknown keys must not fill the store, so a state that `state()` gives again is deleted. */
+  tidy(key: Key): Promise<void> | undefined {
+    this.#saver.tidy();
+    const isOnlyRead = (): boolean =>
+      this.#savedForRead !== undefined && this.#savedForRead === this.#saver.latest;
+    const compare = async (): Promise<void> => {
+      const again = await inEmptyContext(() => this.#host.definition.state(key));
+      const stored = applySchema(this.#host.definition, encodeState(again));
+      if (isSameState(stored, this.#committed) && isOnlyRead() && !this.#saver.isOver)
+        this.#saver.change(undefined);
+    };
+    // If `state()` fails now, the state stays saved.
+    return isOnlyRead() ? compare().catch(() => undefined) : undefined;
+  }
+
+  /** What the running call has made of the state, after the schema. Undefined: it has not changed it since the last commit. */
+  #encode(): Value | undefined {
+    if (!this.isInUse) return undefined;
+    const encoded = encodeState(this.#value);
+    return isSameState(encoded, this.#committed) ? undefined : applySchema(this.#host.definition, encoded);
+  }
+
+  #save(alarmMs: number | undefined, answer: RememberedCall | undefined, changed?: Value): void {
+    const { cluster, definition } = this.#host;
+    const answers = withAnswer(this.#answers, answer, cluster.answerBytes);
+    const isSame = changed === undefined && answers === this.#answers && this.#extraBytes === 0;
+    // If only the alarm has changed, the bytes are saved again without a copy.
+    const state = (isSame ? this.#saver.latest?.state : undefined) ?? this.#pack(changed, answers);
+    this.#isUnsaved = false;
+    this.#saver.change({ version: definition.version ?? 1, alarmMs, state });
+    this.#count();
+  }
+
+  /** Makes the bytes of the next record, and points the state and the answers at them. @throws LimitExceededError */
+  #pack(changed: Value | undefined, answers: Uint8Array | undefined): Uint8Array {
+    const packed = packState((changed ?? this.#committed).bytes, answers);
+    // Saving the state as it is cannot fail.
+    if (changed !== undefined || answers !== this.#answers)
+      this.#account.checkGrowth(packed.bytes.length - this.#bytes);
+    if (changed === undefined) this.#committed.bytes = packed.state;
+    else this.#committed = new Snapshot(packed.state);
+    this.#answers = packed.answers;
+    this.#extraBytes = 0;
+    return packed.bytes;
+  }
+
+  get #bytes(): number {
+    return (this.#saver.latest?.state.length ?? 0) + this.#extraBytes;
+  }
+
+  #count(): void {
+    const { isSaved, saved } = this.#saver;
+    // Besides the latest record there are the saved one, and the one on its way to the store.
+    this.#account.resize(this.#bytes, isSaved ? 0 : (saved?.state.length ?? 0) + this.#bytes);
+  }
+}

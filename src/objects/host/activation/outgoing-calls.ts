@@ -1,0 +1,49 @@
+import type { Pid } from "../../../kernel/ids.ts";
+import type { Link } from "../../messages.ts";
+import { textOfKey } from "../../shards.ts";
+import type { ObjectId } from "../../store.ts";
+import type { Caller, Turn } from "../../turn.ts";
+import type { ActivationHost } from "./activation-host.ts";
+import type { ObjectState } from "./object-state.ts";
+import type { Saver } from "./saver.ts";
+
+const NOBODY_WAITS = { chain: [], end: () => undefined } as const;
+
+interface CallingObject {
+  readonly id: ObjectId;
+  readonly pid: Pid;
+  readonly state: ObjectState;
+  readonly saver: Saver;
+  /** The turn that is running. */
+  readonly turn: Turn | undefined;
+  /** The calls to other objects that this turn waits for. */
+  asked: Map<Link, readonly [type: string, key: string]> | undefined;
+  callsMade: number;
+}
+
+/** How an object calls another one. @param turn the turn that makes the call, unless that is over */
+export function callerFor(
+  object: CallingObject,
+  host: Pick<ActivationHost<unknown>, "checkReachable">,
+  turn: Turn | undefined,
+): Caller {
+  const { id, saver, state } = object;
+  return {
+    // Save before calling out, so that no other object sees state that could be rolled back.
+    ready: () => {
+      if (state.damage !== undefined) return Promise.reject(state.damage);
+      if (turn !== undefined && state.isInUse) state.keep();
+      return saver.allSaved();
+    },
+    begin: (callee) => {
+      if (turn === undefined || object.turn !== turn) return NOBODY_WAITS;
+      host.checkReachable(id, callee);
+      object.callsMade += 1;
+      const isStopping = turn.caller === undefined && turn.name === "onStop";
+      const link: Link = [id.type, textOfKey(id.key), object.pid, object.callsMade, isStopping];
+      object.asked ??= new Map();
+      object.asked.set(link, [callee.type, textOfKey(callee.key)]);
+      return { chain: [...turn.chain, link], end: () => void object.asked?.delete(link) };
+    },
+  };
+}

@@ -1,0 +1,104 @@
+import type { Clock } from "../../../kernel/clock.ts";
+import { InvalidArgumentError } from "../../../kernel/errors.ts";
+import type { Pid } from "../../../kernel/ids.ts";
+import type { Key } from "../../store.ts";
+import type { AnyObjectType, EndOptions, ObjectCallOptions, Remote, Self } from "../../types.ts";
+import type { Activation } from "./activation.ts";
+
+/** What one call is given. What would change the object ends with the call. */
+export class ObjectSelf implements Self<unknown> {
+  readonly #activation: Activation;
+  readonly #clock: Clock;
+  /** What to do when all that the call has changed is saved. */
+  readonly effects: ((state: never) => unknown)[] = [];
+  #isOver = false;
+
+  constructor(activation: Activation, clock: Clock) {
+    this.#activation = activation;
+    this.#clock = clock;
+  }
+
+  get state(): unknown {
+    return this.#present("state").state.value;
+  }
+
+  set state(state: unknown) {
+    this.#present("state").state.value = state;
+  }
+
+  get key(): Key {
+    return this.#activation.id.key;
+  }
+
+  get pid(): Pid {
+    return this.#activation.pid;
+  }
+
+  get token(): bigint | undefined {
+    return this.#activation.token;
+  }
+
+  get signal(): AbortSignal {
+    return this.#activation.signal;
+  }
+
+  get nowMs(): number {
+    return this.#clock.now().wallMs;
+  }
+
+  get alarmMs(): number | undefined {
+    return this.#activation.alarm.atMs;
+  }
+
+  // As getters, so that calls may take their object apart: `({ state, after }) => …`.
+
+  get alarm(): (afterMs: number | undefined) => void {
+    return (afterMs) => {
+      if (afterMs !== undefined && !(typeof afterMs === "number" && afterMs >= 0 && Number.isFinite(afterMs)))
+        throw new InvalidArgumentError("afterMs", afterMs, "milliseconds from 0 on, or undefined");
+      const activation = this.#present("alarm");
+      if (afterMs !== undefined && !activation.hasOnAlarm)
+        throw new Error(
+          `Objects of type "${activation.id.type}" have no onAlarm. Add it to their definition.`,
+        );
+      activation.alarm.set(afterMs === undefined ? undefined : this.nowMs + afterMs);
+    };
+  }
+
+  get after(): (effect: (state: never) => void) => void {
+    return (effect) => {
+      if (typeof effect !== "function") throw new InvalidArgumentError("effect", effect, "a function");
+      this.#present("after");
+      this.effects.push(effect);
+    };
+  }
+
+  get save(): () => Promise<void> {
+    return () => {
+      const saved = (async () => this.#present("save").save())();
+      // If the call does not await it, the call's own answer reports the failure.
+      saved.catch(() => undefined);
+      return saved;
+    };
+  }
+
+  get object(): <D extends AnyObjectType>(type: D, key: Key, options?: ObjectCallOptions) => Remote<D> {
+    return (type, key, options) => this.#activation.object(this, type, key, options);
+  }
+
+  get end(): (options?: EndOptions) => void {
+    return (options) => this.#present("end").end(options?.forget === true);
+  }
+
+  /** The call is over. */
+  close(): void {
+    this.#isOver = true;
+  }
+
+  #present(part: string): Activation {
+    if (!this.#isOver) return this.#activation;
+    throw new Error(
+      `self.${part} was used after the call had ended. Call the object again instead. Functions for self.after() are given the saved state.`,
+    );
+  }
+}

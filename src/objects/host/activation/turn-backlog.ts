@@ -1,0 +1,135 @@
+import { monotonicNow } from "../../../kernel/clock.ts";
+import { LoadShedder } from "../../../runtime/load-shedder.ts";
+import { SWEEP_MS } from "../../../runtime/mailbox.ts";
+import type { Cluster } from "../../cluster.ts";
+import { type Answer, FULL } from "../../messages.ts";
+import type { Turn } from "../../turn.ts";
+
+/** The answer to a call that cannot be answered in time. */
+export function tooLate({ caller }: Pick<Turn, "caller">): Answer {
+  return [FULL, "timeoutMs", Math.ceil(caller?.timeoutMs ?? 0)];
+}
+
+/** The queue of an object. */
+interface TurnQueue {
+  readonly turns: Turn[];
+  readonly isQuiet: boolean;
+  readonly saver: { readonly waiting: number };
+  backlog: TurnBacklog | undefined;
+}
+
+/** Why a call cannot be queued. If there is no reason, the caller must queue it. */
+export function refusalOf(call: Turn, queue: TurnQueue, cluster: Cluster): Answer | undefined {
+  const saving = queue.saver.waiting;
+  if (!queue.isQuiet || saving >= cluster.mailbox)
+    queue.backlog ??= new TurnBacklog(cluster, queue.turns, () => {
+      queue.backlog = undefined;
+    });
+  return queue.backlog?.refusalOf(call, saving);
+}
+
+/** Takes the first turn of a queue that is not empty. Undefined: it is refused, or nobody waits for it any more. */
+export function nextTurn({ backlog, turns }: TurnQueue, { runQueue }: Cluster): Turn | undefined {
+  const turn = turns.shift() as Turn;
+  const mayBegin = backlog?.mayBegin(turn) ?? turn.isAwaited();
+  if (turn.caller === undefined) return mayBegin ? turn : undefined;
+  if (mayBegin && runQueue.mayBegin(turn.caller)) return turn;
+  turn.refuse(tooLate(turn));
+  return undefined;
+}
+
+/** Applies the rules of a mailbox to the queue of one object. It exists only while calls have to wait there. */
+export class TurnBacklog {
+  readonly #cluster: Cluster;
+  readonly #now: () => number;
+  /** The object's own queue. Others remove turns from it too. */
+  readonly #turns: Turn[];
+  readonly #onUnused: () => void;
+  readonly #shedder = new LoadShedder();
+  /** The size of the queued turns, as of when there were `#counted` of them. */
+  #bytes = 0;
+  #counted = 0;
+  #isUsed = true;
+
+  constructor(cluster: Cluster, turns: Turn[], onUnused: () => void) {
+    this.#cluster = cluster;
+    this.#now = () => monotonicNow(cluster.clock);
+    this.#turns = turns;
+    this.#onUnused = onUnused;
+    this.#sweepLater();
+  }
+
+  /** @param saving how many calls have run, and wait for a save */
+  refusalOf(turn: Turn, saving: number): Answer | undefined {
+    const turns = this.#turns;
+    this.#isUsed = true;
+    let refusal = this.#limitReached(turn, saving);
+    // Callers mostly give up in the order in which they came, so the first one tells whether a search is worth it.
+    if (refusal !== undefined && turns[0]?.isAwaited() === false) {
+      this.#removeExpired();
+      refusal = this.#limitReached(turn, saving);
+    }
+    if (refusal !== undefined) return refusal;
+    if (turn.caller !== undefined && !this.#shedder.admits(turn.caller, this.#now(), turns.length, 0))
+      return tooLate(turn);
+    this.#count(turn, 1);
+    return undefined;
+  }
+
+  /** For a turn that has just left the queue: whether it is still awaited, and has enough time left. */
+  mayBegin(turn: Turn): boolean {
+    const { caller } = turn;
+    const nowMs = this.#now();
+    this.#count(turn, -1);
+    const mayBegin =
+      !this.#isExpired(turn, nowMs) && (caller === undefined || this.#shedder.mayBegin(caller, nowMs, 1));
+    if (mayBegin) this.#shedder.started(nowMs, 1, 1);
+    if (this.#turns.length === 0) this.#shedder.emptied(nowMs);
+    return mayBegin;
+  }
+
+  #limitReached({ bytes = 0 }: Turn, saving: number): Answer | undefined {
+    const { mailbox, mailboxBytes } = this.#cluster;
+    const turns = this.#turns;
+    if (turns.length + saving >= mailbox) return [FULL, "mailbox", mailbox];
+    if (this.#counted !== turns.length) {
+      this.#counted = turns.length;
+      this.#bytes = turns.reduce((sum, turn) => sum + (turn.bytes ?? 0), 0);
+    }
+    const isFull = this.#bytes > 0 && this.#bytes + bytes > mailboxBytes;
+    return isFull ? [FULL, "mailboxBytes", mailboxBytes] : undefined;
+  }
+
+  #count({ bytes = 0 }: Turn, sign: 1 | -1): void {
+    this.#counted += sign;
+    this.#bytes += sign * bytes;
+  }
+
+  #isExpired(turn: Turn, nowMs: number): boolean {
+    if (turn.isAwaited()) return false;
+    if (turn.caller !== undefined) this.#shedder.expired(turn.caller, nowMs);
+    return true;
+  }
+
+  #removeExpired(): void {
+    const nowMs = this.#now();
+    for (const turn of this.#turns.splice(0)) {
+      if (turn.caller !== undefined && this.#isExpired(turn, nowMs)) turn.refuse(tooLate(turn));
+      else this.#turns.push(turn);
+    }
+  }
+
+  #sweepLater(): void {
+    this.#cluster.clock.after(SWEEP_MS, () => {
+      this.#removeExpired();
+      if (
+        this.#turns.some(({ caller }) => caller !== undefined) ||
+        this.#isUsed ||
+        this.#shedder.isOverloadedAt(this.#now())
+      )
+        this.#sweepLater();
+      else this.#onUnused();
+      this.#isUsed = false;
+    });
+  }
+}

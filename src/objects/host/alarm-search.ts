@@ -1,0 +1,198 @@
+import { type Clock, monotonicNow, pause } from "../../kernel/clock.ts";
+import type { Pid } from "../../kernel/ids.ts";
+import type { Key, StoreRequest } from "../store.ts";
+import { readTimeoutMs, type StoreAnswer } from "../stores/client/ask-store.ts";
+import { readDue, readDueShards } from "../stores/client/replies.ts";
+import type { StoreClient } from "../stores/client/store-client.ts";
+import { NEAR_MS } from "./activation/alarm.ts";
+
+/** Each shard is searched this often: sooner than a far alarm becomes near. */
+const ALARMS_MS = 30_000;
+const ALARMS_AT_ONCE = 1_000;
+const LOOK_MS = 1_000;
+
+/**
+ * Each look starts a few requests, and only a success starts more. So a healthy store soon has `most` at once (1,024 shards take 1 s at
+ * 50 ms each), and a store that is down gets one per look.
+ */
+const REQUESTS = { perLook: 4, perLookWhileFailing: 1, perSuccess: 4, most: 64 } as const;
+
+/** Failures are reported at most this often. */
+const REPORT_MS = 30_000;
+
+/** What the search needs of the host whose shards it looks through. */
+export interface AlarmSearchOwner {
+  readonly clock: Clock;
+  /** The shards that it should own. */
+  readonly assigned: ReadonlySet<number>;
+  ownerOf(shard: number): Pid | undefined;
+  /** Starts these objects: their alarms ring by themselves. */
+  wake(shard: number, keys: readonly Key[]): void;
+  /** Called every second, before the search decides which shards are due. */
+  beforeSearch?(): void;
+  onSearchFailed(error: unknown): void;
+}
+
+/** When the last search of a shard began, and its owner at that time. */
+interface Seen {
+  readonly atMs: number;
+  readonly owner: Pid | undefined;
+}
+
+/** Finds the objects of one type that do not run, and whose alarm is due soon. */
+export class AlarmSearch {
+  readonly #owner: AlarmSearchOwner;
+  readonly #type: string;
+  readonly #client: StoreClient;
+  readonly #seen = new Map<number, Seen>();
+  /** Shards that wait for `due`. */
+  readonly #queued = new Set<number>();
+  /** Shards whose last `due` failed, oldest failure first, each with its number of timeouts. */
+  readonly #failed = new Map<number, number>();
+  /** The failed shards that this look may still retry. They come after the queued ones. */
+  #retries: number[] = [];
+  readonly #running = new Set<number>();
+  #isListing = false;
+  #isFailing = false;
+  #reportedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(owner: AlarmSearchOwner, type: string, client: StoreClient) {
+    this.#owner = owner;
+    this.#type = type;
+    this.#client = client;
+  }
+
+  /** Goes on until the signal aborts. Never rejects. */
+  async run(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      await pause(this.#owner.clock, LOOK_MS, signal);
+      if (!signal.aborted) this.#look(signal);
+    }
+  }
+
+  /** Searches the shard again within a second: another node may have set an alarm in it, as during a network split. */
+  lookAgain(shard: number): void {
+    this.#seen.delete(shard);
+  }
+
+  /** The same for all shards. */
+  lookAgainAll(): void {
+    this.#seen.clear();
+  }
+
+  #look(signal: AbortSignal): void {
+    this.#owner.beforeSearch?.();
+    const { assigned } = this.#owner;
+    for (const shards of [this.#seen, this.#queued, this.#failed])
+      for (const shard of shards.keys()) if (!assigned.has(shard)) shards.delete(shard);
+    const stale = this.#isListing ? [] : this.#takeStale();
+    if (stale.length > 1 && typeof this.#client.store.dueShards === "function")
+      void this.#list(stale, signal);
+    else for (const shard of stale) this.#queued.add(shard);
+    this.#retries = [...this.#failed.keys()].filter((shard) => !this.#running.has(shard));
+    this.#start(this.#isFailing ? REQUESTS.perLookWhileFailing : REQUESTS.perLook, signal);
+  }
+
+  /** Marks them as seen before the store is asked: its reply may miss what is set meanwhile. */
+  #takeStale(): readonly number[] {
+    const atMs = monotonicNow(this.#owner.clock);
+    const stale: number[] = [];
+    for (const shard of this.#owner.assigned) {
+      const seen = this.#seen.get(shard);
+      const owner = this.#owner.ownerOf(shard);
+      // The previous owner may have set more alarms.
+      const isFresh = seen !== undefined && seen.owner === owner && atMs - seen.atMs < ALARMS_MS;
+      if (isFresh || this.#running.has(shard) || this.#failed.has(shard)) continue;
+      this.#seen.set(shard, { atMs, owner });
+      stale.push(shard);
+    }
+    return stale;
+  }
+
+  /** Queues the shards that have due alarms. If the store cannot say which, queues all: only one of them may be damaged. */
+  async #list(shards: readonly number[], signal: AbortSignal): Promise<void> {
+    this.#isListing = true;
+    const asked = await this.#ask(
+      signal,
+      0,
+      (request) => this.#client.store.dueShards?.(this.#type, this.#beforeMs, request),
+      readDueShards,
+    );
+    this.#isListing = false;
+    if (asked === undefined || signal.aborted) return;
+    for (const shard of shards) if ("failure" in asked || asked.answer.has(shard)) this.#queued.add(shard);
+    this.#isFailing = "failure" in asked;
+    if ("failure" in asked) this.#report(asked.failure);
+    this.#start(this.#isFailing ? REQUESTS.perLookWhileFailing : REQUESTS.most, signal);
+  }
+
+  #start(count: number, signal: AbortSignal): void {
+    for (let started = 0; started < count && this.#running.size < REQUESTS.most; started += 1) {
+      const [queued] = this.#queued;
+      const shard = queued ?? this.#retries.shift();
+      if (shard === undefined) return;
+      this.#queued.delete(shard);
+      void this.#search(shard, signal);
+    }
+  }
+
+  /** Never rejects. */
+  async #search(shard: number, signal: AbortSignal): Promise<void> {
+    const timeouts = this.#failed.get(shard) ?? 0;
+    this.#running.add(shard);
+    const asked = await this.#ask(
+      signal,
+      timeouts,
+      (request) => this.#client.store.due(this.#type, shard, this.#beforeMs, ALARMS_AT_ONCE, request),
+      readDue,
+    );
+    this.#running.delete(shard);
+    this.#failed.delete(shard);
+    if (asked === undefined || signal.aborted) return;
+    this.#isFailing = "failure" in asked;
+    if ("failure" in asked) {
+      this.#failed.set(shard, asked.late === undefined ? timeouts : timeouts + 1);
+      this.#report(asked.failure);
+      return;
+    }
+    const { error, keys } = asked.answer;
+    if (error !== undefined) {
+      this.#failed.set(shard, 0);
+      this.#report(error);
+    }
+    if (keys.length >= ALARMS_AT_ONCE) this.lookAgain(shard);
+    try {
+      if (keys.length > 0 && this.#owner.assigned.has(shard)) this.#owner.wake(shard, keys);
+    } catch (failure) {
+      this.#report(failure);
+    }
+    this.#start(REQUESTS.perSuccess, signal);
+  }
+
+  #ask<T>(
+    signal: AbortSignal,
+    timeouts: number,
+    send: (request: StoreRequest) => unknown,
+    read: (reply: unknown) => T,
+  ): Promise<StoreAnswer<T> | undefined> {
+    return this.#client.searches.ask({
+      isRetry: timeouts > 0,
+      isWanted: () => !signal.aborted,
+      bytes: () => 0,
+      timeoutMs: () => readTimeoutMs(timeouts),
+      send,
+      read,
+    });
+  }
+
+  get #beforeMs(): number {
+    return this.#owner.clock.now().wallMs + NEAR_MS;
+  }
+
+  #report(error: unknown): void {
+    const nowMs = monotonicNow(this.#owner.clock);
+    if (nowMs - this.#reportedAtMs < REPORT_MS) return;
+    this.#reportedAtMs = nowMs;
+    this.#owner.onSearchFailed(error);
+  }
+}

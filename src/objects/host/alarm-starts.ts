@@ -1,0 +1,137 @@
+import type { Cancel } from "../../kernel/clock.ts";
+import { messageOf } from "../../kernel/errors.ts";
+import { doubled } from "../../kernel/random.ts";
+import type { Cluster } from "../cluster.ts";
+import { type Answer, FULL, NOT_STARTED } from "../messages.ts";
+import { textOfKey } from "../shards.ts";
+import type { ObjectId } from "../store.ts";
+import { WAKE_AHEAD_MS } from "./activation/alarm.ts";
+import type { Errand } from "./starting.ts";
+
+/** How long until a start that failed is tried again. */
+const RETRY_MS = { first: 500, last: 30_000 } as const;
+/** How many objects can wait for a retry. The next search for alarms finds the others. */
+const MOST_RETRIES = 10_000;
+/** How many objects are loaded for their alarms at once, and how many can wait for that. The next search finds the others. */
+const MOST_LOADING = 256;
+const MOST_QUEUED = 250_000;
+/** The memory of the timer that starts an evicted object. */
+const TIMER_BYTES = 512;
+
+const FAILED =
+  "An object could not be started for its alarm. The alarm is late, and the start is tried again.";
+
+interface AlarmStartsOwner {
+  /** Whether objects of the shard may start on this node. */
+  mayStart(shard: number): boolean;
+  /** Whether the object runs, or is being started. */
+  has(id: ObjectId): boolean;
+  bring(id: ObjectId, errand: Errand): void;
+}
+
+/** Starts objects whose alarm is due soon. No caller waits for them, so a failure is logged and retried here. */
+export class AlarmStarts {
+  readonly #cluster: Cluster;
+  readonly #owner: AlarmStartsOwner;
+  /** What cancels each retry, by the text of the key. */
+  readonly #retries = new Map<string, () => void>();
+  /** The timers of evicted objects, by shard and the text of the key. */
+  readonly #timers = new Map<number, Map<string, { readonly id: ObjectId; readonly cancel: Cancel }>>();
+  readonly #loading = new Set<string>();
+  readonly #queued = new Map<string, ObjectId>();
+  /** Kept between reads: a new iterator would have to skip all deleted entries. */
+  #queue: Iterator<[string, ObjectId]> | undefined;
+  #isDequeuing = false;
+
+  constructor(cluster: Cluster, owner: AlarmStartsOwner) {
+    this.#cluster = cluster;
+    this.#owner = owner;
+  }
+
+  start(id: ObjectId, failures = 0): void {
+    const isAwaited = (): boolean => this.#owner.mayStart(id.shard);
+    const text = textOfKey(id.key);
+    if (!isAwaited() || this.#timers.get(id.shard)?.has(text) === true) return;
+    if (!this.#owner.has(id)) {
+      if (this.#loading.size >= MOST_LOADING) {
+        if (this.#queued.size < MOST_QUEUED) this.#queued.set(text, id);
+        return;
+      }
+      this.#loading.add(text);
+    }
+    this.#owner.bring(id, {
+      chain: [],
+      isAwaited,
+      perform: () => undefined,
+      refuse: (answer) => {
+        this.#refused(id, answer, failures);
+        this.loaded(text);
+      },
+    });
+  }
+
+  /** The load of an object has ended or failed. If it was for an alarm, the next one may begin. */
+  loaded(text: string): void {
+    if (!this.#loading.delete(text) || this.#isDequeuing) return;
+    this.#isDequeuing = true;
+    while (this.#queued.size > 0 && this.#loading.size < MOST_LOADING) {
+      this.#queue ??= this.#queued.entries();
+      const [next, id] = this.#queue.next().value as [string, ObjectId];
+      this.#queued.delete(next);
+      this.start(id);
+    }
+    if (this.#queued.size === 0) this.#queue = undefined;
+    this.#isDequeuing = false;
+  }
+
+  /** Starts an evicted object shortly before its alarm. Until then, a search that finds the alarm does not start it. */
+  startBefore(id: ObjectId, alarmMs: number): void {
+    const { clock, memory } = this.#cluster;
+    const cancel = clock.after(Math.max(0, alarmMs - WAKE_AHEAD_MS - clock.now().wallMs), () => {
+      this.cancelTimer(id);
+      this.start(id);
+    });
+    const timers = this.#timers.get(id.shard) ?? new Map();
+    this.#timers.set(id.shard, timers.set(textOfKey(id.key), { id, cancel }));
+    memory.add(TIMER_BYTES);
+  }
+
+  cancelTimer({ key, shard }: ObjectId): void {
+    const timers = this.#timers.get(shard);
+    const timer = timers?.get(textOfKey(key));
+    if (timers === undefined || timer === undefined) return;
+    timer.cancel();
+    timers.delete(textOfKey(key));
+    if (timers.size === 0) this.#timers.delete(shard);
+    this.#cluster.memory.add(-TIMER_BYTES);
+  }
+
+  /** Another node may change the alarms of the shard, or may have. @returns the objects that had timers */
+  cancelTimers(shard: number): readonly ObjectId[] {
+    const ids = [...(this.#timers.get(shard)?.values() ?? [])].map(({ id }) => id);
+    for (const id of ids) this.cancelTimer(id);
+    return ids;
+  }
+
+  close(): void {
+    for (const cancel of this.#retries.values()) cancel();
+    this.#retries.clear();
+    this.#queued.clear();
+    for (const shard of this.#timers.keys()) this.cancelTimers(shard);
+  }
+
+  #refused(id: ObjectId, answer: Answer, failures: number): void {
+    const { key, type } = id;
+    if (answer[0] === NOT_STARTED || answer[0] === FULL) {
+      const error = answer[0] === FULL ? `${answer[1]} (${answer[2]}) is reached.` : messageOf(answer[1]);
+      this.#cluster.logger.warn({ object: type, key, error }, FAILED);
+    }
+    const text = textOfKey(key);
+    if (this.#retries.has(text) || this.#retries.size >= MOST_RETRIES) return;
+    const retry = (): void => {
+      this.#retries.delete(text);
+      this.start(id, failures + 1);
+    };
+    this.#retries.set(text, this.#cluster.clock.after(doubled(RETRY_MS, failures), retry));
+  }
+}

@@ -1,0 +1,168 @@
+import { monotonicNow } from "../../kernel/clock.ts";
+import { Envelope, type Value } from "../../kernel/value.ts";
+import type { BlockedCall } from "../../runtime/callbacks.ts";
+import { callerOf, discardMessage } from "../../runtime/handler-context.ts";
+import type { HandlerContext } from "../../runtime/types.ts";
+import { readArguments } from "../arguments.ts";
+import type { Cluster } from "../cluster.ts";
+import {
+  type Answer,
+  type CallQuestion,
+  FULL,
+  type Link,
+  MOVED,
+  NOT_MINE,
+  PARTLY_SAVED,
+  RETURNED,
+  VALUE,
+} from "../messages.ts";
+import type { Turn } from "../turn.ts";
+import type { AnyDefinition, Self } from "../types.ts";
+import type { Activation } from "./activation/activation.ts";
+import { refusalOf, tooLate } from "./activation/turn-backlog.ts";
+import { answerBy, type Errand } from "./starting.ts";
+
+/** The array header and the kind in front of the result of a read, whose size is checked only with the reply. */
+const READ_OVERHEAD_BYTES = 2;
+
+const NO_ARGUMENTS = new Uint8Array(0);
+
+/** A call or read of an object, from when its host has let it in until it is answered. */
+export class ArrivedCall implements Errand, Turn {
+  readonly name: string;
+  readonly caller: BlockedCall | undefined;
+  readonly id: string | undefined;
+  readonly chain: readonly Link[];
+  readonly isAwaited: () => boolean;
+  readonly answerByMs: number | undefined;
+  /** Rejects with what the call threw. */
+  readonly answered: Promise<Answer | Envelope<Answer>>;
+  readonly #definition: AnyDefinition;
+  readonly #context: HandlerContext;
+  #args: Uint8Array;
+  #onSentBack: (() => void) | undefined;
+  readonly #cluster: Cluster;
+  readonly #type: string;
+  #activation: Activation | undefined;
+  #resolve: (answer: Answer | Envelope<Answer>) => void = () => undefined;
+  #reject: (error: unknown) => void = () => undefined;
+
+  constructor(
+    { cluster, definition }: { readonly cluster: Cluster; readonly definition: AnyDefinition },
+    [, , method, args, id, chain]: CallQuestion,
+    context: HandlerContext,
+    type: string,
+    onSentBack: () => void,
+  ) {
+    // One name may stand for two steps of the same job: `pay` and `refund`.
+    this.id = id === undefined ? undefined : `${method} ${id}`;
+    this.chain = chain;
+    const caller = callerOf(context);
+    this.#context = context;
+    this.isAwaited = context.isAwaited;
+    this.answerByMs = caller && answerBy(caller.expiresAtMs, monotonicNow(cluster.clock));
+    this.#definition = definition;
+    this.name = method;
+    this.caller = caller;
+    this.#args = args;
+    this.#cluster = cluster;
+    this.#type = type;
+    this.#onSentBack = onSentBack;
+    this.answered = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+  }
+
+  get bytes(): number {
+    return this.#args.length;
+  }
+
+  perform(activation: Activation): void {
+    const { runQueue } = this.#cluster;
+    this.#activation = activation;
+    // A read of a deleted state waits in the queue, from which the next activation gets it.
+    if (Object.hasOwn(this.#definition.calls, this.name) || activation.state.isDeleted)
+      this.#queue(activation);
+    else if (runQueue.tryTake()) this.#read(activation);
+    else runQueue.addOnce(() => this.#readLater(activation));
+  }
+
+  run(self: Self<unknown>): unknown {
+    const args = readArguments(this.#args);
+    return this.#definition.calls[this.name]?.(self, ...(args as never[]));
+  }
+
+  awaitSave(): void {
+    // Both hold the arguments.
+    this.#args = NO_ARGUMENTS;
+    this.#onSentBack = undefined;
+    discardMessage(this.#context);
+  }
+
+  answer({ bytes }: Value): void {
+    this.#resolve(new Envelope([RETURNED, bytes]));
+  }
+
+  fail(error: unknown, hasSaved: boolean): void {
+    // It may tell of what earlier calls have changed.
+    this.#activation?.saver.whenSaved(
+      () => (hasSaved ? this.#resolve([PARTLY_SAVED, error]) : this.#reject(error)),
+      (outcome) => this.lose(hasSaved ? outcome : "unsaved"),
+    );
+  }
+
+  lose(...[outcome, isFinal]: Parameters<Turn["lose"]>): void {
+    this.#resolve([MOVED, outcome, isFinal]);
+  }
+
+  refuse(answer: Answer): void {
+    if (answer[0] === NOT_MINE) this.#onSentBack?.();
+    if (answer[0] === FULL && answer[1] === "timeoutMs" && this.isAwaited()) this.#cluster.onShed(this.#type);
+    this.#resolve(answer);
+  }
+
+  #queue(activation: Activation): void {
+    const refusal = refusalOf(this, activation, this.#cluster);
+    if (refusal === undefined) activation.add(this);
+    else this.refuse(refusal);
+  }
+
+  /** The read has waited for the time budget. */
+  #readLater(activation: Activation): void {
+    const { caller } = this;
+    if (!this.isAwaited() || (caller !== undefined && !this.#cluster.runQueue.mayBegin(caller)))
+      this.refuse(tooLate(this));
+    else if (activation.isCurrent && !activation.state.isDeleted) this.#read(activation);
+    else this.refuse([NOT_MINE, activation.id.shard]);
+  }
+
+  /** Answers from the last saved state, without waiting for calls. */
+  #read(activation: Activation): void {
+    const { saver, state } = activation;
+    const sendBack = (): void => this.refuse([NOT_MINE, activation.id.shard]);
+    const { showsUnsaved } = state;
+    const answer = (value: unknown): void => {
+      const reply = new Envelope<Answer>([VALUE, value], READ_OVERHEAD_BYTES);
+      if (!showsUnsaved) {
+        this.#resolve(reply);
+        return;
+      }
+      state.keepForRead();
+      saver.whenSaved(() => this.#resolve(reply), sendBack);
+    };
+    try {
+      const read = this.#definition.reads?.[this.name];
+      const args = readArguments(this.#args) as never[];
+      const result = activation.runBeside(
+        this.name,
+        () => read?.(state.forReads() as never, ...args),
+        this.caller,
+      );
+      if (result instanceof Promise) result.then(answer, this.#reject);
+      else answer(result);
+    } catch (error) {
+      this.#reject(error);
+    }
+  }
+}

@@ -1,0 +1,484 @@
+import { type Cancel, type Clock, monotonicNow, pause } from "../../kernel/clock.ts";
+import { messageOf, ObjectMovedError } from "../../kernel/errors.ts";
+import type { Pid } from "../../kernel/ids.ts";
+import type { ByteLimit } from "../../kernel/value-walk.ts";
+import type { HandlerContext, Process } from "../../runtime/types.ts";
+import { followFrom, type Probe } from "../circles.ts";
+import type { Cluster, NodeChange } from "../cluster.ts";
+import { groupOf, type HostMeta, hostMetaOf, TOGETHER_DIFFERS } from "../host-meta.ts";
+import type { HostReport } from "../host-report.ts";
+import {
+  type Answer,
+  CALL,
+  type CallQuestion,
+  CIRCLE,
+  type CircleSearch,
+  FIND,
+  FULL,
+  HAND,
+  type Link,
+  NO_METHOD,
+  NOT_MINE,
+  PROBE,
+  type Question,
+  REPORT,
+  readQuestion,
+  VALUE,
+  WAKE,
+} from "../messages.ts";
+import { Placement } from "../placement.ts";
+import { bitsOf, checkKey, SHARDS, shardOfObject, textOfKey } from "../shards.ts";
+import type { Key, ObjectId } from "../store.ts";
+import type { StoreClient } from "../stores/client/store-client.ts";
+import type { AnyDefinition, ObjectHost, StopReason } from "../types.ts";
+import { Absences } from "./absences.ts";
+import type { Activation } from "./activation/activation.ts";
+import type { ActivationHost } from "./activation/activation-host.ts";
+import { tooLate } from "./activation/turn-backlog.ts";
+import { AlarmSearch, type AlarmSearchOwner } from "./alarm-search.ts";
+import { ArrivedCall } from "./arrived-call.ts";
+import { Handover } from "./handover.ts";
+import { ObjectTable, type ObjectTableHost } from "./object-table.ts";
+import { Ownership } from "./ownership.ts";
+import { Refusals } from "./refusals.ts";
+import { ShardCloser, type ShardCloserHost } from "./shard-closer.ts";
+
+/** Shards that change hands within this time are told to the others together. */
+const TELL_MS = 2;
+/** How long who leaves waits until the others stand in line. */
+const LINE_MS = 500;
+/** How often it is looked whether this node can run strict objects, and how long it may be without the bus. */
+const LOOK_MS = 1_000;
+const ALONE_MS = 10_000;
+/** Calls wait in the lines of their objects, and not in that of the process that takes them. */
+const CALLS_AT_ONCE = 1_000_000;
+
+type HostedObjects = Pick<ActivationHost<Activation>, "object" | "probe"> &
+  Pick<ShardCloserHost, "hasPendingStopsOnNode">;
+
+export interface HostSettings {
+  readonly type: string;
+  readonly definition: AnyDefinition;
+  readonly store: StoreClient | undefined;
+  readonly maxObjects: number;
+  readonly deployment: number;
+}
+
+/** One node's part in running the objects of a type. */
+export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, ShardCloserHost {
+  readonly cluster: Cluster;
+  readonly definition: AnyDefinition;
+  readonly store: StoreClient | undefined;
+  readonly maxObjects: number;
+  readonly answer: ByteLimit;
+  readonly object: ObjectTableHost["object"];
+  readonly probe: Probe;
+  readonly table: ObjectTable;
+  runningTurns = 0;
+  readonly #settings: HostSettings;
+  readonly #process: Process;
+  readonly #ownership: Ownership;
+  readonly #unwatch: readonly (() => void)[];
+  readonly #closing = new AbortController();
+  readonly hasPendingStopsOnNode: () => boolean;
+  readonly #closer = new ShardCloser(this);
+  readonly #handover: Handover;
+  /** Set when it begins to leave. Resolves when it takes no new shards any more. */
+  lastStops: Promise<void> | undefined;
+  #closed: Promise<void> | undefined;
+  #cancelTell: Cancel | undefined;
+  readonly #placement: Placement;
+  readonly #alarms: AlarmSearch | undefined;
+  readonly #refusals = new Refusals();
+  readonly #absences: Absences;
+  #rejoins: number;
+  #isAble = true;
+  #hasServed = false;
+
+  constructor(cluster: Cluster, objects: HostedObjects, settings: HostSettings) {
+    this.cluster = cluster;
+    this.definition = settings.definition;
+    this.store = settings.store;
+    this.maxObjects = settings.maxObjects;
+    this.answer = cluster.message;
+    this.object = (...given) => objects.object(...given);
+    this.probe = objects.probe;
+    this.hasPendingStopsOnNode = () => objects.hasPendingStopsOnNode();
+    this.#settings = settings;
+    this.#placement = new Placement(settings.type);
+    this.#rejoins = cluster.rejoins();
+    this.#absences = new Absences(cluster);
+    this.table = new ObjectTable(this);
+    this.#process = cluster.spawn((message, context) => this.#handle(readQuestion(message), context), {
+      concurrency: CALLS_AT_ONCE,
+      onNotice: (notice) => (notice.kind === "draining" ? this.close() : this.#ownership.noticed(notice)),
+    });
+    this.#ownership = new Ownership({
+      cluster,
+      type: settings.type,
+      strict: settings.definition.strict === true,
+      process: this.#process,
+      onChanged: () => this.#tellSoon(),
+      close: async (shard, why, isVoluntary, winner) =>
+        this.#handover.give(shard, await this.#closer.close(shard, why, isVoluntary), winner),
+      isBusy: (shard) => this.table.slotsOf(shard).some((slot) => slot.isRunningHook),
+      onLost: (shard, wasLeased) => {
+        this.#closer.lost(shard);
+        if (wasLeased) this.table.abort(shard);
+      },
+      onReleased: (shard) => {
+        this.#closer.released(shard);
+        this.#handover.released(shard);
+      },
+    });
+    this.#handover = new Handover({
+      ...{ cluster, settings, pid: this.#process.pid, table: this.table },
+      ...{ ownership: this.#ownership, placement: this.#placement },
+      onTaken: (shard) => this.#alarms?.lookAgain(shard),
+    });
+    cluster.join(this.#group, this.#process, this.#meta());
+    this.#unwatch = [
+      cluster.watch(this.#group, () => this.#assign()),
+      cluster.watchNodes((change) => this.#nodeChanged(change)),
+    ];
+    this.#assign();
+    // The node may stop without having drained.
+    void this.#process.exited.then(() => {
+      this.#closing.abort();
+      this.table.abandon();
+    });
+    if (this.definition.strict === true) void this.#watchOver();
+    if (this.store !== undefined && this.definition.onAlarm !== undefined) {
+      this.#alarms = new AlarmSearch(this, settings.type, this.store);
+      void this.#alarms.run(this.#closing.signal);
+    }
+  }
+
+  get owned(): readonly number[] {
+    return this.#ownership.owned;
+  }
+
+  spawn(): Process {
+    return this.cluster.spawn(() => undefined, {});
+  }
+
+  owns({ id }: Activation): boolean {
+    return this.#ownership.owns(id.shard);
+  }
+
+  ownsShard(shard: number): boolean {
+    return this.#ownership.owns(shard);
+  }
+
+  isClosing(shard: number): boolean {
+    return this.#closer.isClosing(shard);
+  }
+
+  isWithdrawn(shard: number): boolean {
+    return this.#closer.isWithdrawn(shard);
+  }
+
+  accepts(shard: number, chain: readonly Link[]): boolean {
+    return this.#closer.accepts(shard, chain);
+  }
+
+  onWithdrawn(): void {
+    this.#tellSoon();
+  }
+
+  checkReachable(caller: ObjectId, { key, type }: Pick<ObjectId, "key" | "type">): void {
+    if (
+      type === caller.type &&
+      this.#closer.isUnreachable(caller.shard) &&
+      this.#shardOf(key) === caller.shard
+    )
+      throw new ObjectMovedError(type, key, "none");
+  }
+
+  get hasOnStop(): boolean {
+    return this.definition.onStop !== undefined;
+  }
+
+  get hasObjectsToStop(): boolean {
+    return this.runningTurns > 0 || (this.hasOnStop && this.table.size > 0);
+  }
+
+  /** It is leaving, and calls or `onStop` of its objects are still to finish. */
+  get hasPendingStops(): boolean {
+    return this.lastStops !== undefined && (this.#closer.hasPendingStops ?? this.hasObjectsToStop);
+  }
+
+  get isLastHost(): boolean {
+    const able = this.cluster.hosts(this.#group).filter((host) => hostMetaOf(host)?.isAble === true);
+    return able.length === 1 && able[0]?.pid === this.#process.pid && !this.#process.signal.aborted;
+  }
+
+  get clock(): Clock {
+    return this.cluster.clock;
+  }
+
+  get assigned(): ReadonlySet<number> {
+    return this.#ownership.assigned;
+  }
+
+  ownerOf(shard: number): Pid | undefined {
+    return this.#placement.ownerOf(shard)?.pid;
+  }
+
+  beforeSearch(): void {
+    this.#lookForRejoins();
+  }
+
+  onSearchFailed(error: unknown): void {
+    this.#warn("The alarms of objects could not be read from their store. It is tried again.", error);
+  }
+
+  tokenOf(shard: number): bigint | undefined {
+    return this.#ownership.tokenOf(shard);
+  }
+
+  leave(activation: Activation, why: StopReason): void {
+    void this.table.end(activation, why);
+  }
+
+  /** Resolves when the process that runs it has ended, also by the stop of its node. */
+  get closed(): Promise<unknown> {
+    return this.#process.exited;
+  }
+
+  close(): Promise<void> {
+    this.#closed ??= this.#leave();
+    return this.#closed;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  get #group(): string {
+    return groupOf(this.#settings.type);
+  }
+
+  #meta(): HostMeta {
+    const owned = this.#ownership?.owned ?? [];
+    this.#hasServed ||= owned.length > 0;
+    return {
+      hasServed: this.#hasServed,
+      shards: bitsOf(owned.filter((shard) => !this.isWithdrawn(shard))),
+      deployment: this.#settings.deployment,
+      strict: this.definition.strict === true,
+      isStored: this.store !== undefined,
+      hasTogether: this.definition.together !== undefined,
+      isAble: this.#isAble && !this.#closing.signal.aborted,
+    };
+  }
+
+  /**
+   * A node that cannot have strict names would keep shards from those that can. So would one without the bus: it has its leases, and
+   * nobody reaches its objects. Never rejects.
+   */
+  async #watchOver(): Promise<void> {
+    const { clock } = this.cluster;
+    let reachedAtMs = monotonicNow(clock);
+    let hasOthers = false;
+    while (!this.#closing.signal.aborted) {
+      await pause(clock, LOOK_MS, this.#closing.signal);
+      const nowMs = monotonicNow(clock);
+      if (this.cluster.isConnected()) {
+        reachedAtMs = nowMs;
+        hasOthers = this.cluster.hosts(this.#group).length > 1;
+      }
+      // Without other hosts nobody could do better.
+      const isCutOff = hasOthers && nowMs - reachedAtMs >= ALONE_MS;
+      const isAble = this.cluster.canLease() && !isCutOff;
+      if (isAble === this.#isAble) continue;
+      this.#isAble = isAble;
+      this.#tell();
+    }
+  }
+
+  #tellSoon(): void {
+    this.#cancelTell ??= this.cluster.clock.after(TELL_MS, () => this.#tell());
+  }
+
+  #tell(): void {
+    this.#cancelTell?.();
+    this.#cancelTell = undefined;
+    if (!this.#process.signal.aborted) this.cluster.update(this.#group, this.#process, this.#meta());
+  }
+
+  #assign(): void {
+    const hosts = this.cluster.hosts(this.#group);
+    if (this.#absences.note(hosts)) this.#readAnew();
+    else this.#lookForRejoins();
+    if (!this.#placement.update(hosts)) return;
+    // A new host may come from the other side of a network split, where alarms were set in any shard.
+    this.#alarms?.lookAgainAll();
+    const other = hosts.find(
+      (host) => hostMetaOf(host)?.hasTogether === (this.definition.together === undefined),
+    );
+    if (other !== undefined)
+      this.cluster.logger.warn({ object: this.#settings.type, node: other.node }, TOGETHER_DIFFERS);
+    const own = Array.from({ length: SHARDS }, (_, shard) => shard).filter(
+      (shard) => this.#placement.assignedTo(shard)?.pid === this.#process.pid,
+    );
+    this.#ownership.assign(new Set(own));
+  }
+
+  /**
+   * 1. On both sides of a network split an object runs, and is changed on the other one last. 2. Its owner there leaves before the
+   * sides meet. Nobody tells this node, whose next save would be refused. Strict objects run on one side only.
+   */
+  #readAnew(): void {
+    this.#rejoins = this.cluster.rejoins();
+    this.#absences.noteReload();
+    this.#alarms?.lookAgainAll();
+    if (this.store === undefined || this.definition.strict === true) return;
+    for (const shard of this.owned) this.table.reload(shard);
+  }
+
+  /** A node may come from the other side of a network split, where it ran objects and set alarms, and no longer host the type. */
+  #nodeChanged(change: NodeChange): void {
+    if (this.#absences.noteNode(change)) this.#readAnew();
+  }
+
+  /** Others may have lost this node that it has not lost itself, or have left while it was without the bus. */
+  #lookForRejoins(): void {
+    if (this.cluster.rejoins() !== this.#rejoins || this.#absences.wasCutOff()) this.#readAnew();
+  }
+
+  #handle(question: Question, context: HandlerContext): Answer | ArrivedCall["answered"] {
+    if (question[0] === HAND) {
+      this.#handover.take(question[1], question[2]);
+      return [VALUE, undefined];
+    }
+    if (question[0] === REPORT) return [VALUE, this.#report()];
+    if (question[0] === PROBE) return this.#search(question[1], question[2]);
+    const { type } = this.#settings;
+    const key = checkKey(question[1]);
+    const shard = this.#shardOf(key);
+    if (question[0] === FIND) {
+      if (!this.#ownership.owns(shard) || this.isWithdrawn(shard)) {
+        const owner = this.#placement.ownerOf(shard);
+        // Nobody has taken the shard yet.
+        return owner?.pid === this.#process.pid ? [VALUE, undefined] : [NOT_MINE, shard];
+      }
+      return new Promise((resolve) => this.table.find({ type, key, shard }, (pid) => resolve([VALUE, pid])));
+    }
+    this.#lookForRejoins();
+    if (question[2] === WAKE) {
+      this.#start(shard, [key]);
+      return [VALUE, undefined];
+    }
+    return this.#call(question, key, shard, context);
+  }
+
+  #call(
+    question: CallQuestion,
+    key: Key,
+    shard: number,
+    context: HandlerContext,
+  ): Answer | ArrivedCall["answered"] {
+    const [, , method, , , chain] = question;
+    const { calls, reads = {} } = this.definition;
+    const { type } = this.#settings;
+    const sendBack = (): Answer => [NOT_MINE, shard, this.#refusals.note(question)];
+    if (!this.accepts(shard, chain) || this.#refusals.precede(question)) return sendBack();
+    if (!this.#ownership.owns(shard)) {
+      // A caller that does not know `together` comes here for a shard whose present owner still serves it.
+      if (this.#placement.rivalOf(shard, this.#process.pid) !== undefined) return sendBack();
+      return new Promise((resolve) => {
+        const tell = (isOwned: boolean): void =>
+          resolve(isOwned ? this.#call(question, key, shard, context) : sendBack());
+        const { mailbox } = this.cluster;
+        if (!this.#ownership.want(shard, { isAwaited: context.isAwaited, tell }))
+          resolve([FULL, "mailbox", mailbox]);
+      });
+    }
+    const isCall = Object.hasOwn(calls, method);
+    if (!isCall && !Object.hasOwn(reads, method))
+      return [NO_METHOD, [...Object.keys(calls), ...Object.keys(reads)]];
+    const text = textOfKey(key);
+    const begin = chain.findIndex(([ofType, ofKey]) => ofType === type && ofKey === text);
+    if (isCall && begin !== -1) return [CIRCLE, chain.slice(begin)];
+    const call = new ArrivedCall(this, question, context, type, sendBack);
+    if (call.caller === undefined || this.cluster.runQueue.admits(call.caller))
+      this.table.bring({ type, key, shard }, call);
+    else call.refuse(tooLate(call));
+    return call.answered;
+  }
+
+  #report(): HostReport {
+    return { active: this.table.active, awaited: this.#ownership.awaited, failing: this.table.failing() };
+  }
+
+  #shardOf(key: Key): number {
+    return shardOfObject(this.#settings.type, this.definition, key);
+  }
+
+  /** Who waits for whom, from an object of this node on. */
+  async #search(key: Key, search: CircleSearch): Promise<Answer> {
+    const shard = this.#shardOf(key);
+    if (!this.#ownership.owns(shard)) return [NOT_MINE, shard];
+    const slot = this.table.slotOf({ type: this.#settings.type, key, shard });
+    return [VALUE, slot && (await followFrom(slot, search, this.probe))];
+  }
+
+  /** Starts objects whose alarms were found in a shard: they ring by themselves. */
+  wake(shard: number, keys: readonly Key[]): void {
+    // A shard that is to move here stays with its owner for some seconds.
+    const isElsewhere =
+      !this.ownsShard(shard) && this.#placement.rivalOf(shard, this.#process.pid) !== undefined;
+    const here: Key[] = [];
+    for (const key of keys) {
+      try {
+        const present = this.#shardOf(key);
+        if (present === shard && !isElsewhere) here.push(key);
+        else void this.#wakeElsewhere(present, key);
+      } catch (error) {
+        this.onSearchFailed(error);
+      }
+    }
+    if (here.length > 0) this.#start(shard, here);
+  }
+
+  /** Another node has the shard, or `together` has changed since the alarm was set. Never rejects: if it fails, the alarm is found again. */
+  async #wakeElsewhere(shard: number, key: Key): Promise<void> {
+    const owner = this.#placement.ownerOf(shard)?.pid;
+    if (owner === undefined) return;
+    const question: Question = [CALL, key, WAKE, new Uint8Array(), undefined, []];
+    await this.cluster.call(owner, question, { timeoutMs: this.cluster.callMs }).catch(() => undefined);
+  }
+
+  #start(shard: number, keys: readonly Key[]): void {
+    const { type } = this.#settings;
+    const tell = (): void => {
+      for (const key of keys) this.table.wake({ type, key, shard });
+    };
+    this.#ownership.want(shard, { isAwaited: () => true, tell });
+  }
+
+  async #leave(): Promise<void> {
+    // Not at once: a drain tells all hosts of the node in this turn.
+    this.lastStops = Promise.resolve().then(() => this.#closer.stopAsLastHost());
+    await this.lastStops;
+    this.#closing.abort();
+    this.#tell();
+    const told = async (): Promise<void> => this.cluster.settled().catch(() => undefined);
+    await this.cluster.drainDeadline.wait("calls", LINE_MS, told());
+    await this.#ownership.leave("drained");
+    if (this.#process.signal.aborted) return;
+    this.#tell();
+    this.cluster.leave(this.#group, this.#process);
+    // A call may be on its way from somebody who had not heard of it. After the second time all of these have been answered.
+    await told();
+    await told();
+    this.#cancelTell?.();
+    for (const unwatch of this.#unwatch) unwatch();
+    this.#process.exit();
+  }
+
+  #warn(message: string, error: unknown): void {
+    this.cluster.logger.warn({ object: this.#settings.type, error: messageOf(error) }, message);
+  }
+}

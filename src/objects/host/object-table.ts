@@ -1,0 +1,461 @@
+import { type Cancel, monotonicNow } from "../../kernel/clock.ts";
+import { messageOf } from "../../kernel/errors.ts";
+import type { Pid } from "../../kernel/ids.ts";
+import { Value } from "../../kernel/value.ts";
+import type { FailingObject } from "../host-report.ts";
+import { type Answer, FULL, type Link, NOT_MINE, NOT_STARTED } from "../messages.ts";
+import { hasRoom } from "../room.ts";
+import { SHARDS, textOfKey } from "../shards.ts";
+import type { Claimed, ObjectId, ObjectRecord } from "../store.ts";
+import { STORE_MS } from "../stores/client/ask-store.ts";
+import { callbackName, hookTurn, type Turn } from "../turn.ts";
+import type { StopReason } from "../types.ts";
+import { Activation } from "./activation/activation.ts";
+import type { ActivationHost } from "./activation/activation-host.ts";
+import { isNear } from "./activation/alarm.ts";
+import { checkReturned, type LoadedState, loadState, type RunHook } from "./activation/load-state.ts";
+import { Loader } from "./activation/loader.ts";
+import { OBJECT_BYTES } from "./activation/memory-account.ts";
+import { ownCopy } from "./activation/record.ts";
+import { tooLate } from "./activation/turn-backlog.ts";
+import { AlarmStarts } from "./alarm-starts.ts";
+import { ArrivedCall } from "./arrived-call.ts";
+import { FailedStarts } from "./failed-starts.ts";
+import { type HandedRecords, HandedStates } from "./handed-states.ts";
+import { type Errand, Starting } from "./starting.ts";
+import { StoreAdmission } from "./store-admission.ts";
+
+/** Idle objects are looked for in so many steps, so that thousands do not end at once. */
+const SWEEPS = 32;
+
+const NOT_MERGED = "merge of an object failed. The object keeps its own state, and the other one is dropped.";
+
+/** An object that runs or is being started. */
+export type Slot = Activation | Starting;
+
+export interface ObjectTableHost extends ActivationHost<Activation> {
+  ownsShard(shard: number): boolean;
+  /** Whether the node is giving the shard up, and whether a call may still begin in it. */
+  isClosing(shard: number): boolean;
+  isWithdrawn(shard: number): boolean;
+  accepts(shard: number, chain: readonly Link[]): boolean;
+  tokenOf(shard: number): bigint | undefined;
+  readonly maxObjects: number;
+}
+
+/** The objects of one type that run on this node. */
+export class ObjectTable {
+  readonly #host: ObjectTableHost;
+  readonly #shards: (Map<string, Slot> | undefined)[] = new Array(SHARDS).fill(undefined);
+  readonly #failures: FailedStarts;
+  readonly #alarmStarts: AlarmStarts;
+  readonly #handed: HandedStates;
+  /** Undefined: there is no store. */
+  readonly #loader: Loader | undefined;
+  readonly #admission: StoreAdmission | undefined;
+  #size = 0;
+  #active = 0;
+  #cancelSweep: Cancel | undefined;
+  #swept = 0;
+
+  constructor(host: ObjectTableHost) {
+    this.#host = host;
+    this.#failures = new FailedStarts(host.cluster.clock);
+    this.#alarmStarts = new AlarmStarts(host.cluster, {
+      mayStart: (shard) => host.ownsShard(shard) && host.accepts(shard, []),
+      has: (id) => this.slotOf(id) !== undefined,
+      bring: (id, errand) => this.bring(id, errand),
+    });
+    this.#handed = new HandedStates(host.cluster.memory);
+    this.#loader = host.store && new Loader(host.cluster, host.store);
+    this.#admission = host.store && new StoreAdmission(host.store, host.cluster.clock, host.definition.calls);
+  }
+
+  get size(): number {
+    return this.#size;
+  }
+
+  /** How many run, without those that are being started. */
+  get active(): number {
+    return this.#active;
+  }
+
+  slotOf({ key, shard }: ObjectId): Slot | undefined {
+    return this.#shards[shard]?.get(textOfKey(key));
+  }
+
+  slotsOf(shard: number): readonly Slot[] {
+    return [...(this.#shards[shard]?.values() ?? [])];
+  }
+
+  /** Starts an object whose alarm is due soon. */
+  wake(id: ObjectId): void {
+    this.#alarmStarts.start(id);
+  }
+
+  /** Sees to it when the object runs: at once, if it does. What is brought for one object is seen to in order. */
+  bring(id: ObjectId, errand: Errand): void {
+    const text = textOfKey(id.key);
+    const found = this.#shards[id.shard]?.get(text);
+    // An object that is being started has its place in the store's queue. Its calls are looked at when it runs.
+    if (!(found instanceof Starting) && this.#admission?.refuses(errand, found) === true) return;
+    if (found instanceof Activation) errand.perform(found);
+    else if (found === undefined) this.#begin(id, text, errand);
+    else {
+      const { mailbox } = this.#host.cluster;
+      const isAwaited = (one: Errand): boolean => one.isAwaited();
+      const forget = (one: Errand): void => one.refuse([NOT_MINE, id.shard]);
+      if (hasRoom(found.turns, mailbox, isAwaited, forget)) found.add(errand);
+      else errand.refuse([FULL, "mailbox", mailbox]);
+    }
+  }
+
+  /** Tells which process the object is, if it runs or is being started. */
+  find({ key, shard }: ObjectId, tell: (pid: Pid | undefined) => void): void {
+    const found = this.#shards[shard]?.get(textOfKey(key));
+    const perform = (activation: Activation): void => tell(activation.isEnding ? undefined : activation.pid);
+    if (found === undefined) tell(undefined);
+    else if (found instanceof Activation) perform(found);
+    else found.turns.push({ chain: [], isAwaited: () => false, perform, refuse: () => tell(undefined) });
+  }
+
+  /** Those whose last start has failed, not long ago. */
+  failing(): readonly FailingObject[] {
+    return this.#failures.report();
+  }
+
+  /** A state that another node gives to this one. It is merged into that of an object that runs here already. */
+  take(id: ObjectId, record: ObjectRecord): void {
+    const text = textOfKey(id.key);
+    const found = this.#shards[id.shard]?.get(text);
+    if (found instanceof Activation) {
+      this.#merge(found, record);
+      return;
+    }
+    const before = this.#host.definition.merge === undefined ? [] : this.#handed.get(id.shard, text);
+    this.#handed.set(id.shard, text, [...before, record], monotonicNow(this.#host.cluster.clock));
+    this.#sweepLater();
+  }
+
+  /** Makes one state of two, in the queue of the object that goes on. */
+  #merge(activation: Activation, record: ObjectRecord): void {
+    const { cluster, definition } = this.#host;
+    const { merge } = definition;
+    if (merge === undefined) return;
+    const { key, type } = activation.id;
+    const run: Turn["run"] = async (self) => {
+      const theirs = await loadState(definition, key, record, (_name, hook) => hook());
+      if (theirs.schemaError !== undefined) throw theirs.schemaError;
+      const mine = self.state;
+      self.state = checkReturned(
+        "merge",
+        await merge(mine, Value.fromBytes(theirs.state).mutableCopy()),
+        mine,
+      );
+    };
+    const fail = (error: unknown): void =>
+      cluster.logger.warn({ object: type, key, error: messageOf(error) }, NOT_MERGED);
+    activation.add(hookTurn("merge", { run, fail }));
+  }
+
+  /**
+   * Ends it, and begins anew with the calls that have come meanwhile. Never rejects.
+   *
+   * @param onStopped runs before those calls are looked at
+   */
+  async end(
+    activation: Activation,
+    why: StopReason,
+    finishMs?: number,
+    onStopped?: () => void,
+  ): Promise<void> {
+    await activation.stop(why, finishMs);
+    onStopped?.();
+    const { id, saver } = activation;
+    if (!this.#remove(id, activation)) return;
+    const { store } = this.#host;
+    const isMoving = why === "drained" || (why === "moved" && this.#host.isClosing(id.shard));
+    const kept = store === undefined ? (isMoving && saver.latest) || undefined : saver.saved;
+    // It goes to the next node with its shard, or to the next activation here.
+    if (store === undefined && kept !== undefined) this.take(id, kept);
+    // Not for one that nobody waits for, such as its alarm's: it would not start for that, and refuse those behind it.
+    for (const turn of activation.turns.splice(0)) {
+      if (turn.caller !== undefined && !this.#host.accepts(id.shard, turn.chain))
+        turn.refuse([NOT_MINE, id.shard]);
+      else if (turn.isAwaited() && !this.#host.isWithdrawn(id.shard)) this.bring(id, errandOf(turn));
+      else if (turn.caller !== undefined) turn.refuse(tooLate(turn));
+    }
+    // It was evicted, ended by its own wish, or its last save came too late: the alarm is still to ring.
+    this.#alarmStarts.cancelTimer(id);
+    const alarmMs = activation.hasOnAlarm ? kept?.alarmMs : undefined;
+    if (alarmMs === undefined || !isNear(this.#host.cluster.clock, alarmMs)) return;
+    if (why === "idle" && !this.#host.isClosing(id.shard)) this.#alarmStarts.startBefore(id, alarmMs);
+    else this.wake(id);
+  }
+
+  /** As `end`, also for an object that is being started. */
+  async stop(slot: Slot, why: StopReason, finishMs: number, onStopped?: () => void): Promise<void> {
+    if (slot instanceof Activation) return this.end(slot, why, finishMs, onStopped);
+    const { id } = slot;
+    // A claim that reached the store only after the shard has moved would take the object from its next owner.
+    if (slot.activation === undefined)
+      await this.#host.cluster.drainDeadline.wait("abortedCalls", STORE_MS, slot.over);
+    if (slot.activation !== undefined && this.slotOf(id) === slot) await slot.activation.stop(why, finishMs);
+    onStopped?.();
+    // One that takes too long is forgotten, and ends by itself.
+    if (this.#remove(id, slot))
+      for (const errand of slot.turns.splice(0)) errand.refuse([NOT_MINE, id.shard]);
+  }
+
+  /** Sends back the queued calls that the shard no longer accepts. */
+  refuseQueued(shard: number): void {
+    for (const slot of this.slotsOf(shard)) {
+      const queue: (Turn | Errand)[] = slot.turns;
+      for (const turn of queue.splice(0)) {
+        if (turn.caller === undefined || this.#host.accepts(shard, turn.chain)) queue.push(turn);
+        else turn.refuse([NOT_MINE, shard]);
+      }
+    }
+  }
+
+  /** Ends all of a shard that accepts no more calls. */
+  async close(shard: number, why: StopReason): Promise<HandedRecords> {
+    this.refuseQueued(shard);
+    // An object that was being started may be running after the first round.
+    while (this.#shards[shard] !== undefined)
+      await Promise.all(this.slotsOf(shard).map((slot) => this.stop(slot, why, 0)));
+    this.#alarmStarts.cancelTimers(shard);
+    const handed = this.#handed.takeShard(shard);
+    return this.#host.store === undefined ? handed : [];
+  }
+
+  /** @returns whether it was there */
+  #remove({ key, shard }: Pick<ObjectId, "key" | "shard">, slot: Slot): boolean {
+    const objects = this.#shards[shard];
+    const text = textOfKey(key);
+    if (objects?.get(text) !== slot) return false;
+    objects.delete(text);
+    if (objects.size === 0) this.#shards[shard] = undefined;
+    this.#size -= 1;
+    if (slot instanceof Activation) this.#ended();
+    return true;
+  }
+
+  /** Ends all of a shard, so that the next call of each begins with what its store has. */
+  reload(shard: number): void {
+    for (const activation of this.#in(shard)) void this.end(activation, "moved");
+    for (const id of this.#alarmStarts.cancelTimers(shard)) this.wake(id);
+  }
+
+  /** Tells the calls that run in a shard to stop. */
+  abort(shard: number): void {
+    for (const activation of this.#in(shard)) activation.abort();
+  }
+
+  /** The node has stopped: all ends in this moment. */
+  abandon(): void {
+    for (const activation of this) activation.abandon();
+    for (const objects of this.#shards)
+      for (const slot of objects?.values() ?? []) if (!(slot instanceof Activation)) slot.turns.splice(0);
+    this.#shards.fill(undefined);
+    this.#handed.clear();
+    this.#alarmStarts.close();
+    this.#size = 0;
+    this.#active = 0;
+    this.#cancelSweep?.();
+  }
+
+  *[Symbol.iterator](): IterableIterator<Activation> {
+    for (let shard = 0; shard < SHARDS; shard += 1) yield* this.#in(shard);
+  }
+
+  #ended(): void {
+    this.#active -= 1;
+    this.#host.cluster.counts.ends += 1;
+  }
+
+  #in(shard: number): readonly Activation[] {
+    return this.slotsOf(shard).filter((slot): slot is Activation => slot instanceof Activation);
+  }
+
+  #begin(id: ObjectId, text: string, errand: Errand): void {
+    const { cluster, maxObjects, probe } = this.#host;
+    // Callbacks get the key.
+    Object.freeze(id.key);
+    const resting = this.#failures.resting(text);
+    if (resting !== undefined || this.#size >= maxObjects) {
+      cluster.counts.refusedStarts += 1;
+      errand.refuse(resting === undefined ? [FULL, "maxObjects", maxObjects] : [NOT_STARTED, resting.cause]);
+      return;
+    }
+    this.#size += 1;
+    const starting = new Starting(id, cluster.clock, probe);
+    starting.add(errand);
+    const objects = this.#shards[id.shard] ?? new Map<string, Slot>();
+    this.#shards[id.shard] = objects;
+    objects.set(text, starting);
+    this.#sweepLater();
+    starting.over = this.#start(id, text, starting);
+  }
+
+  /** Never rejects. */
+  async #start(id: ObjectId, text: string, starting: Starting): Promise<void> {
+    let refusal: Answer | undefined;
+    let activation: Activation | undefined;
+    /** The records whose states the activation has. */
+    const included: (ObjectRecord | undefined)[] = [];
+    try {
+      const token = this.#host.tokenOf(id.shard);
+      const claimed = await this.#claim(id, text, token, starting);
+      const isWanted = (): boolean => this.#shards[id.shard]?.get(text) === starting;
+      const loaded =
+        claimed && claimed !== "full" && isWanted() && (await this.#load(starting, claimed.record));
+      if (claimed === "full" || (claimed && loaded && !this.#fits(claimed, loaded))) {
+        refusal = this.#host.cluster.memory.refusal;
+        this.#host.cluster.counts.refusedStarts += 1;
+      } else if (claimed === undefined || !loaded || !isWanted()) refusal = [NOT_MINE, id.shard];
+      else {
+        included.push(claimed.record);
+        activation = new Activation(this.#host, id, token, claimed, loaded);
+        starting.activation = activation;
+        starting.enter("onStart");
+        await activation.start();
+        this.#failures.succeeded(text);
+        // Before any read is answered.
+        if (this.#mergeHanded(activation, text, included)) {
+          starting.enter("merge");
+          while (!activation.isQuiet && !activation.isEnding) await activation.settled();
+        }
+        // Another node has taken it over in this moment, or `onStart` has ended it. The next start finds what it has saved.
+        if (activation.isEnding) {
+          await activation.stop("ended");
+          activation = undefined;
+        }
+      }
+    } catch (error) {
+      void activation?.stop("moved");
+      activation = undefined;
+      refusal = [NOT_STARTED, error];
+      this.#host.cluster.counts.refusedStarts += 1;
+      this.#failures.failed(text, error);
+    }
+    starting.end();
+    // The shard was given away meanwhile, and who waited was told so.
+    const objects = this.#shards[id.shard];
+    if (objects?.get(text) !== starting) {
+      await activation?.stop("moved");
+      return;
+    }
+    if (activation === undefined) this.#remove(id, starting);
+    else {
+      objects.set(text, activation);
+      this.#active += 1;
+      this.#host.cluster.counts.starts += 1;
+      // Kept until here, for a start may fail. Another may have come meanwhile.
+      this.#mergeHanded(activation, text, included);
+      this.#handed.delete(id.shard, text);
+    }
+    for (const errand of starting.turns.splice(0)) {
+      if (activation === undefined) errand.refuse(refusal ?? [NOT_MINE, id.shard]);
+      else if (this.#admission?.refuses(errand, activation, true) !== true) errand.perform(activation);
+    }
+  }
+
+  /** Queues a merge for each handed state that is not yet `included`. @returns whether there was one */
+  #mergeHanded(activation: Activation, text: string, included: (ObjectRecord | undefined)[]): boolean {
+    const handed = this.#handed.get(activation.id.shard, text);
+    const others = handed.filter((record) => !included.includes(record));
+    for (const record of others) this.#merge(activation, record);
+    included.push(...others);
+    return others.length > 0;
+  }
+
+  async #load(starting: Starting, record: ObjectRecord | undefined): Promise<LoadedState> {
+    const { cluster, definition } = this.#host;
+    const run: RunHook = (name, hook) => {
+      starting.enter(name);
+      const site = { describe: () => callbackName(starting.id, name) };
+      return cluster.runQueue.runOrWait(() => cluster.callbacks.run(site, hook));
+    };
+    // `upgrade` may take long.
+    const bytes = record?.state.length ?? 0;
+    cluster.memory.add(bytes);
+    try {
+      return await loadState(definition, starting.id.key, record, run);
+    } finally {
+      cluster.memory.add(-bytes);
+    }
+  }
+
+  /** Undefined: the object is another node's by now, or nobody waits for it any more. */
+  async #claim(
+    id: ObjectId,
+    text: string,
+    token: bigint | undefined,
+    starting: Starting,
+  ): Promise<Claimed | "full" | undefined> {
+    if (this.#loader === undefined) {
+      // Where a call has waited for the shard, the state that comes with the shard is right behind it.
+      await Promise.resolve();
+      this.#alarmStarts.loaded(text);
+      return { turn: 0n, record: this.#handed.get(id.shard, text)[0] };
+    }
+    try {
+      const claimed = await this.#loader.load(id, token, {
+        isAwaited: () => starting.turns.some((errand) => errand.isAwaited()),
+        onFailed: (error) => {
+          starting.failure = error;
+          this.#failures.failed(text, error, false);
+          // Keys that the store cannot load must not block the alarms of others.
+          this.#alarmStarts.loaded(text);
+        },
+      });
+      if (claimed === "full" || claimed?.record === undefined) return claimed;
+      return { turn: claimed.turn, record: ownCopy(claimed.record) };
+    } finally {
+      this.#alarmStarts.loaded(text);
+    }
+  }
+
+  /** An object without a store that was handed over is counted already, and is never refused. */
+  #fits(claimed: Claimed, loaded: LoadedState): boolean {
+    if (this.#host.store !== undefined || claimed.record !== undefined) return true;
+    return this.#host.cluster.memory.fitsStoreless("storelessStart", OBJECT_BYTES + loaded.state.length);
+  }
+
+  #sweepLater(): void {
+    if (this.#cancelSweep !== undefined) return;
+    const { idleMs = 60_000 } = this.#host.definition;
+    const everyMs = Math.min(idleMs / SWEEPS, 60_000);
+    this.#cancelSweep = this.#host.cluster.clock.after(Math.max(10, everyMs), () => {
+      this.#cancelSweep = undefined;
+      this.#sweep(idleMs);
+      if (this.#size > 0 || !this.#handed.isEmpty) this.#sweepLater();
+    });
+  }
+
+  #sweep(idleMs: number): void {
+    const beforeMs = monotonicNow(this.#host.cluster.clock) - idleMs;
+    for (let shard = this.#swept; shard < SHARDS; shard += SWEEPS)
+      for (const activation of this.#in(shard)) {
+        // Without a store the alarm would be lost with the object.
+        const isFar = this.#host.store !== undefined && !activation.alarm.isNear;
+        const isNeeded = activation.hasOnAlarm && activation.alarm.atMs !== undefined && !isFar;
+        if (activation.usedAtMs <= beforeMs && activation.isIdle && !isNeeded)
+          void this.end(activation, "idle");
+      }
+    this.#swept = (this.#swept + 1) % SWEEPS;
+    this.#handed.expire(beforeMs, (shard) => this.#host.isClosing(shard));
+  }
+}
+
+/** A turn that another activation had in its line. */
+function errandOf(turn: Turn): Errand {
+  if (turn instanceof ArrivedCall) return turn;
+  return {
+    chain: turn.chain,
+    isAwaited: () => turn.isAwaited(),
+    perform: (activation) => activation.add(turn),
+    refuse: (answer) => turn.refuse(answer),
+  };
+}

@@ -1,0 +1,237 @@
+import { LONGEST_MS, monotonicNow, pause } from "../../kernel/clock.ts";
+import { doubled } from "../../kernel/random.ts";
+import type { Cluster } from "../cluster.ts";
+import type { Link } from "../messages.ts";
+import type { StopReason } from "../types.ts";
+import { FINISH_MS } from "./activation/activation.ts";
+import type { HandedRecords } from "./handed-states.ts";
+import type { ObjectTable, Slot } from "./object-table.ts";
+
+/** How long a whole shard pauses for its running calls. It grows with each try, so that overlapping calls cannot keep it for ever. */
+const PAUSE_MS = { first: 250, last: 2_000 } as const;
+/** How long it pauses for `onStop` and the last saves. */
+const STOP_PAUSE_MS = 1_000;
+/** After this long, a shard no longer reopens for the neighbours of slow objects. */
+const SERVE_MS = 30_000;
+/** An `onStop` can start other objects, whose `onStop` can do the same. This many rounds of that are served. */
+const STOP_ROUNDS = 3;
+/** How often the last host of a type checks whether it can leave, and how many shards it stops in one turn of the event loop. */
+const POLL_MS = 20;
+const SHARDS_PER_TURN = 16;
+
+/** Which calls a closing shard accepts: all, those of other objects, those that an `onStop` waits for, or none. */
+type Gate = "open" | "nested" | "onStop" | "withdrawn";
+
+interface Closing {
+  gate: Gate;
+  /** False: another node has the shard already. */
+  isVoluntary: boolean;
+}
+
+export interface ShardCloserHost {
+  readonly cluster: Cluster;
+  readonly table: ObjectTable;
+  readonly hasOnStop: boolean;
+  /** Some object is running a call or hook, or has an `onStop` to run. */
+  readonly hasObjectsToStop: boolean;
+  readonly owned: readonly number[];
+  /** No other node can take this type's objects. */
+  readonly isLastHost: boolean;
+  /** Whether calls or `onStop` are still to finish in objects of any type that this node gives up. */
+  hasPendingStopsOnNode(): boolean;
+  /** Tells the other nodes to send the shard's calls elsewhere. */
+  onWithdrawn(): void;
+}
+
+/**
+ * Stops the objects of shards that a node gives up. A shard can only move as a whole, so it waits for its slowest object. Meanwhile
+ * its other objects are served here, and calls that `onStop` makes still reach them.
+ */
+export class ShardCloser {
+  readonly #host: ShardCloserHost;
+  readonly #closing = new Map<number, Closing>();
+  /** While the last host stops its objects: how many rounds it has begun, and whether one is running. */
+  #last: { rounds: number; isRunning: boolean } | undefined;
+
+  constructor(host: ShardCloserHost) {
+    this.#host = host;
+  }
+
+  isClosing(shard: number): boolean {
+    return this.#last !== undefined || this.#closing.has(shard);
+  }
+
+  isWithdrawn(shard: number): boolean {
+    return this.#closing.get(shard)?.gate === "withdrawn";
+  }
+
+  /** No node serves the shard until all of its objects here have stopped. */
+  isUnreachable(shard: number): boolean {
+    return this.isWithdrawn(shard) && this.#closing.get(shard)?.isVoluntary === true;
+  }
+
+  /** @param chain the objects that wait for the call */
+  accepts(shard: number, chain: readonly Link[]): boolean {
+    switch (this.#closing.get(shard)?.gate ?? (this.#last === undefined ? "open" : "nested")) {
+      case "open":
+        return true;
+      case "nested":
+        return chain.length > 0;
+      case "onStop":
+        return chain.some(([, , , , isStopping]) => isStopping === true);
+      case "withdrawn":
+        return false;
+    }
+  }
+
+  /** Another node has the shard, perhaps while this one was already closing it. */
+  lost(shard: number): void {
+    const closing = this.#closing.get(shard);
+    if (closing === undefined) return;
+    closing.isVoluntary = false;
+    if (closing.gate === "open") closing.gate = "nested";
+    this.#host.table.refuseQueued(shard);
+  }
+
+  /** The node no longer has the shard's name. */
+  released(shard: number): void {
+    this.#closing.delete(shard);
+  }
+
+  /** Never rejects. @returns the states that are in no store */
+  async close(shard: number, why: StopReason, isVoluntary: boolean): Promise<HandedRecords> {
+    const closing: Closing = { gate: "nested", isVoluntary };
+    this.#closing.set(shard, closing);
+    await this.#windDown(shard, closing, why);
+    closing.gate = "withdrawn";
+    this.#host.onWithdrawn();
+    return this.#host.table.close(shard, why);
+  }
+
+  /** Whether `stopAsLastHost` has objects left to stop. Undefined: it is not running. */
+  get hasPendingStops(): boolean | undefined {
+    if (this.#last === undefined) return undefined;
+    return this.#last.isRunning || (this.#last.rounds < STOP_ROUNDS && this.#host.hasObjectsToStop);
+  }
+
+  /**
+   * Once the last host of a type has left, calls to that type go nowhere. So it keeps its shards until the work on this node that
+   * may call it has finished, or until another host appears. Never rejects.
+   */
+  async stopAsLastHost(): Promise<void> {
+    const { cluster } = this.#host;
+    const { clock, drainDeadline } = cluster;
+    const beganAtMs = this.#nowMs;
+    const leftMs = (): number => beganAtMs + FINISH_MS - this.#nowMs;
+    while (
+      this.#host.isLastHost &&
+      cluster.isFinishingWork() &&
+      leftMs() > 0 &&
+      !drainDeadline.hasPassed("calls")
+    )
+      await pause(clock, POLL_MS);
+    const endsAtMs = beganAtMs + SERVE_MS;
+    // A handler may have waited all that time for a call that ends only on its signal.
+    const finishMs = Math.max(STOP_PAUSE_MS, leftMs());
+    const last = { rounds: 0, isRunning: false };
+    this.#last = last;
+    while (this.#host.isLastHost && this.#host.hasPendingStopsOnNode()) {
+      if (drainDeadline.hasPassed("stopCallbacks") || this.#nowMs >= endsAtMs) break;
+      if (this.hasPendingStops === true && !last.isRunning) {
+        last.rounds += 1;
+        last.isRunning = true;
+        void this.#stopAll(finishMs).then(() => {
+          last.isRunning = false;
+        });
+      }
+      await pause(clock, POLL_MS);
+    }
+    this.#last = undefined;
+  }
+
+  async #stopAll(finishMs: number): Promise<void> {
+    const { cluster, hasOnStop, owned, table } = this.#host;
+    const stopped: Promise<void>[] = [];
+    for (const [index, shard] of owned.entries()) {
+      if (this.#last === undefined) break;
+      table.refuseQueued(shard);
+      for (const slot of table.slotsOf(shard))
+        if (hasOnStop || !slot.isQuiet) stopped.push(table.stop(slot, "drained", finishMs));
+      if (index % SHARDS_PER_TURN === 0) await new Promise<void>((done) => cluster.clock.endOfTurn(done));
+    }
+    await Promise.all(stopped);
+  }
+
+  /**
+   * Resolves when what is left in the shard can be stopped at once, or has to be. Each round:
+   *
+   * 1. Gate `nested`: wait briefly for running calls and saves. They may need other objects to finish.
+   * 2. If some are slow, gate `open`: stop only those, serve the others, and begin again.
+   * 3. Otherwise, gate `onStop`: stop all objects. Those that an `onStop` calls start again, for the next round.
+   */
+  async #windDown(shard: number, closing: Closing, why: StopReason): Promise<void> {
+    const { cluster, hasOnStop, table } = this.#host;
+    const serveUntilMs = this.#nowMs + SERVE_MS;
+    let giveUpAtMs = this.#nowMs + FINISH_MS;
+    let pauses = 0;
+    let stopRounds = 0;
+    const setGate = (gate: Gate): void => {
+      closing.gate = gate;
+      table.refuseQueued(shard);
+    };
+    /** Stops the slow objects, and serves the others until then. */
+    const waitFor = async (slow: readonly Slot[], finishMs: number): Promise<void> => {
+      // A store that is slow again is slow for all objects, and serving them would only add to the wait.
+      const helps = pauses <= 1 || slow.some((slot) => slot.isRunningHook);
+      const serves = closing.isVoluntary && helps && this.#nowMs < serveUntilMs;
+      if (serves) setGate("open");
+      let left = slow.length;
+      // The gate closes before the calls that are queued at the last one can start it here again.
+      const onStopped = (): void => {
+        left -= 1;
+        if (left === 0 && closing.gate === "open") setGate("nested");
+      };
+      const stopped = slow.map((slot) => table.stop(slot, why, finishMs, onStopped));
+      await cluster.drainDeadline.wait("calls", LONGEST_MS, Promise.all(stopped));
+      if (serves) giveUpAtMs = this.#nowMs + FINISH_MS;
+    };
+    setGate("nested");
+    while (this.#nowMs < giveUpAtMs && !cluster.drainDeadline.hasPassed("calls")) {
+      const pauseMs = doubled(PAUSE_MS, pauses);
+      const busy = table.slotsOf(shard).filter((slot) => !slot.isSettled);
+      const slow = await this.#slowOf(busy, pauseMs, (slot) => slot.settled());
+      if (slow.length > 0) {
+        pauses += 1;
+        await waitFor(slow, FINISH_MS - pauseMs);
+        continue;
+      }
+      const slots = table.slotsOf(shard);
+      // Calls of other objects have come meanwhile.
+      if (slots.some((slot) => !slot.isQuiet)) continue;
+      if (slots.length === 0 || !hasOnStop || !closing.isVoluntary || stopRounds === STOP_ROUNDS) return;
+      stopRounds += 1;
+      setGate("onStop");
+      const stopping = await this.#slowOf(slots, STOP_PAUSE_MS, (slot) => table.stop(slot, why, FINISH_MS));
+      // Only once: objects that start here again may have just as slow an `onStop`.
+      if (stopping.length > 0 && stopRounds === 1) await waitFor(stopping, FINISH_MS);
+      else await this.#slowOf(stopping, LONGEST_MS, (slot) => table.stop(slot, why, FINISH_MS));
+    }
+  }
+
+  /** The slots whose work is not done after `ms`. */
+  async #slowOf(
+    slots: readonly Slot[],
+    ms: number,
+    work: (slot: Slot) => Promise<void>,
+  ): Promise<readonly Slot[]> {
+    if (slots.length === 0) return slots;
+    const slow = new Set(slots);
+    const done = slots.map((slot) => work(slot).then(() => slow.delete(slot)));
+    await this.#host.cluster.drainDeadline.wait("calls", ms, Promise.all(done));
+    return [...slow];
+  }
+
+  get #nowMs(): number {
+    return monotonicNow(this.#host.cluster.clock);
+  }
+}

@@ -1,0 +1,58 @@
+import { type Clock, monotonicNow } from "../../kernel/clock.ts";
+import { FULL } from "../messages.ts";
+import type { StoreClient } from "../stores/client/store-client.ts";
+import type { Activation } from "./activation/activation.ts";
+import { ArrivedCall } from "./arrived-call.ts";
+import type { Errand } from "./starting.ts";
+
+/** Refuses a call before it runs, if it would wait for a saturated store until its caller has given up. One per object type. */
+export class StoreAdmission {
+  readonly #client: StoreClient;
+  readonly #clock: Clock;
+  readonly #calls: object;
+  /** Methods that were seen to change a state. Others do not have to wait for a save. */
+  readonly #changing = new Set<string>();
+
+  constructor(client: StoreClient, clock: Clock, calls: object) {
+    this.#calls = calls;
+    this.#client = client;
+    this.#clock = clock;
+  }
+
+  /**
+   * @param activation undefined: the object has to be loaded first
+   * @param hasWaited it was let in before its object was loaded
+   * @returns whether it was refused
+   */
+  refuses(call: Errand, activation: Activation | undefined, hasWaited = false): boolean {
+    if (!(call instanceof ArrivedCall) || call.caller === undefined) return false;
+    const { expiresAtMs } = call.caller;
+    const changes = this.#changing.has(call.name);
+    if (this.#client.isSaturated) {
+      const remainingMs = expiresAtMs - monotonicNow(this.#clock);
+      // The first state of a new object is saved before anybody is told of it.
+      const save = changes || (activation !== undefined && activation.saver.saved === undefined);
+      const needs = { load: activation === undefined, save, savePlace: activation?.saver.place, hasWaited };
+      if (!this.#client.admit(remainingMs, needs)) {
+        call.refuse([FULL, "timeoutMs", Math.max(0, Math.ceil(remainingMs))]);
+        return true;
+      }
+    }
+    if (activation === undefined) return false;
+    activation.saver.awaitUntil(expiresAtMs);
+    if (!changes && !this.#client.saves.isIdle) this.#observe(call, activation);
+    return false;
+  }
+
+  #observe(call: ArrivedCall, activation: Activation): void {
+    if (!Object.hasOwn(this.#calls, call.name)) return;
+    const { saver } = activation;
+    const before = saver.latest;
+    // The changes of other calls would count as its own.
+    if (!activation.isSettled) return;
+    const note = (): void => {
+      if (saver.latest !== before) this.#changing.add(call.name);
+    };
+    call.answered.then(note, () => undefined);
+  }
+}

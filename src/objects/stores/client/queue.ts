@@ -1,0 +1,242 @@
+import { ByteBudget } from "../../../kernel/byte-budget.ts";
+import { type Clock, monotonicNow } from "../../../kernel/clock.ts";
+import { STORE_MS, transferMs } from "../deadline.ts";
+import { askStore, type StoreAnswer } from "./ask-store.ts";
+import { StoreBacklog, type StoreJob, type WaitingJob } from "./backlog.ts";
+import type { StoreProgress } from "./progress.ts";
+import { StoreRate } from "./rate.ts";
+import { type Load, StoreWindow } from "./window.ts";
+
+/** How often a queue that is in use looks at its requests. */
+const TICK_MS = 50;
+/** A first reply that takes longer is a sign of a high latency. */
+const HIGH_LATENCY_MS = 250;
+/** A store that answers nothing gets one more request this often, so that its return is noticed. */
+const PROBE_MS = 1_000;
+/** A reply is delayed if it takes this much longer than twice the base latency. */
+const DELAYED_MS = 100;
+/** How long a rejected request keeps its slot, times the share of requests that are rejected. */
+const REJECTED_MS = 500;
+/** How long a retry may be held back because the store is answering requests that have timed out. */
+const HELD_MS = 60_000;
+
+export interface StoreLimits {
+  readonly storeRequests: number;
+  readonly storeBytes: number;
+}
+
+interface Slot {
+  readonly order: number;
+  readonly bytes: number;
+  readonly sentAtMs: number;
+  /** Set when the request was rejected. */
+  freeAtMs: number | undefined;
+}
+
+/** When a request was queued and sent, without the node's lag. */
+interface Timing {
+  readonly sinceMs: number;
+  readonly beganMs: number;
+  readonly load: Load;
+}
+
+/** The requests of one kind to one store: some are in flight, and the others wait here. */
+export class StoreQueue {
+  readonly rate = new StoreRate();
+  readonly #clock: Clock;
+  readonly #progress: StoreProgress;
+  readonly #most: number;
+  readonly #window: StoreWindow;
+  readonly #bytes: ByteBudget;
+  readonly #backlog: StoreBacklog;
+  /** Oldest first. */
+  readonly #slots = new Set<Slot>();
+  #isTicking = false;
+  #tickedAtMs = 0;
+  /** How much time the node has lost by being busy. The store is not to blame for that. */
+  #lagMs = 0;
+  /** When requests began, if none has been answered or rejected since. */
+  #unansweredSinceMs: number | undefined;
+  #answeredAtMs = Number.NEGATIVE_INFINITY;
+  #answeredLateAtMs = Number.NEGATIVE_INFINITY;
+  #sentAtMs = 0;
+
+  constructor(clock: Clock, progress: StoreProgress, { storeBytes, storeRequests }: StoreLimits) {
+    this.#clock = clock;
+    this.#progress = progress;
+    this.#most = storeRequests;
+    this.#window = new StoreWindow(storeRequests);
+    this.#bytes = new ByteBudget("storeBytes", storeBytes);
+    this.#backlog = new StoreBacklog(this.#bytes, storeBytes / storeRequests);
+  }
+
+  /** The latency of a request that does not have to wait. */
+  get baseMs(): number {
+    return this.#window.baseMs;
+  }
+
+  get isIdle(): boolean {
+    return this.#slots.size === 0 && this.#backlog.length === 0;
+  }
+
+  /**
+   * How much longer than `baseMs` a request will take. Zero unless the store is known to be saturated.
+   *
+   * @param place of one that waits already
+   */
+  delayMs(place?: number): number {
+    const { perMs } = this.rate;
+    if (perMs === undefined) return 0;
+    return Math.max(0, (this.#backlog.ahead(place) + this.#slots.size + 1) / perMs - this.baseMs);
+  }
+
+  /** A caller waits for it again, so it is no longer deferred. */
+  resume(job: StoreJob<unknown>): void {
+    this.#backlog.resume(job);
+  }
+
+  /** Sends it when a slot is free: at once, if one is. Undefined: it was no longer wanted then. Never rejects. */
+  ask<T>(job: StoreJob<T>): Promise<StoreAnswer<T> | undefined> {
+    return new Promise((resolve) => {
+      const nowMs = this.#nowMs;
+      if (this.isIdle && !job.isRetry) this.#unansweredSinceMs = nowMs;
+      if (!this.#isTicking) this.#tickLater(nowMs);
+      this.#backlog.add({ job, sinceMs: this.#withoutLag(nowMs), resolve } as WaitingJob);
+      // While the window is full, the next reply or tick prunes the backlog.
+      if (this.#slots.size + 1 <= this.#window.size) this.#sendWaiting(nowMs);
+    });
+  }
+
+  get #nowMs(): number {
+    return monotonicNow(this.#clock);
+  }
+
+  /** On a clock that stands still while a tick is overdue. */
+  #withoutLag(nowMs: number): number {
+    return Math.min(nowMs, this.#tickedAtMs + 2 * TICK_MS) - this.#lagMs;
+  }
+
+  #sendWaiting(nowMs: number, size = this.#window.size): void {
+    // After a stall, the store may well have the earlier try of a retry.
+    const isCatchingUp = nowMs - this.#answeredLateAtMs < PROBE_MS;
+    while (this.#backlog.length > 0) {
+      const { perMs } = this.rate;
+      this.#backlog.prune(perMs === undefined ? nowMs : nowMs + this.#slots.size / perMs);
+      if (this.#slots.size + 1 > size) return;
+      const waiting = this.#backlog.take(
+        isCatchingUp ? this.#withoutLag(nowMs) - HELD_MS : Number.POSITIVE_INFINITY,
+      );
+      if (waiting === undefined) return;
+      this.#send(waiting, nowMs);
+    }
+  }
+
+  #send(waiting: WaitingJob, sentAtMs: number): void {
+    const { job, resolve } = waiting;
+    const progress = this.#progress;
+    const slot: Slot = { order: progress.next(), bytes: job.bytes(), sentAtMs, freeAtMs: undefined };
+    this.#slots.add(slot);
+    this.#bytes.take(this.#backlog.counted(slot.bytes));
+    this.#sentAtMs = sentAtMs;
+    progress.inFlight += 1;
+    const load = { own: this.#slots.size, all: progress.inFlight };
+    const beganMs = this.#withoutLag(sentAtMs);
+    const stalledMs = (): number => this.#nowMs - progress.lastBeforeMs(slot.order);
+    void askStore(this.#clock, job.timeoutMs(), job.send, job.read, stalledMs).then((asked) => {
+      const nowMs = this.#nowMs;
+      // Before the next requests are sent: a late reply may make them needless.
+      resolve(asked);
+      if ("answer" in asked) this.#answered(slot, { beganMs, load, sinceMs: waiting.sinceMs }, nowMs);
+      else if (asked.late === undefined) this.#rejected(job, slot, nowMs);
+      else {
+        this.#expire(slot, nowMs);
+        void asked.late.then(() => this.#answeredLate(slot));
+      }
+      this.#sendWaiting(nowMs);
+      if (!this.isIdle) return;
+      this.rate.reset();
+      if ("answer" in asked) this.#window.idle();
+    });
+  }
+
+  #answered(slot: Slot, { beganMs, load, sinceMs }: Timing, nowMs: number): void {
+    const endedMs = this.#withoutLag(nowMs);
+    const isBackedUp = this.#backlog.length > 0;
+    this.#window.answered(endedMs - beganMs, load, isBackedUp ? this.#slots.size : 0);
+    // A wait in a queue that has emptied since only shows that the window had to grow.
+    this.rate.answered(endedMs - (isBackedUp ? sinceMs : beganMs) > 2 * this.baseMs + DELAYED_MS);
+    this.#noteAnswer(slot, nowMs);
+    this.#free(slot);
+  }
+
+  #answeredLate(slot: Slot): void {
+    this.#answeredLateAtMs = this.#nowMs;
+    this.#window.answeredLate();
+    this.#noteAnswer(slot, this.#answeredLateAtMs);
+  }
+
+  #noteAnswer({ order }: Slot, nowMs: number): void {
+    this.#progress.answered(order, nowMs);
+    this.#answeredAtMs = nowMs;
+    this.#unansweredSinceMs = undefined;
+  }
+
+  /** The slot stays taken for a moment. Otherwise a store that rejects quickly would get the whole queue at once. */
+  #rejected(job: StoreJob<unknown>, slot: Slot, nowMs: number): void {
+    this.#unansweredSinceMs = undefined;
+    // One object that keeps failing while others succeed says nothing about the load.
+    if (job.isRetry && nowMs - this.#answeredAtMs < PROBE_MS) this.#free(slot);
+    else {
+      this.#window.rejected(this.#slots.size);
+      slot.freeAtMs = nowMs + REJECTED_MS * this.#window.rejectedShare;
+    }
+  }
+
+  #expire(slot: Slot, nowMs: number): void {
+    if (this.#free(slot) && nowMs - this.#answeredAtMs >= PROBE_MS) this.#window.timedOut();
+  }
+
+  /** @returns whether it was taken */
+  #free(slot: Slot): boolean {
+    if (!this.#slots.delete(slot)) return false;
+    this.#bytes.release(this.#backlog.counted(slot.bytes));
+    this.#progress.inFlight -= 1;
+    return true;
+  }
+
+  #tickLater(fromMs: number): void {
+    this.#isTicking = true;
+    this.#tickedAtMs = fromMs;
+    this.#clock.after(TICK_MS, () => this.#tick());
+  }
+
+  #tick(): void {
+    const nowMs = this.#nowMs;
+    const elapsedMs = Math.min(nowMs - this.#tickedAtMs, 2 * TICK_MS);
+    this.#lagMs += nowMs - this.#tickedAtMs - elapsedMs;
+    this.#tickedAtMs = nowMs;
+    for (const slot of this.#slots) {
+      if (slot.freeAtMs !== undefined && slot.freeAtMs <= nowMs) this.#free(slot);
+      else if (this.#isLost(slot, nowMs)) this.#expire(slot, nowMs);
+    }
+    if (nowMs - (this.#unansweredSinceMs ?? nowMs) >= HIGH_LATENCY_MS && this.#backlog.length > 0) {
+      this.#unansweredSinceMs = undefined;
+      this.#window.expectHighLatency();
+    }
+    const silenceMs = Math.max(PROBE_MS, 2 * this.baseMs);
+    const isSilent = nowMs - this.#answeredAtMs >= silenceMs;
+    this.rate.tick(elapsedMs, this.baseMs);
+    if (isSilent) this.rate.reset();
+    this.#sendWaiting(nowMs);
+    if (isSilent && nowMs - this.#sentAtMs >= silenceMs)
+      this.#sendWaiting(nowMs, Math.min(this.#most, this.#slots.size + 1));
+    this.#isTicking = false;
+    if (!this.isIdle) this.#tickLater(nowMs);
+  }
+
+  /** A retry has a longer deadline, but keeps its slot no longer than a first try. */
+  #isLost({ bytes, order, sentAtMs }: Slot, nowMs: number): boolean {
+    const sinceMs = nowMs - STORE_MS - transferMs(bytes);
+    return sentAtMs <= sinceMs && this.#progress.lastBeforeMs(order) <= sinceMs;
+  }
+}

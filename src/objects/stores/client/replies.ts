@@ -1,0 +1,80 @@
+import { isUint8Array } from "node:util/types";
+import { quote } from "../../../kernel/quote.ts";
+import { isRecord, loose } from "../../../kernel/unknown-fields.ts";
+import { SHARDS } from "../../shards.ts";
+import type { Claimed, Key, ObjectRecord } from "../../store.ts";
+
+// Every reply of every store passes through here. A malformed one is an error: to read it as "no state" would delete the state.
+
+export function readClaim(reply: unknown): Claimed | "superseded" {
+  if (reply === "superseded") return reply;
+  if (!isRecord(reply)) throw malformed("claim", typeOf(reply), '"superseded" or { turn, record }');
+  const { record, state, turn } = loose<"record" | "state" | "turn">(reply);
+  if (typeof turn !== "bigint") throw malformed("claim", `the turn ${quote(turn)}`, "a bigint");
+  if (record !== undefined) return { turn, record: readRecord(record) };
+  if (state !== undefined) throw malformed("claim", "a state outside of `record`", "{ turn, record }");
+  return { turn, record };
+}
+
+function readRecord(record: unknown): ObjectRecord {
+  if (!isRecord(record))
+    throw malformed("claim", `a record that is ${typeOf(record)}`, "an object, or undefined for no state");
+  const { alarmMs, state, version } = loose<"alarmMs" | "state" | "version">(record);
+  if (!isUint8Array(state)) throw malformed("claim", `a state that is ${typeOf(state)}`, "a Uint8Array");
+  return {
+    version: readNumber(version, "version"),
+    alarmMs: alarmMs === undefined || alarmMs === null ? undefined : readNumber(alarmMs, "alarmMs"),
+    state,
+  };
+}
+
+/** SQL drivers return large integers as strings, which are unambiguous. */
+function readNumber(value: unknown, field: string): number {
+  if (typeof value === "string" && /^-?\d+(\.\d+)?$/.test(value)) return Number(value);
+  if (typeof value === "number" && !Number.isNaN(value)) return value;
+  throw malformed("claim", `the ${field} ${quote(value)}`, "a number");
+}
+
+export function readSave(reply: unknown): "saved" | "superseded" {
+  if (reply === "saved" || reply === "superseded") return reply;
+  throw malformed("save", quote(reply), '"saved" or "superseded"');
+}
+
+export interface DueKeys {
+  readonly keys: readonly Key[];
+  /** Set if an entry was malformed. The other alarms still ring. */
+  readonly error: Error | undefined;
+}
+
+export function readDue(reply: unknown): DueKeys {
+  if (!Array.isArray(reply)) throw malformed("due", typeOf(reply), "an array of { key, atMs }");
+  const keys: Key[] = [];
+  let error: Error | undefined;
+  for (const entry of reply as readonly unknown[]) {
+    const { key } = loose<"key">(entry);
+    if (isKey(key)) keys.push(key);
+    else error ??= malformed("due", `the entry ${quote(entry)}`, "{ key, atMs }");
+  }
+  return { keys, error };
+}
+
+function isKey(key: unknown): key is Key {
+  return typeof key === "string" || (Array.isArray(key) && key.every((part) => typeof part === "string"));
+}
+
+export function readDueShards(reply: unknown): ReadonlySet<number> {
+  const isShard = (shard: number): boolean => Number.isInteger(shard) && shard >= 0 && shard < SHARDS;
+  if (Array.isArray(reply) && reply.every(isShard)) return new Set(reply);
+  throw malformed("dueShards", quote(reply), `an array of integers from 0 to ${SHARDS - 1}`);
+}
+
+/** Without the value, which may be a user's state. */
+function typeOf(value: unknown): string {
+  if (value === null || value === undefined) return String(value);
+  if (Array.isArray(value)) return "an array";
+  return typeof value === "object" ? "an object" : `a ${typeof value}`;
+}
+
+function malformed(method: string, found: string, expected: string): Error {
+  return new Error(`store.${method}() returned ${found}. It must be ${expected}.`);
+}

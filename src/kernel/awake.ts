@@ -1,11 +1,11 @@
 import type { Cancel, Clock } from "./clock.ts";
 
-/** In so many parts the time is counted. */
+/** Number of equal steps that the delay is split into. */
 const LOOKS = 10;
 
 /**
- * As `clock.after`, for who waits to hear from somebody else: however long the event loop stands still meanwhile, that counts as one
- * part of the time at most. Timers run before sockets are read, so what has come would else be judged as not having come.
+ * Like `clock.after`, for timeouts on a reply from a peer: an event loop stall of any length counts as at most one step of the
+ * delay. Timers run before sockets are read, so after a stall a plain timer would fire although the reply has already arrived.
  */
 export function afterAwake(clock: Clock, delayMs: number, run: () => void): Cancel {
   let left = LOOKS;

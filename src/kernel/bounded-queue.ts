@@ -1,19 +1,19 @@
 import { invariant } from "./errors.ts";
 
-/** Room for this many items is kept when the queue is empty: less is not worth giving back. */
+/** Minimum size of the ring buffer. Shrinking it further would save too little. */
 const LEAST_ROOM = 16;
-/** Up to this size, room is given back only when the queue is empty. */
+/** A ring buffer of up to this size shrinks only when the queue is empty. */
 const SMALL_ROOM = 1_024;
 
 /**
- * First in, first out, up to a limit; each step takes constant time on average, however long the queue. The room that a burst
- * needed is given back as the queue drains.
+ * A FIFO queue with a maximum length and amortized constant-time operations. Memory allocated for a burst is released as the
+ * queue drains.
  */
 export class BoundedQueue<T> {
-  /** The option under `limits` that sets the capacity: for the error or the counter of whoever finds the queue full. */
+  /** Name of the option under `limits` that sets the capacity. Callers use it in errors and counters when the queue is full. */
   readonly limit: string;
   readonly capacity: number;
-  // A ring: `#length` items from `#head` on, around the end. Its size is a power of two, so that a mask does for a remainder.
+  // Ring buffer: `#length` items starting at `#head`, wrapping around. Its size is a power of two, so a bit mask replaces modulo.
   #ring: (T | undefined)[] = new Array<T | undefined>(LEAST_ROOM);
   #head = 0;
   #length = 0;
@@ -39,7 +39,7 @@ export class BoundedQueue<T> {
     }
   }
 
-  /** False, and nothing taken, when the queue is full. */
+  /** Appends the item. Returns false, without adding it, if the queue is full. */
   push(item: T): boolean {
     if (this.#length === this.capacity) return false;
     if (this.#length === this.#ring.length) this.#resize(this.#ring.length * 2);
@@ -48,26 +48,26 @@ export class BoundedQueue<T> {
     return true;
   }
 
-  /** The oldest item, which stays in the queue. */
+  /** Returns the oldest item without removing it. */
   peek(): T | undefined {
     return this.#ring[this.#head];
   }
 
-  /** Takes the oldest item; undefined when there is none. */
+  /** Removes and returns the oldest item, or undefined if the queue is empty. */
   shift(): T | undefined {
     if (this.#length === 0) return undefined;
     const item = this.#ring[this.#head];
     this.#ring[this.#head] = undefined;
     this.#head = (this.#head + 1) & (this.#ring.length - 1);
     this.#length -= 1;
-    // At a quarter, not at half: a queue that swings about one length must not be moved at every step.
+    // Shrink at a quarter full, not at half, so that a queue whose length oscillates is not resized on every operation.
     const room = this.#ring.length;
     if (room > SMALL_ROOM ? this.#length <= room / 4 : this.#length === 0 && room > LEAST_ROOM)
       this.#resize(room > SMALL_ROOM ? room / 2 : LEAST_ROOM);
     return item;
   }
 
-  /** Oldest first. */
+  /** Iterates from the oldest item to the newest. */
   *[Symbol.iterator](): IterableIterator<T> {
     for (let index = 0; index < this.#length; index += 1)
       yield this.#ring[(this.#head + index) & (this.#ring.length - 1)] as T;

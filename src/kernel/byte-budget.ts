@@ -25,7 +25,11 @@ export class ByteBudget {
     this.used -= bytes;
   }
 
-  /** @param what a sentence without its full stop. The limit and its value are added */
+  /**
+   * Creates the error for an exceeded budget.
+   *
+   * @param what a sentence without a full stop; the limit and its value are appended
+   */
   error(what: string): LimitExceededError {
     return new LimitExceededError(this.limit, this.allowed, what);
   }

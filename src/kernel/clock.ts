@@ -1,25 +1,25 @@
-/** One reading of both clocks. Machines are given it; only the shell takes it. */
+/** A reading of both clocks. The node's shell reads the clocks and passes the result to the state machines. */
 export interface Now {
-  /** Milliseconds on a clock that never steps back. Says how long; means nothing on another node. */
+  /** Monotonic time in milliseconds. Use it for durations; it is not comparable between nodes. */
   readonly monotonicMs: number;
-  /** Milliseconds since 1970 by this machine's calendar, which may step either way. */
+  /** Wall-clock time in milliseconds since 1970. It can jump forward or backward. */
   readonly wallMs: number;
 }
 
-/** Withdraws a timer that has not fired. Harmless afterwards, and twice. */
+/** Cancels a timer. Does nothing if the timer has already fired or been cancelled. */
 export type Cancel = () => void;
 
-/** The longest that a timer can be set for, in milliseconds: 24 days. */
+/** The maximum timer delay in milliseconds, about 24 days. */
 export const LONGEST_MS = 2_147_483_647;
 
-/** The only source of time in the project: the real one in the shell, a virtual one in tests. */
+/** The project's only source of time: the system clock in production, a virtual clock in tests. */
 export interface Clock {
   now(): Now;
-  /** `now().monotonicMs` at half the cost. Use it through `monotonicNow`. */
+  /** Same as `now().monotonicMs`, at half the cost. Call it through `monotonicNow`. */
   readonly monotonicMs?: () => number;
-  /** Runs once, `delayMs` from now at the earliest. Does not keep an OS process alive. */
+  /** Calls `run` once, after at least `delayMs`. The timer does not keep the OS process alive. */
   after(delayMs: number, run: () => void): Cancel;
-  /** Runs once, after what is already waiting in this turn of the event loop. */
+  /** Calls `run` once, after the work that is already queued in this turn of the event loop. */
   endOfTurn(run: () => void): void;
 }
 
@@ -28,7 +28,7 @@ export function monotonicNow(clock: Clock): number {
   return clock.monotonicMs === undefined ? clock.now().monotonicMs : clock.monotonicMs();
 }
 
-/** Resolves after so long, or as soon as the signal aborts. */
+/** Resolves after `ms` milliseconds, or as soon as the signal aborts. */
 export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {
@@ -42,7 +42,7 @@ export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<v
   });
 }
 
-/** Resolves when the work is over, whatever comes of it, or when it has taken so long. */
+/** Resolves when `work` settles or after `ms` milliseconds, whichever comes first. Never rejects. */
 export function within(clock: Clock, ms: number, work: Promise<unknown>): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {

@@ -1,15 +1,15 @@
-/** What windows-1252 has for the bytes 0x80 to 0x9f. Node.js 20 leaves them as they are. */
+/** The windows-1252 characters for bytes 0x80 to 0x9f. The decoder in Node.js 20 does not map these bytes. */
 const WINDOWS_1252 = "€\x81‚ƒ„…†‡ˆ‰Š‹Œ\x8dŽ\x8f\x90‘’“”•–—˜™š›œ\x9džŸ";
 
 /**
- * Text from outside: in the encoding that a byte order mark names, else in the declared one, else in UTF-8. UTF-16 is also known
- * by its zeros, where the first character is one of ASCII, as that of JSON is.
+ * Decodes external text. The encoding is taken from the byte order mark, else from `declared`, else it is UTF-8. UTF-16 without a
+ * mark is detected by its zero byte if the first character is ASCII, as in JSON.
  *
- * @param declared a label such as `iso-8859-1`, as the WHATWG Encoding Standard has them
- * @throws RangeError for an encoding that is not known; TypeError for bytes that are none of its text
+ * @param declared a label from the WHATWG Encoding Standard, such as `iso-8859-1`
+ * @throws RangeError if the encoding is unknown; TypeError if the bytes are invalid in that encoding
  */
 export function decodeText(bytes: Uint8Array, declared = "utf-8"): string {
-  // A web browser takes ASCII for windows-1252, and whoever says ASCII and sends more has UTF-8.
+  // WHATWG treats the label ASCII as windows-1252, but a sender that declares ASCII and sends other bytes is using UTF-8.
   const label = /ascii/i.test(declared) ? "utf-8" : declared;
   const decoder = new TextDecoder(markedEncoding(bytes) ?? label, { fatal: true });
   const text = decoder.decode(bytes);
@@ -25,8 +25,8 @@ function markedEncoding([first, second, third]: Uint8Array): string | undefined 
 }
 
 /**
- * The text of a file with keys or certificates, however it was saved or pasted: without a byte order mark or blanks around
- * lines, and with `\n` after each line. Only its ASCII matters, so a comment in an unknown encoding is no error.
+ * Decodes and normalizes a key or certificate file: removes the byte order mark, trims each line, and ends each line with `\n`.
+ * Only the ASCII content matters, so a comment in an unknown encoding is not an error.
  */
 export function decodeSettingsFile(content: string | Uint8Array): string {
   const text =

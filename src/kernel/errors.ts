@@ -7,7 +7,7 @@ import { quote } from "./quote.ts";
  */
 export abstract class RollcallError extends Error {
   abstract readonly code: string;
-  /** Of a failed call to an object: what became of the state. `none` also marks a call that a process refused before it began. */
+  /** For a failed call to an object: what happened to its state. Also `none` if a process rejected a call before starting it. */
   declare readonly outcome?: Outcome;
 
   constructor(message: string, options?: ErrorOptions) {
@@ -17,12 +17,15 @@ export abstract class RollcallError extends Error {
 }
 
 /**
- * What a failed call to an object has done. `none`: it has not begun. `unsaved`: it began, and the object's state is as before, or
- * as the call's last `self.save()` left it; what it did elsewhere stands. `unknown`: it may have changed the state. Give the call an `id`, and it is repeated safely.
+ * The effect of a failed call to an object.
+ *
+ * - `none`: the call did not start.
+ * - `unsaved`: the call started, but the state is as before, or as of the call's last `self.save()`. Other side effects remain.
+ * - `unknown`: the call may have changed the state. Give the call an `id` to make it safe to retry.
  */
 export type Outcome = "none" | "unsaved" | "unknown";
 
-/** The name has a live holder. Use `reregister` to take it over, or wait for it to go. */
+/** The name is held by a live process. Use `reregister` to take it over, or wait until it is free. */
 export class NameTakenError extends RollcallError {
   readonly code = "NAME_TAKEN";
 
@@ -35,7 +38,7 @@ export class NameTakenError extends RollcallError {
   }
 }
 
-/** Strict names need lease servers, and `startNode` was given none. */
+/** Strict names need lease servers, but `startNode` was called without `leases`. */
 export class NoLeasesError extends RollcallError {
   readonly code = "NO_LEASES";
 
@@ -46,13 +49,13 @@ export class NoLeasesError extends RollcallError {
   }
 }
 
-/** Too few lease servers take part: nothing was registered, and nothing is known. Try again when they are back. */
+/** Too few lease servers are available. Nothing was registered, and the holder is unknown. Retry when the servers are back. */
 export class NoQuorumError extends RollcallError {
   readonly code = "NO_QUORUM";
-  /** How many take part. */
+  /** Number of lease servers that are available. */
   readonly reached: number;
   readonly needed: number;
-  /** How many answer and keep out for now, because they were started, wiped, or left alone by all nodes. */
+  /** Number of servers that respond but cannot vote yet, because they recently started, lost data, or were unused by all nodes. */
   readonly keptOut: number;
 
   constructor(operation: string, servers: number, quorum: QuorumSeen) {
@@ -67,9 +70,9 @@ interface QuorumSeen {
   readonly reached: number;
   readonly needed: number;
   readonly keptOut: number;
-  /** 0: nobody knows for how long. */
+  /** Maximum time until the servers in their guard period can vote again, or 0 if unknown. */
   readonly keptOutMs: number;
-  /** Those that answer that they cannot. */
+  /** The number of servers that replied with an error, and the error. */
   readonly refusing?: { readonly servers: number; readonly reason: string } | undefined;
 }
 
@@ -90,8 +93,8 @@ function whatIsMissing(
 }
 
 /**
- * The lease servers' votes do not tell whether somebody holds the name, and who may hold it did not answer. It will be known when
- * votes have run out: try again.
+ * The lease servers' votes do not show whether the name is held, and the possible holder did not reply. Retry: the answer will be
+ * known once the votes expire.
  */
 export class IndeterminateError extends RollcallError {
   readonly code = "INDETERMINATE";
@@ -104,7 +107,7 @@ export class IndeterminateError extends RollcallError {
   }
 }
 
-/** Why the signal of a lease is aborted: it cannot be proven any more that the name is held. Register it anew. */
+/** The abort reason of a lease's signal: this node can no longer prove that it holds the name. Register the name again. */
 export class LeaseLostError extends RollcallError {
   readonly code = "LEASE_LOST";
 
@@ -119,16 +122,16 @@ export class LeaseLostError extends RollcallError {
 }
 
 /**
- * The callee's handler threw. `cause` is what it threw, as far as that can be carried between nodes, and the same when the callee
- * is on this one. An error arrives as an `Error` of the same `name`, `message`, `code` (when that is text) and `stack`, which is
- * the callee's, with up to 4 of the `cause`s behind it, told likewise; long texts are cut (a stack at 4,096 characters). Not
- * carried: the class, so `instanceof` tells nothing (look at `name` or `code`), and other properties. Anything else that was
- * thrown arrives as the value it is.
+ * The callee's handler threw. `cause` is the thrown value, as far as it can be serialized. Local and remote callees behave alike.
+ *
+ * An error arrives as an `Error` with the same `name`, `message`, `code` (if it is a string) and the callee's `stack`, and with
+ * up to 4 nested `cause`s in the same form. Long strings are truncated (a stack at 4,096 characters). Other properties and the
+ * class are lost, so check `name` or `code` instead of using `instanceof`. A thrown value that is not an error arrives unchanged.
  */
 export class CallFailedError extends RollcallError {
   readonly code = "CALL_FAILED";
 
-  /** @param call what to call it, if it was one to an object */
+  /** @param call describes the call in the error message; set for calls to objects */
   constructor(
     readonly callee: Pid,
     cause: unknown,
@@ -139,14 +142,14 @@ export class CallFailedError extends RollcallError {
 }
 
 /**
- * The callee would have to answer before it can: it handles one message at a time, and the one that it is busy with led to this
- * call. `circle` names who waits for whom, the callee first and last. Use `send`, call when the handler has returned, or give
- * the process more `concurrency`.
+ * The call would deadlock: the callee handles one message at a time, and the message that it is handling led to this call.
+ * `circle` lists the processes that wait for each other, starting and ending with the callee. Use `send`, call after the handler
+ * has returned, or raise the process's `concurrency`.
  */
 export class CallCircleError extends RollcallError {
   readonly code = "CALL_CIRCLE";
 
-  /** @param objects what to call them, if they are objects */
+  /** @param objects labels to show in the error message instead of the pids, if the processes are objects */
   constructor(
     readonly circle: readonly Pid[],
     objects?: readonly string[],
@@ -160,8 +163,8 @@ export class CallCircleError extends RollcallError {
 }
 
 /**
- * Another node has taken the object over, or it had to end before its state was saved. See `outcome` for what became of the call, and
- * call again.
+ * Another node took over the object, or the object had to stop before its state was saved. Check `outcome` for the effect of the
+ * call, then call again.
  */
 export class ObjectMovedError extends RollcallError {
   readonly code = "OBJECT_MOVED";
@@ -177,7 +180,7 @@ export class ObjectMovedError extends RollcallError {
   }
 }
 
-/** Nobody holds the name. */
+/** No process holds the name. */
 export class NoSuchNameError extends RollcallError {
   readonly code = "NO_SUCH_NAME";
 
@@ -189,7 +192,7 @@ export class NoSuchNameError extends RollcallError {
   }
 }
 
-/** The process has ended, or never was. */
+/** The process has exited, or never existed. */
 export class NoSuchProcessError extends RollcallError {
   readonly code = "NO_SUCH_PROCESS";
 
@@ -198,7 +201,7 @@ export class NoSuchProcessError extends RollcallError {
   }
 }
 
-/** The process is present in this topic under this key already. Use `update`. */
+/** The process is already tracked in this topic under this key. Use `update`. */
 export class AlreadyTrackedError extends RollcallError {
   readonly code = "ALREADY_TRACKED";
 
@@ -211,7 +214,7 @@ export class AlreadyTrackedError extends RollcallError {
   }
 }
 
-/** The process is not present in this topic under this key. */
+/** The process is not tracked in this topic under this key. */
 export class NotTrackedError extends RollcallError {
   readonly code = "NOT_TRACKED";
 
@@ -224,7 +227,7 @@ export class NotTrackedError extends RollcallError {
   }
 }
 
-/** The operation is for processes of this node only. */
+/** The operation only accepts processes that run on this node. */
 export class NotLocalError extends RollcallError {
   readonly code = "NOT_LOCAL";
 
@@ -237,8 +240,8 @@ export class NotLocalError extends RollcallError {
 }
 
 /**
- * The node is not reachable from here: what it was asked to do may or may not have happened. Or it is leaving (`drain`, `stop`)
- * and said so: then its processes get no more names, and nothing has happened.
+ * The node is unreachable from this node, so the operation may or may not have happened. Also thrown if the node has announced
+ * that it is leaving (`drain`, `stop`): its processes then get no new names, and the operation has not happened.
  */
 export class NodeDownError extends RollcallError {
   readonly code = "NODE_DOWN";
@@ -255,7 +258,7 @@ export class NodeDownError extends RollcallError {
   }
 }
 
-/** The time allowed has passed. `lagging` names the nodes that were waited for, where that is known. */
+/** The operation timed out. `lagging` lists the nodes that did not reply, if they are known. */
 export class TimeoutError extends RollcallError {
   readonly code = "TIMEOUT";
 
@@ -274,10 +277,10 @@ export class TimeoutError extends RollcallError {
 }
 
 /**
- * A named limit was reached. `limit` is the option under `limits` that sets it, or `timeoutMs` for a call that was refused
- * because it could not have been answered in time.
+ * A limit was reached. `limit` is the name of the option under `limits`, or `timeoutMs` if a call was rejected because it could
+ * not have been answered in time.
  *
- * The message is `what`, with the limit behind it.
+ * The message consists of `what`, followed by the limit.
  */
 export class LimitExceededError extends RollcallError {
   readonly code = "LIMIT_EXCEEDED";
@@ -293,8 +296,8 @@ export class LimitExceededError extends RollcallError {
 }
 
 /**
- * An argument or option is wrong. `path` says which, and `expected` what it must be. A `value` that must not be shown is
- * `"(hidden)"`.
+ * An argument or option is invalid. `path` identifies it, and `expected` describes the valid values. If the value is secret,
+ * `value` is `"(hidden)"`.
  */
 export class InvalidArgumentError extends RollcallError {
   readonly code = "INVALID_ARGUMENT";
@@ -311,7 +314,11 @@ export class InvalidArgumentError extends RollcallError {
   }
 }
 
-/** @param owner whose option it would be, such as `call()` */
+/**
+ * Creates the error for an unknown option.
+ *
+ * @param owner the function that the option was passed to, such as `call()`
+ */
 export function unknownOption(
   path: string,
   value: unknown,
@@ -326,7 +333,7 @@ export function unknownOption(
   return new InvalidArgumentError(path, value, `one of ${names}`, message);
 }
 
-/** A live node of the same name and cluster was found. Give this one another name, or stop the other. */
+/** A running node in this cluster has the same name. Give this node another name, or stop the other node. */
 export class DuplicateNodeError extends RollcallError {
   readonly code = "DUPLICATE_NODE";
 
@@ -336,8 +343,8 @@ export class DuplicateNodeError extends RollcallError {
 }
 
 /**
- * The node was stopped, or drains and takes no new work, or its bus connection has closed for good. From `startNode`: the bus
- * could not be reached, or its port is taken by something else. The message says which.
+ * The node has stopped, is draining and accepts no new work, or its bus connection has closed permanently. From `startNode`: the
+ * bus is unreachable, or another program uses its port. The message gives the cause.
  */
 export class BusClosedError extends RollcallError {
   readonly code = "BUS_CLOSED";
@@ -352,7 +359,7 @@ export class UnauthorizedError extends RollcallError {
   readonly code = "UNAUTHORIZED";
 }
 
-/** The nodes of the cluster speak no protocol version that this one speaks. */
+/** This node has no protocol version in common with the nodes of the cluster. */
 export class IncompatibleVersionError extends RollcallError {
   readonly code = "INCOMPATIBLE_VERSION";
 
@@ -367,7 +374,7 @@ export class IncompatibleVersionError extends RollcallError {
   }
 }
 
-/** A rule of this library was broken by this library: a bug. Please report it. */
+/** An internal invariant was violated. This is a bug in Rollcall; please report it. */
 export class InvariantError extends RollcallError {
   readonly code = "INVARIANT";
 }
@@ -376,7 +383,7 @@ export function invariant(holds: boolean, rule: string): asserts holds {
   if (!holds) throw new InvariantError(`Bug in Rollcall, please report it. This rule was broken: ${rule}`);
 }
 
-/** What was thrown, in words. */
+/** Returns a message for any thrown value. Never throws. */
 export function messageOf(error: unknown): string {
   try {
     return String(error instanceof Error ? error.message || error.name : error);
@@ -390,10 +397,10 @@ function describeCause(cause: unknown): string {
   return cause instanceof Error ? cause.message : quote(cause);
 }
 
-/** Stands on the errors of all copies of this package. */
+/** Marks the errors of every loaded copy of this package. */
 const OF_ANY_COPY = Symbol.for("rollcall.error");
 
-/** By code: names of classes are not the same in a bundle that was made small. */
+/** Error classes by code. Class names cannot be used, because minifiers change them. */
 const CLASSES: ReadonlyMap<unknown, unknown> = new Map<string, unknown>([
   ["ALREADY_TRACKED", AlreadyTrackedError],
   ["BUS_CLOSED", BusClosedError],
@@ -419,10 +426,7 @@ const CLASSES: ReadonlyMap<unknown, unknown> = new Map<string, unknown>([
   ["UNAUTHORIZED", UnauthorizedError],
 ]);
 
-/**
- * A program may have several copies of this package, such as the installed one and one in a bundle: `instanceof` holds for the
- * errors of all of them.
- */
+/** Makes `instanceof` work across copies of this package. A program may load several, such as an installed and a bundled copy. */
 function isInstance(this: unknown, value: unknown): boolean {
   if (Function.prototype[Symbol.hasInstance].call(this, value)) return true;
   if (typeof value !== "object" || value === null || !(OF_ANY_COPY in value) || !("code" in value))

@@ -16,7 +16,7 @@ export class EvictingBudget extends ByteBudget {
       let most = 0;
       for (const { bytes } of this.users) most = Math.max(most, bytes);
       if (most === 0) return;
-      // All large ones in one pass: there may be thousands of the same size.
+      // Evict from all large users in one pass, because there may be thousands of the same size.
       for (const user of this.users) if (user.bytes > most / 2) user.evict();
     }
   }

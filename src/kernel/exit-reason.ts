@@ -1,8 +1,8 @@
 import type { NodeId, Pid } from "./ids.ts";
 
 /**
- * Why a process ended, in the words its monitors, watchers and the processes it shared names with are told.
- * `nodeDown` means unreachable from here: the process may still run on the other side of a partition.
+ * Why a process exited, as reported to its monitors, to watchers, and to processes that it shared a name with. `nodeDown` means
+ * that its node is unreachable from this node: the process may still be running on the other side of a partition.
  */
 export type ExitReason =
   | { readonly kind: "normal" }
@@ -14,5 +14,8 @@ export type ExitReason =
   | { readonly kind: "nodeDown"; readonly node: NodeId; readonly cause: NodeDownCause }
   | { readonly kind: "noSuchProcess" };
 
-/** `left`: said goodbye. `disconnected`: its bus connection is gone. `silent`: not heard. `replaced`: restarted. */
+/**
+ * Why a node is down. `left`: it shut down gracefully. `disconnected`: its bus connection closed. `silent`: its heartbeats
+ * stopped. `replaced`: it restarted.
+ */
 export type NodeDownCause = "left" | "disconnected" | "silent" | "replaced";

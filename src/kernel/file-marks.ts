@@ -1,14 +1,14 @@
 const STARTS = ["", "\ufeff"];
 const ENDS = ["", "\n", "\r\n"];
 
-/** Removes what a file adds to the setting in it: a byte order mark and a line break. Blanks may be meant. */
+/** Strips the byte order mark and trailing line breaks from a setting read from a file. Spaces are kept: they may be intended. */
 export function withoutFileMarks(text: string): string {
   return text.replace(/^\ufeff|[\r\n]+$/g, "");
 }
 
 /**
- * Secrets that count as the same, with or without those marks. Those that were given come first, as they are: one of them
- * signs, and nodes of earlier versions take it in no other spelling.
+ * Returns the secrets and their equivalent variants, with and without a byte order mark and a line break. The originals come
+ * first, unchanged: one of them is used for signing, and nodes of earlier versions accept no other variant.
  */
 export function spellingsOf(secrets: readonly string[]): readonly string[] {
   const others = secrets

@@ -1,9 +1,9 @@
 /**
- * As `flatMap`, fast enough for the million entries that a snapshot begins with: no array grows, and parts are only looked at if
- * some are more than one item.
+ * Like `flatMap`, but fast enough for a snapshot of a million entries: the result is preallocated, and `parts` is returned as it
+ * is if each part is a single item.
  *
- * @param parts each is an item itself, or stands for two or more
- * @param count of the items in all parts
+ * @param parts each part is either an item or a container of two or more items
+ * @param count the total number of items in all parts
  */
 export function flattened<Part, Item extends Part>(
   parts: Part[],

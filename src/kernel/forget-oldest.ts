@@ -1,6 +1,6 @@
-/** Forgets what was put in first, until no more than so many are left. */
+/** Deletes the oldest entries until the map has no more than the given number. */
 export function forgetOldest(table: Map<unknown, unknown>, most: number): void {
-  // The way to the first one leads past all that were deleted lately.
+  // Return early: reaching a Map's first key means skipping all recently deleted entries, which is slow.
   if (table.size <= most) return;
   for (const oldest of table.keys()) {
     if (table.size <= most) return;

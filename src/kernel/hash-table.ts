@@ -1,50 +1,50 @@
 import { randomInt } from "node:crypto";
 
-/** Whoever chooses names must not be able to choose ones that share a bucket. No result and no order depends on it. */
+/** Random, so that an attacker cannot choose names that collide in one bucket. No result or iteration order depends on it. */
 const SEED = randomInt(2 ** 30);
 
 const FIRST_ROWS = 4;
 
-/** A table of up to so many rows never shrinks: one for requests is filled and emptied all the time. */
+/** A table of up to this many rows never shrinks, because request tables are filled and emptied constantly. */
 const KEPT_ROWS = 1_024;
 
-/** So many bits of a number are not mixed: serials that follow each other then have buckets that do. */
+/** Number of low bits of a numeric key that are not mixed, so that consecutive serial numbers land in adjacent buckets. */
 const NEIGHBOUR_BITS = 4;
 
-/** Keys and values stand in pages, so that growing does not move them. */
+/** Keys and values are stored in pages, so that growing the table does not copy them. */
 const PAGE_BITS = 10;
 const PAGE_ROWS = 1 << PAGE_BITS;
 
-/** With each new key, so many rows move to a new index. A million at once would hold the event loop up. */
+/** Rows migrated to the new index per insertion while the table grows. Moving a million at once would block the event loop. */
 const MOVED_AT_ONCE = 128;
 
 const NO_ROW = -1;
 
-// The two cells of a row, in a page and among the links.
+// Offsets of a row's two cells: key and value in a page, hash and next row in the links array.
 const KEY = 0;
 const VALUE = 1;
 const HASH = 0;
 const NEXT = 1;
 
 /**
- * A map in the order of insertion, for two cases in which `Map` is slow:
+ * An insertion-ordered map for two cases in which `Map` is slow:
  *
- * - A million keys. `Map` reads the keys themselves to search and to grow, all over the heap. This keeps their hashes side by side.
- * - Entries that come and go at once. `Map` then takes new storage again and again, and the storage that it leaves behind keeps
- *   all values alive until a full garbage collection. This uses its rows again.
+ * - A million keys. `Map` reads keys from all over the heap to search and to grow. This table stores their hashes contiguously.
+ * - Short-lived entries. `Map` keeps reallocating its storage, and the abandoned storage keeps all values alive until a full
+ *   garbage collection. This table reuses its rows.
  *
- * @typeParam K a text, or a whole number from 0
+ * @typeParam K a string or a non-negative integer
  */
 export class HashTable<K extends string | number, V> {
   #index = new RowIndex(FIRST_ROWS);
-  /** While the table grows: the former index. The first `#unmoved` rows are only in that one. */
+  /** The previous index, while the table grows. The first `#unmoved` rows are indexed only there. */
   #former: RowIndex | undefined;
   #unmoved = 0;
-  /** For each row, key and value. No key: deleted. */
+  /** The key and value of each row. An undefined key marks a deleted row. */
   readonly #pages: unknown[][] = [new Array(2 * FIRST_ROWS).fill(undefined)];
-  /** Rows in use, deleted ones too. */
+  /** Number of rows in use, including deleted rows. */
   #rows = 0;
-  /** So many rows at the front are known to be deleted. */
+  /** Number of leading rows that are known to be deleted. */
   #skipped = 0;
   #size = 0;
 
@@ -67,7 +67,7 @@ export class HashTable<K extends string | number, V> {
     this.#write(row === NO_ROW ? this.#addRow(hash) : row, key, value);
   }
 
-  /** False: it was not there. */
+  /** Returns false if the key was not present. */
   delete(key: K): boolean {
     const row = this.#size === 0 ? NO_ROW : this.#find(key, hashOf(key));
     if (row === NO_ROW) return false;
@@ -83,12 +83,12 @@ export class HashTable<K extends string | number, V> {
     return true;
   }
 
-  /** The oldest. */
+  /** Returns the oldest key, or undefined if the table is empty. */
   firstKey(): K | undefined {
     return this.#size === 0 ? undefined : this.#keyAt(this.#firstRow());
   }
 
-  /** How many values in a row, from the oldest on, pass the test. */
+  /** Counts the consecutive values that satisfy the predicate, starting from the oldest. */
   countOldest(passes: (value: V) => boolean): number {
     let count = 0;
     for (let row = this.#firstRow(); row < this.#rows; row += 1) {
@@ -99,7 +99,7 @@ export class HashTable<K extends string | number, V> {
     return count;
   }
 
-  /** A copy, like `values` and `entries`: later changes do not show in it. */
+  /** Returns a copy, as `values` and `entries` do. Later changes to the table do not affect it. */
   keys(): K[] {
     return this.#column(KEY) as K[];
   }
@@ -192,7 +192,7 @@ export class HashTable<K extends string | number, V> {
     if (left === 0) this.#former = undefined;
   }
 
-  /** Closes the gaps that deleted rows have left. */
+  /** Compacts the table by removing deleted rows, and rebuilds the index. */
   #rebuild(room: number): void {
     const index = room === this.#index.room ? this.#index.unlinkAll() : new RowIndex(room);
     for (let from = 0, to = 0; to < this.#size; from += 1) {
@@ -213,16 +213,16 @@ export class HashTable<K extends string | number, V> {
   }
 }
 
-/** Finds the rows of a hash. */
+/** Maps a hash to the rows that have it. */
 class RowIndex {
   /** For each bucket, its first row. */
   readonly #buckets: Int32Array;
-  /** For each bucket, a Bloom filter of its hashes. A new key is mostly known as such from these, which fit into a cache. */
+  /** A Bloom filter of each bucket's hashes. The filters fit in the CPU cache and rule out most absent keys. */
   readonly #filters: Uint8Array;
   /** For each row, its hash and the next row of its bucket. */
   readonly #links: Int32Array;
 
-  /** @param room how many rows it takes, and how many buckets it has: a power of two */
+  /** @param room the number of rows and of buckets; a power of two */
   constructor(readonly room: number) {
     this.#buckets = new Int32Array(room).fill(NO_ROW);
     this.#filters = new Uint8Array(room);
@@ -264,7 +264,7 @@ class RowIndex {
     this.#links[2 * before + NEXT] = this.next(row);
   }
 
-  /** Their hashes can still be read. */
+  /** Empties all buckets. The rows' hashes remain readable. */
   unlinkAll(): this {
     this.#buckets.fill(NO_ROW);
     this.#filters.fill(0);
@@ -272,25 +272,25 @@ class RowIndex {
   }
 }
 
-/** By its highest three bits, which do not choose the bucket. */
+/** Returns the Bloom filter bit of a hash, chosen by its top three bits, which are not used to choose the bucket. */
 function bitOf(hash: number): number {
   return 1 << (hash >>> 29);
 }
 
-/** Where a row begins in its page. */
+/** Returns the offset of a row in its page. */
 function cellOf(row: number): number {
   return 2 * (row & (PAGE_ROWS - 1));
 }
 
-// One operation asks several tables for the same name, and each of them several times. Nodes of one process share
-// this, which they cannot notice: it only remembers a pure function.
+// Caches the last hash, because one operation looks up the same name many times in several tables. Nodes in one OS process can
+// safely share the cache, because it only memoizes a pure function.
 let lastText = "";
 let lastHash = hashOfText(lastText);
 
 function hashOf(key: string | number): number {
   if (typeof key === "number") return hashOfNumber(key);
   if (key !== lastText) lastHash = hashOfText(key);
-  // Also in place of an equal one: the very same string is compared without being read.
+  // Store the key even if it equals the cached key: comparing the same string instance does not read its characters.
   lastText = key;
   return lastHash;
 }

@@ -1,4 +1,4 @@
-/** FNV-1a over UTF-16 code units, then a finisher (murmur3's): spreads short, similar strings well. */
+/** FNV-1a over UTF-16 code units, followed by murmur3's finalizer. Distributes short, similar strings well. */
 export function hashText(text: string, start = 0x811c9dc5): number {
   let hash = start;
   for (let index = 0; index < text.length; index += 1) {
@@ -13,13 +13,13 @@ export function hashNumber(value: number): number {
 }
 
 /**
- * A number of 53 bits that these bytes come to, going on from another one (cyrb53, public domain, by bryc): what a chain over many
- * messages is made of. Tells accidents apart, not attacks.
+ * Returns a 53-bit hash of the bytes, seeded with `start` so that it can be chained over many messages (cyrb53, public domain, by
+ * bryc). It detects accidental differences and is not cryptographically secure.
  */
 export function digestBytes(data: Uint8Array, start: number): number {
   let left = 0xdeadbeef ^ start;
   let right = 0x41c6ce57 ^ (start / 0x1_0000_0000);
-  // Counted, for that takes half the time of going over the bytes.
+  // An indexed loop takes half the time of `for...of`.
   for (let index = 0; index < data.length; index += 1) {
     const byte = data[index] ?? 0;
     left = Math.imul(left ^ byte, 0x9e3779b1);
@@ -38,8 +38,8 @@ function finish(value: number): number {
 }
 
 /**
- * How strongly `candidate` draws `key` (rendezvous hashing, Thaler and Ravishankar 1996): the highest weight owns the key,
- * and when a candidate comes or goes only the keys it owns move.
+ * Returns a candidate's weight for a key (rendezvous hashing, Thaler and Ravishankar 1996). The candidate with the highest weight
+ * owns the key. When a candidate joins or leaves, only the keys that it owns move.
  */
 export function rendezvousWeight(keyHash: number, candidateHash: number): number {
   return finish(keyHash ^ Math.imul(candidateHash, 0x9e3779b1));

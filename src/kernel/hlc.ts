@@ -3,12 +3,12 @@ import type { Now } from "./clock.ts";
 import type { Brand } from "./ids.ts";
 
 /**
- * A hybrid logical clock's reading (Kulkarni et al. 2014): 9 base-36 digits of wall milliseconds, then 4 of a counter.
- * Sorts as text. Between events that know of each other it follows cause; between others it follows the wall.
+ * A hybrid logical clock timestamp (Kulkarni et al. 2014): 9 base-36 digits of wall-clock milliseconds, then a 4-digit counter.
+ * Timestamps sort as strings: causally related events in causal order, other events by wall clock.
  */
 export type Stamp = Brand<string, "Stamp">;
 
-/** A stamp this far ahead of our own wall clock is not believed: one node with a wrong date must not drag all along. */
+/** Timestamps further ahead of the local wall clock are ignored, so that one node with a wrong date cannot advance all clocks. */
 export const MAX_AHEAD_MS = 60_000;
 
 const WALL_DIGITS = 9;
@@ -20,13 +20,12 @@ export function isStamp(value: unknown): value is Stamp {
   return typeof value === "string" && STAMP.test(value);
 }
 
-/** The milliseconds that go into the low part of a packed stamp, and the room for the counter beside them: 31 bits in all. */
+/** The low part of a packed timestamp has 31 bits: 10 for milliseconds and 21 for the counter. */
 const LOW_MS = 2 ** 10;
 const LOW_COUNTER = 2 ** 21;
 
 /**
- * A stamp as two numbers, for tables that hold a million of them: until 2039 both are so small that the engine stores them in
- * place.
+ * A timestamp as two numbers, for tables that hold a million of them. Until 2039 both are small integers, which V8 stores inline.
  */
 export interface PackedStamp {
   readonly high: number;
@@ -45,7 +44,7 @@ export function unpackStamp({ high, low }: PackedStamp): Stamp {
   return writeStamp(wallMs, low % LOW_COUNTER);
 }
 
-/** In one piece: a text that is put together of several has to be copied before it is read. */
+/** Builds the string in one call, because V8 has to flatten a concatenated string before reading it. */
 function writeStamp(wallMs: number, counter: number): Stamp {
   const high = Math.floor(wallMs / 36 ** 4);
   const low = wallMs - high * 36 ** 4;
@@ -70,7 +69,7 @@ export class HybridClock {
   #wallMs = 0;
   #counter = 0;
 
-  /** A stamp later than every one given out or observed before. */
+  /** Returns a timestamp later than all that were issued or observed before. */
   next(now: Now): Stamp {
     const wallMs = Math.floor(now.wallMs);
     if (wallMs > this.#wallMs) {
@@ -82,7 +81,7 @@ export class HybridClock {
     return writeStamp(this.#wallMs, this.#counter);
   }
 
-  /** Moves past a stamp that came in. False, and ignored, when it is too far ahead to be believed. */
+  /** Advances the clock to a received timestamp. Returns false and ignores the timestamp if it is too far in the future. */
   observe(stamp: Stamp, now: Now): boolean {
     const wallMs = readBase36(stamp, 0, WALL_DIGITS);
     if (wallMs > now.wallMs + MAX_AHEAD_MS) return false;

@@ -6,16 +6,16 @@ declare const brand: unique symbol;
 /** A string that cannot be mistaken for another kind of string. */
 export type Brand<T, B extends string> = T & { readonly [brand]: B };
 
-/** One run of one node: `name@incarnation`. A restarted node has another one. */
+/** Identifies one run of a node: `name@incarnation`. A restarted node gets a new id. */
 export type NodeId = Brand<string, "NodeId">;
 
 /** The address of a process: `name@incarnation/serial`, printable, and valid on every node. */
 export type Pid = Brand<string, "Pid">;
 
-/** Nodes are named like hosts, because the name stands in NATS subjects, where permissions can bind it. */
+/** Node names follow host name syntax, because they appear in NATS subjects, where permissions can refer to them. */
 const NAME = "[A-Za-z0-9](?:[A-Za-z0-9._-]{0,126}[A-Za-z0-9_-])?";
 
-/** Nine base-36 digits of start time, then eight of chance: sorts by age, and never repeats. */
+/** Nine base-36 digits of start time, then eight random digits. Incarnations sort by age and never repeat. */
 const INCARNATION = "[0-9a-z]{17}";
 const TIME_DIGITS = 9;
 const CHANCE_DIGITS = 8;
@@ -81,9 +81,9 @@ export function nodeOfPid(pid: Pid): NodeId {
   return pid.slice(0, pid.indexOf("/")) as NodeId;
 }
 
-/** As `nodeOfPid(pid) === node`, without making a text. */
+/** Same as `nodeOfPid(pid) === node`, without allocating a string. */
 export function livesOn(pid: Pid, node: NodeId): boolean {
-  // Incarnations are all of one length, so no id begins with another. `startsWith` takes three times as long.
+  // Incarnations have a fixed length, so no node id is a prefix of another. `startsWith` takes three times as long.
   return pid.indexOf(node) === 0;
 }
 

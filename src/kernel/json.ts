@@ -1,31 +1,31 @@
 import { MAX_DEPTH, type Step, written } from "./value-walk.ts";
 
-/** A part of a JSON text that `JSON.parse` takes, and does not give as it was written. */
+/** A part of a JSON text that `JSON.parse` accepts but does not preserve: an inexact number or a duplicate key. */
 export interface JsonLoss {
-  /** The keys and indexes that lead to it. */
+  /** The path to that part, as keys and array indexes. */
   readonly steps: readonly Step[];
-  /** What is wrong, and what to do about it. */
+  /** A message that describes the problem and how to fix it. */
   readonly why: string;
-  /** The number, as it was written. Undefined for a key that is there twice. */
+  /** The number as written in the JSON text. Undefined for a duplicate key. */
   readonly literal: string | undefined;
 }
 
-/** JSON that holds something which would arrive changed. The message says where, what, and what to send in its place. */
+/** Parsing the JSON would lose data. The message gives the location, the problem, and what to send instead. */
 export class JsonLossError extends Error {}
 
 const NUMBER = /-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
-/** Numbers of fewer characters, without an exponent, are exact. */
+/** Shorter numbers without an exponent are always exact. */
 const LEAST_INEXACT_CHARS = 16;
 const LONGEST_SHOWN = 40;
-/** What is nested deeper is no value of the cluster, whatever stands around it, and refused as such. */
+/** Scanning stops at this depth. Deeper JSON exceeds `MAX_DEPTH` in any envelope, so it is rejected as a value anyway. */
 const DEEPEST = 2 * MAX_DEPTH;
 
 /**
- * Reads JSON from outside: whatever is in it arrives as it was sent, or is refused. Decimal fractions are rounded to the nearest
- * double, as senders that have floats expect.
+ * Parses external JSON, and rejects it if parsing would lose data. Decimal fractions are rounded to the nearest double, as
+ * senders that use floats expect.
  *
- * @param root how the message of an error calls the whole; left out where its parts have names of their own
- * @throws SyntaxError for what is no JSON; JsonLossError
+ * @param root the name of the whole value in error messages; omit it if the top-level keys are descriptive enough
+ * @throws SyntaxError if the text is not JSON; JsonLossError if data would be lost
  */
 export function readJson(text: string, root = ""): unknown {
   const value: unknown = JSON.parse(text);
@@ -38,14 +38,18 @@ export function describeLoss({ steps, why }: JsonLoss, root = ""): string {
   return `${root === "" ? path.replace(/^\./, "") || "The value" : path} ${why}`;
 }
 
-/** An object or array that the reader is in. */
+/** An object or array that the scanner is currently inside. */
 interface Container {
-  /** Of an object: those that were read. */
+  /** The keys seen so far. Undefined for an array. */
   readonly keys: Set<string> | undefined;
   at: Step;
 }
 
-/** @param text JSON, which `JSON.parse` has taken: its grammar is not looked at again */
+/**
+ * Finds inexact numbers and duplicate keys.
+ *
+ * @param text JSON that `JSON.parse` has accepted; its syntax is not checked again
+ */
 export function* lossesOf(text: string): Generator<JsonLoss> {
   const containers: Container[] = [];
   let isKeyNext = false;
@@ -87,7 +91,7 @@ export function* lossesOf(text: string): Generator<JsonLoss> {
   }
 }
 
-/** @returns the place after the closing quotation mark */
+/** @returns the index after the closing quote */
 function endOfString(text: string, start: number): number {
   for (let end = text.indexOf('"', start + 1); ; end = text.indexOf('"', end + 1)) {
     let backslashes = 0;
@@ -105,10 +109,10 @@ function whyInexact(literal: string): string | undefined {
   if (literal.length < LEAST_INEXACT_CHARS && exponent === undefined) return undefined;
   const value = Number(literal);
   const shown = literal.length > LONGEST_SHOWN ? `${literal.slice(0, LONGEST_SHOWN)}…` : literal;
-  // What a double would make infinite, or nothing.
+  // The number overflows to infinity or underflows to zero.
   if (!Number.isFinite(value) || (value === 0 && /[1-9]/.test(digits)))
     return `is ${shown}, which does not fit into a 64-bit float. Send it as a string.`;
-  // A whole number is an id as often as not. Those that come back digit by digit are fine, however large: JavaScript sends such.
+  // Integers are often ids, so they must round-trip exactly. Large integers that do are accepted, because JavaScript sends them.
   if (/^-?\d+$/.test(literal) && String(value) !== literal)
     return `is ${shown}, which loses digits as a 64-bit float. Send it as a string.`;
   return undefined;

@@ -1,13 +1,13 @@
 import { RollcallError } from "./errors.ts";
 
 /**
- * Bytes from the bus that are not what they should be. Whoever reads the bus catches it, drops the frame and counts it; users
- * see it only as the cause of another error.
+ * Data received from the bus is invalid. The receiving code catches this error, drops the frame and counts it. Users see it only
+ * as the cause of another error.
  */
 export class MalformedError extends RollcallError {
   readonly code = "MALFORMED";
 
-  /** @param found what was there, and what should have been, e.g. `a text of 1 to 512 bytes, not 7` */
+  /** @param found what was expected and what was found, e.g. `a text of 1 to 512 bytes, not 7` */
   constructor(found: string, options?: ErrorOptions) {
     super(`malformed: ${found}`, options);
   }

@@ -12,8 +12,8 @@ const BUFFER = 200;
 const LONG_STRING = 64;
 
 /**
- * The heap that metadata takes once it has been read, for a `Value` keeps its decoded form. That can be 60 times its encoded size.
- * It decodes nothing, and accepts malformed bytes.
+ * Estimates the heap size of metadata after it has been read, because a `Value` caches its decoded form. That can be 60 times the
+ * encoded size. This function does not decode the value, and accepts malformed bytes.
  */
 export function memoryOfMeta(meta: Value): number {
   if (meta === Value.undefined) return 0;
@@ -40,10 +40,13 @@ export function memoryOfMeta(meta: Value): number {
   return memory;
 }
 
-/** Deeper objects are remembered while they are measured: only metadata, which lies deep, has shared or cyclic references. */
+/**
+ * Deeper objects are tracked to avoid counting them twice. Only metadata, which is nested deeper, has shared or cyclic
+ * references.
+ */
 const PLAIN_DEPTH = 1;
 
-/** Roughly the memory of an event with all that it refers to. */
+/** Estimates the memory of an event, including everything that it references. */
 export function memoryOfEvent(event: unknown): number {
   let seen: Set<object> | undefined;
   const measure = (value: unknown, depth: number): number => {

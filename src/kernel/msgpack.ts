@@ -1,8 +1,8 @@
 import { Packr, Unpackr } from "msgpackr";
 import { MalformedError } from "./malformed.ts";
 
-// Plain MessagePack, without the library's records (whose readers are generated code), classes and references:
-// what those are for is written here as plain trees, and read back by code that trusts nothing.
+// Plain MessagePack, without msgpackr's records (which it reads with generated code), classes and references. Values that would
+// need these features are encoded as plain trees, and decoded by code that validates everything.
 const plain = {
   useRecords: false,
   mapsAsObjects: true,
@@ -13,15 +13,15 @@ const plain = {
 const packr = new Packr({ ...plain, variableMapSize: true });
 const unpackr = new Unpackr(plain);
 
-/** Encodes null, undefined, booleans, numbers (-0 as 0), 64-bit bigints, text, Uint8Arrays, arrays and plain objects. */
+/** Encodes null, undefined, booleans, numbers (-0 as 0), 64-bit bigints, strings, Uint8Arrays, arrays and plain objects. */
 export function pack(tree: unknown): Uint8Array {
   return packr.pack(tree);
 }
 
 /**
- * Decodes one tree that fills `bytes`. Byte arrays in it are views of `bytes`.
+ * Decodes one value, which must span all of `bytes`. Byte arrays in the result are views of `bytes`.
  *
- * @throws MalformedError and nothing else, whatever the bytes; memory and time stay in proportion to their number.
+ * @throws MalformedError and no other error, for any input. Memory and time are proportional to the input's length.
  */
 export function unpack(bytes: Uint8Array): unknown {
   const end = scan(bytes, 0);
@@ -29,16 +29,16 @@ export function unpack(bytes: Uint8Array): unknown {
   try {
     return end < 0 ? unpackKeepingBom(plainView(bytes)) : unpackr.unpack(plainView(bytes));
   } catch (error) {
-    // Nesting deeper than the stack is what is left to fail.
+    // After the scan, the only remaining failure is a stack overflow from deep nesting.
     throw new MalformedError("a value that cannot be decoded", { cause: error });
   }
 }
 
 /**
- * Without its optional native part, the library reads long texts with a `TextDecoder` that drops a leading U+FEFF. So in the rare
- * tree with such a text, containers and texts are read here, and only the other leaves by the library.
+ * Decodes the rare value that has a long string starting with U+FEFF. Without its optional native addon, msgpackr reads long
+ * strings with a `TextDecoder` that drops this character. So containers and strings are decoded here, other leaves by msgpackr.
  *
- * @param bytes checked by `scan`
+ * @param bytes already validated by `scan`
  */
 function unpackKeepingBom(bytes: Uint8Array): unknown {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
@@ -64,34 +64,37 @@ function unpackKeepingBom(bytes: Uint8Array): unknown {
   return read();
 }
 
-/** As the library reads the key of a map. */
+/** Converts a map key to a string in the same way as msgpackr. */
 function asKey(key: unknown): string {
   if (typeof key === "object" && key !== null) throw new MalformedError("a key that is no text");
   return key === "__proto__" ? "__proto_" : String(key);
 }
 
-/** Not the caller's object, on which the library would leave a property, and not a Buffer, of which the views would be Buffers. */
+/** Returns a new view. msgpackr would add a property to the caller's array, and would return Buffers if given a Buffer. */
 function plainView(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
 /**
- * Where the tree that starts at `start` ends. It goes over the bytes before the library does, and lets through only what
- * `pack` writes, because the library trusts its input: it compiles functions from the keys of a record, follows offsets, and
- * allocates by the length in a header.
+ * Returns the end offset of the value that begins at `start`, and rejects anything that `pack` does not write. This must run
+ * before msgpackr, which trusts its input: it compiles functions from record keys, follows offsets, and allocates by the lengths
+ * in headers.
  */
 export function skipOne(bytes: Uint8Array, start: number): number {
   return Math.abs(scan(bytes, start));
 }
 
-/** As `skipOne`, but negative if a text of 32 bytes or more starts with U+FEFF. The library keeps it in shorter ones. */
+/**
+ * Like `skipOne`, but the result is negated if a string of 32 bytes or more starts with U+FEFF. msgpackr keeps it in shorter
+ * strings.
+ */
 function scan(bytes: Uint8Array, start: number): number {
   let sign = 1;
   const end = bytes.length;
   let position = start;
   let pending = 1;
   while (pending > 0) {
-    // Each tree takes a byte at least, so no header may promise more of them than there are bytes.
+    // Each value takes at least one byte, so headers cannot announce more values than there are bytes left.
     if (pending > end - position) throw cutShort();
     pending -= 1;
     const token = bytes[position] as number;
@@ -121,7 +124,7 @@ function isTextWithBom(bytes: Uint8Array, token: number, at: number): boolean {
   return token >= 0xd9 && token < 0xdc && bytes[at + 1] === 0xbb && bytes[at + 2] === 0xbf;
 }
 
-/** A whole number of 1, 2 or 4 bytes. */
+/** Reads a big-endian unsigned integer of 1, 2 or 4 bytes. */
 export function readLength(bytes: Uint8Array, head: number, size: number): number {
   const first = bytes[head] as number;
   if (size === 1) return first;
@@ -138,11 +141,11 @@ function refused(token: number): MalformedError {
   return new MalformedError(`a value of a type that is not used here, 0x${token.toString(16)}`);
 }
 
-/** The extension that stands for undefined: its type is 0. */
+/** The token (fixext 1) that encodes undefined, with extension type 0. */
 const UNDEFINED = 0xd4;
 const REFUSED = Number.POSITIVE_INFINITY;
 const no = REFUSED;
-/** For each token from 0xc0 to 0xdf: the bytes of the number that it holds, or of the length that stands in front. */
+/** For each token from 0xc0 to 0xdf: the size in bytes of the number or length prefix that follows it. */
 export const SIZE_OF_HEAD: readonly number[] = [
   ...[0, no, 0, 0], // nil, never used, false, true
   ...[1, 2, 4], // bin 8, 16 and 32

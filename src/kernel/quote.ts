@@ -1,6 +1,6 @@
 const LONGEST = 80;
 
-/** A value as an error message shows it: on one line, short, and safe for a terminal. */
+/** Formats a value for an error message: on one line, truncated, and safe to print to a terminal. */
 export function quote(value: unknown): string {
   if (typeof value === "bigint") return `${value}n`;
   // JSON has no NaN and no infinities.

@@ -1,8 +1,8 @@
-/** The only source of chance in the project: the system's in the shell, a seeded one in tests. */
+/** The project's only source of randomness: the system's generator in production, a seeded generator in tests. */
 export interface Random {
-  /** A whole number from 0 to 2^32 - 1, all equally likely. */
+  /** Returns a uniformly distributed integer from 0 to 2^32 - 1. */
   u32(): number;
-  /** An independent stream. In a seeded source it depends on the seed and the label alone, not on earlier draws. */
+  /** Returns an independent generator. If seeded, its output depends only on the seed and the label, not on earlier draws. */
   fork(label: string): Random;
 }
 
@@ -11,12 +11,12 @@ export function fraction(random: Random): number {
   return random.u32() / 0x1_0000_0000;
 }
 
-/** 96 bits as a text: nobody else draws the same, and nobody guesses it. */
+/** Returns 96 random bits as a string, for use as a unique, unguessable id. */
 export function uniqueText(random: Random): string {
   return Array.from({ length: 3 }, () => random.u32().toString(36)).join("");
 }
 
-/** Something that is doubled each time, from the first up to the last. */
+/** The range of an exponential backoff: the value starts at `first` and doubles up to `last`. */
 export interface Growing {
   readonly first: number;
   readonly last: number;

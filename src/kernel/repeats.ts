@@ -1,20 +1,20 @@
-/** How much of a value is said again: parts, and characters or bytes of text. */
+/** Limits on repeated content in one value: the number of elements, and the characters or bytes of strings and buffers. */
 const MOST_PARTS = 100_000;
 const MOST_TEXT = 1024 * 1024;
 
 /**
- * Bounds what writing a value out as a tree takes. What a value holds once was measured when it came, by its bytes. But parts of
- * it may be shared, and holes of an array cost nothing: a hundred bytes can stand for more than fits into memory. So what stands
- * there for the first time is free, and what is said again has a budget.
+ * Limits the expansion of a value that is written out as a tree. The value's encoded size was checked on arrival, but shared
+ * references and array holes let a hundred bytes expand to more than fits in memory. So the first occurrence of an object is
+ * free, and repetitions are charged to a budget.
  */
 export class Repeats {
   readonly #seen = new Set<object>();
-  /** Bytes of a buffer that no view has told yet. */
+  /** For each buffer, the bytes that its views can still write out without being charged. */
   readonly #untold = new Map<ArrayBufferLike, number>();
   #parts = MOST_PARTS;
   #text = MOST_TEXT;
 
-  /** Whether there is room for that object and its parts. */
+  /** Charges an object and its direct children to the budget. Returns false if the budget is exceeded. */
   hasRoomFor(value: object, isAgain: boolean): boolean {
     if (ArrayBuffer.isView(value)) return this.#hasRoomForBytes(value.buffer, value.byteLength);
     if (value instanceof ArrayBuffer) return this.#hasRoomForBytes(value, value.byteLength);
@@ -23,13 +23,13 @@ export class Repeats {
     return this.#parts >= 0 && this.#text >= 0;
   }
 
-  /** Whether there is room for a text within something that is said again. */
+  /** Charges a string inside a repeated object to the budget. Returns false if the budget is exceeded. */
   hasRoomForText(text: string): boolean {
     this.#text -= text.length;
     return this.#text >= 0;
   }
 
-  /** Whether the object was there before. From now on it was. */
+  /** Returns true if the object was seen before, and marks it as seen. */
   isAgain(value: object): boolean {
     const isAgain = this.#seen.has(value);
     this.#seen.add(value);
@@ -50,7 +50,7 @@ function sizeOf(value: object): number {
   return Object.keys(value).length;
 }
 
-/** Characters that are told of an object besides its parts. */
+/** Returns the number of characters written for the object itself, such as its keys, excluding its children. */
 function ownText(value: object): number {
   if (value instanceof Error) return value.name.length + value.message.length;
   if (value instanceof RegExp) return value.source.length;
@@ -59,6 +59,6 @@ function ownText(value: object): number {
 }
 
 function holesOf(value: object): number {
-  // Short ones are not worth the counting.
+  // Holes in short arrays are not worth counting.
   return Array.isArray(value) && value.length > 1_000 ? value.length - Object.keys(value).length : 0;
 }

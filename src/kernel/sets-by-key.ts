@@ -1,6 +1,6 @@
 const NONE: ReadonlySet<never> = new Set();
 
-/** A set of values for each key that has any. */
+/** A multimap: maps each key to a non-empty set of values. */
 export class SetsByKey<K, V> {
   readonly #sets = new Map<K, Set<V>>();
 
@@ -22,7 +22,7 @@ export class SetsByKey<K, V> {
     else set.add(value);
   }
 
-  /** False: it was not there. */
+  /** Returns false if the value was not present. */
   delete(key: K, value: V): boolean {
     const set = this.#sets.get(key);
     if (set?.delete(value) !== true) return false;
@@ -30,7 +30,7 @@ export class SetsByKey<K, V> {
     return true;
   }
 
-  /** All that a key had. */
+  /** Removes the key and returns its values. */
   take(key: K): ReadonlySet<V> {
     const set = this.get(key);
     this.#sets.delete(key);

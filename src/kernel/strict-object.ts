@@ -1,8 +1,8 @@
 import { z } from "zod";
 
 /**
- * Like `z.strictObject`. That one takes for keys of its input also what somebody gave to all objects of the program, by way of
- * `Object.prototype`, and refuses it.
+ * Like `z.strictObject`, but ignores properties that the program added to `Object.prototype`. Zod would reject them as unknown
+ * keys.
  */
 export function strictObject<Shape extends z.core.$ZodLooseShape>(shape: Shape) {
   const known = Object.keys(shape);
@@ -10,9 +10,9 @@ export function strictObject<Shape extends z.core.$ZodLooseShape>(shape: Shape) 
 }
 
 /**
- * An object as it would be if nobody had given anything to all of them.
+ * Returns the input without the properties that it inherits from a polluted `Object.prototype`.
  *
- * @param known keys that count also where they are not enumerable, as getters of a class
+ * @param known keys to copy even if they are not enumerable, such as class getters
  */
 export function withoutCommon<T>(input: T, known: readonly string[] = []): T {
   if (typeof input !== "object" || input === null || Array.isArray(input) || !isAnythingCommon())
@@ -29,7 +29,7 @@ export function withoutCommon<T>(input: T, known: readonly string[] = []): T {
   return copy as T;
 }
 
-/** Whether somebody gave something to all objects that shows where their keys are looked through. */
+/** True if `Object.prototype` has an enumerable property, which then appears in every `for...in` loop. */
 export function isAnythingCommon(): boolean {
   for (const _key in Object.prototype) return true;
   return false;

@@ -1,9 +1,9 @@
 import { InvalidArgumentError } from "./errors.ts";
 
-/** Names, groups and scopes: any Unicode text of 1 to this many bytes of UTF-8. */
+/** Maximum length of a name, group or scope, in UTF-8 bytes. Any non-empty Unicode string up to this length is valid. */
 export const NAME_BYTES = 512;
 
-/** Checks a name, group or scope that a user gave. A lone surrogate has no UTF-8 form, so it is refused. */
+/** Validates a user-supplied name, group or scope. Lone surrogates are rejected, because they have no UTF-8 encoding. */
 export function checkText(value: unknown, path: string, maxBytes = NAME_BYTES): string {
   if (typeof value === "string" && value !== "" && isShortEnough(value, maxBytes) && value.isWellFormed())
     return value;
@@ -18,13 +18,13 @@ export function isText(value: unknown, maxBytes = NAME_BYTES): value is string {
   return typeof value === "string" && value !== "" && isShortEnough(value, maxBytes) && value.isWellFormed();
 }
 
-/** A text may be a slice, which keeps all of a longer one in memory, such as a request. This one does not. */
+/** Copies a string. V8 may store a substring as a slice that keeps its parent string, such as a whole request, in memory. */
 export function ownCopy(text: string): string {
-  // `join` writes its parts into a new string, where `+` would only refer to them.
+  // `join` copies its parts into a new string, whereas `+` would only reference them.
   return text.length < SHORTEST_SLICE ? text : [text.slice(0, 1), text.slice(1)].join("");
 }
 
-/** The engine copies what is shorter. */
+/** V8 copies shorter substrings instead of slicing them. */
 const SHORTEST_SLICE = 13;
 
 function isShortEnough(value: string, maxBytes: number): boolean {

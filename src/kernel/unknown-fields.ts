@@ -1,4 +1,4 @@
-/** Fields of something of which we know nothing: each may be missing. */
+/** The fields of an unvalidated value. Each may be missing or have any type. */
 type Loose<K extends string> = { readonly [P in K]?: unknown };
 
 export function loose<K extends string>(value: unknown): Loose<K> {
@@ -13,7 +13,7 @@ export function hasMethod<K extends string>(value: unknown, name: K): value is {
   return isRecord(value) && typeof value[name] === "function";
 }
 
-/** Undefined: there is nothing there. */
+/** Returns the value at the path, or undefined if the path does not exist. */
 export function valueAt(root: unknown, path: readonly PropertyKey[]): unknown {
   return path.reduce<unknown>((value, key) => (isRecord(value) ? value[String(key)] : undefined), root);
 }

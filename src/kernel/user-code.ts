@@ -17,8 +17,9 @@ const { runInAsyncScope } = AsyncResource.prototype;
 const EMPTY = emptyResource();
 
 /**
- * Up to Node.js 22, `enterWith()` writes to the current resource, so callbacks that use it cannot share one. But a resource for each
- * message costs a tenth of a delivery. So they share this one until its prototype sees the first write.
+ * Up to Node.js 22, `enterWith()` writes to the current resource, so callbacks that use it cannot share a resource. But a
+ * resource per message adds a tenth to the cost of a delivery. So callbacks share this resource until its proxy prototype detects
+ * a write.
  */
 let shared: AsyncResource | undefined = Object.setPrototypeOf(
   emptyResource(),
@@ -30,10 +31,10 @@ let shared: AsyncResource | undefined = Object.setPrototypeOf(
   }),
 );
 
-/** Where contexts live on resources, code that already runs in the unwritten shared one need not enter it again. Bun has no ids. */
+/** Async id of the shared resource, if contexts are stored on resources. Code running in it need not re-enter it. Bun has no ids. */
 const SHARED_ID = "_propagate" in AsyncLocalStorage.prototype ? shared?.asyncId() || undefined : undefined;
 
-/** If true, a callback can be called directly: it finds no context, and leaves none that the next callback would see. */
+/** True if a callback can be called directly: it would see no async context, and leave none behind for the next callback. */
 export function isInEmptyContext(): boolean {
   return shared !== undefined && executionAsyncId() === SHARED_ID;
 }
@@ -52,7 +53,7 @@ function inOwnResource(run: () => unknown): unknown {
   return new AsyncResource("Rollcall", 0).runInAsyncScope(runToPromise, run);
 }
 
-/** Takes the function as `this`: arguments would cost `runInAsyncScope` an array. */
+/** Takes the function as `this`, because passing it as an argument makes `runInAsyncScope` allocate an array. */
 function runToPromise(this: () => unknown): unknown {
   const result = this();
   return isThenable(result) ? Promise.resolve(result) : result;
@@ -70,9 +71,9 @@ export function isThenable(value: unknown): value is PromiseLike<unknown> {
 }
 
 /**
- * Runs a callback whose result is not needed. `onError` gets what it throws or rejects with.
+ * Runs a callback and discards its result. Passes any exception or rejection to `onError`.
  *
- * @returns for an async callback, a promise of its end that never rejects
+ * @returns for an async callback, a promise that resolves when the callback has settled and never rejects
  */
 export function runCaught(
   run: () => unknown,

@@ -1,4 +1,4 @@
-/** The views of an ArrayBuffer, by the number that stands for each on the wire. Append only. */
+/** ArrayBuffer view types. The index is the type's code on the wire, so only append to this list. */
 export const VIEWS = [
   Int8Array,
   Uint8Array,
@@ -14,7 +14,7 @@ export const VIEWS = [
   DataView,
 ] as const;
 
-/** The language's own errors, by the number that stands for each on the wire. Append only. The first stands for all others. */
+/** Built-in error classes. The index is the class's code on the wire, so only append. All other errors are sent as `Error`. */
 export const ERRORS = [
   Error,
   EvalError,
@@ -26,12 +26,12 @@ export const ERRORS = [
   AggregateError,
 ] as const;
 
-/** By prototype. Working it out reads the source text of a function, which is slow. */
+/** Cache of built-in class names by prototype. Computing a name reads a function's source text, which is slow. */
 const names = new WeakMap<object, string>();
 
 /**
- * The name of the language's own class that this is the prototype of, or "" when it is not. Classes of all realms count: values
- * that come out of a `vm` context have prototypes of their own.
+ * Returns the name of the built-in class with this prototype, or "" if there is none. Works across realms, because values from a
+ * `vm` context have their own prototypes.
  */
 export function nameOfBuiltIn(prototype: unknown): string {
   if (typeof prototype !== "object" || prototype === null) return "";
@@ -44,7 +44,7 @@ export function nameOfBuiltIn(prototype: unknown): string {
 }
 
 function workOutName(prototype: object): string {
-  // A getter gives it where Node was started with `--frozen-intrinsics`.
+  // With `--frozen-intrinsics`, `constructor` is a getter, so read the property instead of its descriptor.
   const maker: unknown = Object.hasOwn(prototype, "constructor") ? prototype.constructor : undefined;
   if (typeof maker !== "function") return "";
   const isNative = Function.prototype.toString.call(maker) === `function ${maker.name}() { [native code] }`;

@@ -4,10 +4,14 @@ const STR_16 = 0xda;
 const BIN_8 = 0xc4;
 const BIN_16 = 0xc5;
 
-// Most messages are a text or an array of bytes. What is here writes and reads these in the same form as the general way, in a
-// fraction of its time.
+// Fast path for strings and byte arrays, which most messages are. It uses the same format as the general encoder, in a fraction
+// of the time.
 
-/** @param text well-formed */
+/**
+ * Encodes a string as MessagePack.
+ *
+ * @param text must be well-formed Unicode
+ */
 export function packText(text: string): Uint8Array {
   const length = Buffer.byteLength(text);
   const header = length < 32 ? 1 : headerBytes(length);
@@ -27,7 +31,7 @@ export function packBytes(bytes: Uint8Array): Uint8Array {
   return packed;
 }
 
-/** Undefined when it is not one text that stands there. */
+/** Decodes the byte range as a string. Returns undefined unless the range holds exactly one string. */
 export function readText(bytes: Uint8Array, start: number, end: number): string | undefined {
   const length = end - start;
   const token = bytes[start];
@@ -36,18 +40,18 @@ export function readText(bytes: Uint8Array, start: number, end: number): string 
   return header > 0 ? Buffer.prototype.utf8Slice.call(bytes, start + header, end) : undefined;
 }
 
-/** A view. Undefined when it is not one array of bytes that stands there. */
+/** Returns a view of the byte array encoded in the range, or undefined unless the range holds exactly one byte array. */
 export function viewBytes(bytes: Uint8Array, start: number, end: number): Uint8Array | undefined {
   const token = bytes[start];
   if (token !== BIN_8 && token !== BIN_16) return undefined;
   const header = headerOf(bytes, start, end - start, token === BIN_8);
-  // Not by `subarray`, which takes twice as long for a `Buffer`.
+  // `subarray` would take twice as long on a `Buffer`.
   return header > 0
     ? new Uint8Array(bytes.buffer, bytes.byteOffset + start + header, end - start - header)
     : undefined;
 }
 
-/** How long the header is that says how much follows; 0 when that is not what there is. */
+/** Returns the size of the header, or 0 if the length that it declares does not match the range. */
 function headerOf(bytes: Uint8Array, start: number, length: number, isShort: boolean): number {
   if (isShort) return bytes[start + 1] === length - 2 ? 2 : 0;
   return (bytes[start + 1] as number) * 256 + (bytes[start + 2] as number) === length - 3 ? 3 : 0;
@@ -57,7 +61,7 @@ function headerBytes(length: number): number {
   return length < 0x100 ? 2 : length < 0x10000 ? 3 : 5;
 }
 
-/** @param for8 the token for a length of one byte: those for two and four follow it */
+/** @param for8 the token for a 1-byte length; the next two tokens are for 2-byte and 4-byte lengths */
 function writeHeader(packed: Buffer, header: number, length: number, for8: number): void {
   packed[0] = for8 + ((header - 1) >> 1);
   if (header === 2) packed[1] = length;

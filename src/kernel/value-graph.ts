@@ -4,10 +4,10 @@ import { isBytes } from "./value-tree.ts";
 import { MAX_HOLES, type Step, type ValueWalk } from "./value-walk.ts";
 
 /**
- * The first number of each node, which says what follows:
+ * The type tag that starts each graph node, and determines the rest of the node:
  * `OBJECT` and `DICTIONARY` (no prototype) key, part, ...; `ARRAY` part, ...; `SPARSE` length, index, part, ...; `MAP` key,
- * part, ...; `SET` part, ...; `DATE` milliseconds; `REGEXP` source, flags; `BUFFER` bytes; `VIEW` which, bytes; `BIGINT` hex;
- * `MINUS_ZERO`; `ERROR` which, then key, part, enumerable, ...; `BOXED` primitive.
+ * part, ...; `SET` part, ...; `DATE` milliseconds; `REGEXP` source, flags; `BUFFER` bytes; `VIEW` type, bytes; `BIGINT` hex;
+ * `MINUS_ZERO`; `ERROR` type, then key, part, enumerable, ...; `BOXED` primitive.
  */
 export const NODE = {
   OBJECT: 0,
@@ -32,10 +32,10 @@ const LEAST_INT64 = -(2n ** 63n);
 const MOST_UINT64 = 2n ** 64n - 1n;
 
 /**
- * Writes any value as a list of nodes, the value itself first. A part of a node is a primitive, or `[n]` for the n-th node: so
- * what was one object arrives as one object, and a cycle as a cycle.
+ * Encodes any value as a list of graph nodes, root first. Each part (child) of a node is a primitive, or `[n]` to reference the
+ * n-th node. This preserves shared references and cycles.
  *
- * @throws InvalidArgumentError for what is not a value, naming where it is
+ * @throws InvalidArgumentError with the path of any part that cannot be serialized
  */
 export function flatten(input: unknown, walk: ValueWalk): readonly unknown[] {
   const flattening = new Flattening(walk);
@@ -53,7 +53,7 @@ class Flattening {
     this.#walk = walk;
   }
 
-  /** Gives the number of the node that stands for the value. */
+  /** Adds the value to the graph if it is new, and returns the index of its node. */
   add(value: unknown): number {
     const index = this.nodes.length;
     if (typeof value === "object" && value !== null) {
@@ -64,7 +64,7 @@ class Flattening {
       }
       this.#indexes.set(value, index);
     }
-    // Its place is taken before its parts are looked at, because they may refer to it.
+    // Reserve the index before visiting the children, because they may reference this node.
     this.nodes.push([]);
     this.nodes[index] = this.#node(value);
     return index;
@@ -83,7 +83,7 @@ class Flattening {
     if (Array.isArray(value) && name === "Array") return this.#array(value);
     if (types.isMap(value) && name === "Map") return this.#map(value);
     if (types.isSet(value) && name === "Set") return this.#set(value);
-    // Of whatever class: where tests set the time, `new Date()` gives an instance of one that extends the real one.
+    // Accept subclasses of Date: with fake timers in tests, `new Date()` returns an instance of a subclass.
     if (types.isDate(value)) return [NODE.DATE, Date.prototype.getTime.call(value)];
     if (types.isRegExp(value) && name === "RegExp") return this.#regexp(value);
     if (types.isArrayBuffer(value) && name === "ArrayBuffer") {
@@ -94,7 +94,7 @@ class Flattening {
     throw this.#walk.refuse(value, NOT_A_VALUE, `an instance of ${nameOfClass(prototype)}`);
   }
 
-  /** Writes a part of a node, which stands at `step`. */
+  /** Encodes the child at `step` as a primitive or as a reference to a node. */
   #part(step: Step, value: unknown): unknown {
     this.#walk.at(step);
     switch (typeof value) {
@@ -185,7 +185,7 @@ class Flattening {
     return [NODE.BOXED, part];
   }
 
-  /** Only what the view shows is taken, not the buffer behind it: Buffers share theirs with all kinds of other data. */
+  /** Encodes only the bytes in the view, not the whole underlying buffer: pooled Buffers share it with unrelated data. */
   #view(view: ArrayBufferView): readonly unknown[] {
     const name = isBytes(view) ? "Uint8Array" : nameOfBuiltIn(Object.getPrototypeOf(view));
     const which = VIEWS.findIndex((type) => type.name === name);
@@ -209,9 +209,8 @@ class Flattening {
   }
 
   /**
-   * Errors are the one kind whose subclasses are taken: they arrive as the built-in error that they extend, under the name they
-   * had, with their own properties as far as those are primitives. A text of theirs that has no UTF-8 form is mended: what
-   * went wrong must be tellable.
+   * Encodes an error. Subclasses are accepted, and arrive as the built-in error that they extend, with their name and their own
+   * primitive properties. Lone surrogates in strings are replaced rather than rejected, so that an error can always be reported.
    */
   #error(error: Error): readonly unknown[] {
     const node: unknown[] = [NODE.ERROR, whichError(error)];
@@ -242,7 +241,7 @@ function isPlainPart(value: unknown): boolean {
   );
 }
 
-/** The nearest built-in error that it extends. */
+/** Returns the index in `ERRORS` of the nearest built-in class that the error extends. */
 function whichError(error: Error): number {
   for (
     let at: unknown = Object.getPrototypeOf(error);

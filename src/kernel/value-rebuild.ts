@@ -3,16 +3,16 @@ import { ERRORS, VIEWS } from "./value-builtins.ts";
 import { NODE } from "./value-graph.ts";
 import { MAX_DEPTH, MAX_HOLES } from "./value-walk.ts";
 
-/** The average memory of a decoded node. An empty Map takes three times as much, a number nothing. */
+/** Average memory of a decoded graph node, in bytes. An empty Map takes three times as much, and a number takes none. */
 const NODE_BYTES = 64;
 
 export interface Rebuilt {
   value: unknown;
-  /** Whether it is read-only through and through. Of what JavaScript has, plain objects and arrays can be made so. */
+  /** True if the value is deeply frozen. Only plain objects and arrays can be made read-only. */
   frozen: boolean;
   /**
-   * Whether comparing it with another takes no longer than reading it. An object met twice is compared twice, and so on below
-   * it: thirty such levels are a thousand million comparisons. Objects in sets are compared each with each.
+   * True if a deep comparison takes no longer than decoding. False with shared references, which are compared once per path
+   * (thirty such levels mean a billion comparisons), and with objects in sets, which are compared pairwise.
    */
   comparable: boolean;
   /** An estimate of the memory of its objects, without the content of strings and byte arrays. */
@@ -20,9 +20,9 @@ export interface Rebuilt {
 }
 
 /**
- * Reads what `flatten` wrote. Plain objects and arrays are frozen, unless `freezes` is false.
+ * Decodes the graph that `flatten` produced. Plain objects and arrays are frozen, unless `freezes` is false.
  *
- * @throws MalformedError and nothing else, whatever the nodes
+ * @throws MalformedError and no other error, for any input
  */
 export function rebuild(nodes: unknown, freezes = true): Rebuilt {
   if (!Array.isArray(nodes)) throw new MalformedError("a graph without nodes");
@@ -33,7 +33,7 @@ export function rebuild(nodes: unknown, freezes = true): Rebuilt {
     return { value, frozen, comparable, objectBytes: nodes.length * NODE_BYTES };
   } catch (error) {
     if (error instanceof MalformedError) throw error;
-    // A regular expression or a typed array that the language itself refuses.
+    // The RegExp or typed array constructor rejected its arguments.
     throw new MalformedError("a part of a value that cannot be", { cause: error });
   }
 }
@@ -78,7 +78,7 @@ class Rebuilding {
     }
   }
 
-  /** What no reader can be kept from changing. */
+  /** Decodes the types that cannot be frozen, such as Map, Set and Date. */
   #changeable(index: number, node: readonly unknown[], depth: number): unknown {
     switch (node[0]) {
       case NODE.MAP:
@@ -94,7 +94,7 @@ class Rebuilding {
     }
   }
 
-  /** Known before its parts are read, because they may refer to it. */
+  /** Records a node's value before its children are decoded, because they may reference it. */
   #keep<T>(index: number, value: T): T {
     this.#built.set(index, value);
     return value;
@@ -168,7 +168,7 @@ class Rebuilding {
     for (let at = 2; at < node.length; at += 3) {
       const key = keyOf(node[at]);
       const value = this.#part(node[at + 1], depth);
-      // An own name that says what the prototype says would only show that the error came over the wire.
+      // Skip a name that equals the prototype's, so that the error looks like one that was created locally.
       if (key === "name" && node[at + 2] !== true && value === error.name) continue;
       put(error, key, value, node[at + 2] === true);
     }
@@ -176,7 +176,10 @@ class Rebuilding {
   }
 }
 
-/** The stack of this place would say nothing about the error, and costs a kilobyte, where the error may take three bytes. */
+/**
+ * Creates an error without a stack. The decoder's stack is irrelevant, and costs a kilobyte for an error of as few as three
+ * bytes.
+ */
 function withoutStack(type: (typeof ERRORS)[number]): Error {
   const limit = Error.stackTraceLimit;
   Reflect.set(Error, "stackTraceLimit", 0);
@@ -187,7 +190,7 @@ function withoutStack(type: (typeof ERRORS)[number]): Error {
   }
 }
 
-/** Assigning to `__proto__` would give the object another prototype: what an attacker wants, and a sender never meant. */
+/** Defines the property instead of assigning it, so that a `__proto__` key from an attacker cannot change the prototype. */
 function put(object: object, key: string, value: unknown, enumerable: boolean): void {
   Object.defineProperty(object, key, { value, enumerable, configurable: true, writable: true });
 }

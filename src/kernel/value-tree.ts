@@ -1,24 +1,24 @@
 import { MalformedError } from "./malformed.ts";
 import { MAX_DEPTH, type ValueWalk } from "./value-walk.ts";
 
-/** What `copyTree` gives for a value that is not a plain tree, but may be a graph. */
+/** Returned by `copyTree` if the value is not a plain tree. It may still be encodable as a graph. */
 export const NOT_A_TREE: unique symbol = Symbol("not a tree");
 
-/** What V8 needs, roughly. A part is a pointer, and often the header of a string or a boxed number. */
+/** Approximate sizes in V8. A part (property or item) is a pointer, often plus a string header or a boxed number. */
 const MEMORY_BYTES = { object: 48, part: 16, byteArray: 192 } as const;
 
 const LEAST_INT64 = -(2n ** 63n);
 const MOST_UINT64 = 2n ** 64n - 1n;
 
 /**
- * Copies a value of the common kind: primitives, text, bytes, arrays and plain objects, each object met once. The copy has no
- * getters and no proxies, so encoding it afterwards meets nothing that this walk has not seen.
+ * Copies a plain tree: primitives, strings, byte arrays, arrays and plain objects, without shared references. The copy has no
+ * getters or proxies, so the encoder later sees exactly the data that was validated here.
  */
 export function copyTree(input: unknown, walk: ValueWalk): unknown {
   return copy(input, walk, { objects: 0, first: undefined, all: undefined });
 }
 
-/** The objects met so far. Most values have one, and need no set. */
+/** The objects visited so far. Most values contain only one object, so the set is created lazily. */
 interface Seen {
   objects: number;
   first: object | undefined;
@@ -59,7 +59,7 @@ function copy(value: unknown, walk: ValueWalk, seen: Seen): unknown {
   return NOT_A_TREE;
 }
 
-/** A Uint8Array, or the Buffer that Node makes of it: received as a Uint8Array either way. */
+/** True for a Uint8Array or a Buffer. Both are received as a Uint8Array. */
 export function isBytes(value: unknown): value is Uint8Array {
   if (!(value instanceof Uint8Array)) return false;
   const prototype: unknown = Object.getPrototypeOf(value);
@@ -84,8 +84,8 @@ function copyObject(object: object, walk: ValueWalk, seen: Seen): unknown {
   for (const key of Object.keys(source)) {
     walk.at(key);
     walk.spendKey(key);
-    // What all objects have already cannot simply be assigned, here or in the library that decodes: `__proto__` gives another
-    // prototype, and where the common prototype is frozen, as some programs do, neither can `toString`.
+    // Keys of `Object.prototype` cannot be assigned safely, here or in the decoder: `__proto__` would change the prototype, and
+    // assigning `toString` fails in programs that freeze `Object.prototype`.
     if (key in Object.prototype || key === "__proto__") return NOT_A_TREE;
     const part = copy(source[key], walk, seen);
     if (part === NOT_A_TREE) return NOT_A_TREE;
@@ -111,8 +111,8 @@ function copyArray(array: readonly unknown[], walk: ValueWalk, seen: Seen): unkn
 }
 
 /**
- * Makes a decoded tree read-only, and independent of the frame that it came in: bytes in it are copied. As those cannot be
- * made read-only, `found` tells whether there are any. It also counts the memory. Without `found`, the tree stays mutable.
+ * Freezes a decoded tree, and copies its byte arrays so that it no longer references the received frame. Adds the memory used to
+ * `found`, and clears `found.frozen` if there are byte arrays, which cannot be frozen. Without `found`, the tree stays mutable.
  */
 export function settleTree(
   tree: unknown,

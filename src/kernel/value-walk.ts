@@ -1,24 +1,24 @@
 import { InvalidArgumentError, LimitExceededError } from "./errors.ts";
 
-/** Values nest at most this deep: so walking one, here or in a receiver's own code, cannot overflow the stack. */
+/** Maximum nesting depth of a value, so that traversing it, here or in the receiver's code, cannot overflow the stack. */
 export const MAX_DEPTH = 200;
 
 /**
- * The holes of all sparse arrays of a value, at most. They take no room on the wire and eight bytes each in memory: without
- * a limit, a short message could claim gigabytes.
+ * Maximum total number of holes in a value's sparse arrays. A hole takes no space on the wire but eight bytes in memory, so
+ * without a limit a short message could allocate gigabytes.
  */
 export const MAX_HOLES = 10_000;
 
 export interface ByteLimit {
-  /** The option under `limits` that sets it. */
+  /** Name of the option under `limits` that sets this limit. */
   readonly name: string;
   readonly bytes: number;
 }
 
-/** A step from a value to a part of it: a key, an index, or what to call it where JavaScript has no notation. */
+/** One segment of a path into a value: a key, an index, or a label where JavaScript has no syntax, as for Map entries. */
 export type Step = string | number | { readonly label: string };
 
-/** One walk over a user's value: where it is, for error messages, and how much it has met, so that it can stop early. */
+/** The state of a traversal of a user's value: the current path, for error messages, and the size so far, to stop early. */
 export class ValueWalk {
   readonly #path: string;
   readonly #limit: ByteLimit;
@@ -26,20 +26,20 @@ export class ValueWalk {
   #depth = 0;
   #bytes = 0;
 
-  /** @param freeBytes do not count against the limit */
+  /** @param freeBytes number of bytes that do not count against the limit */
   constructor(path: string, limit: ByteLimit, freeBytes = 0) {
     this.#bytes -= freeBytes;
     this.#path = path;
     this.#limit = limit;
   }
 
-  /** Goes into a container. Each `enter` is paired with a `leave`, except on the way out with an error. */
+  /** Descends into a container. Each `enter` is paired with a `leave`, unless an error is thrown. */
   enter(container: unknown): void {
     if (this.#depth === MAX_DEPTH) throw this.refuse(container, `nested at most ${MAX_DEPTH} levels deep`);
     this.#depth += 1;
   }
 
-  /** Names the part of the container that is looked at next. */
+  /** Sets the key or index that is visited next in the current container. */
   at(step: Step): void {
     this.#trail[this.#depth - 1] = step;
   }
@@ -48,13 +48,13 @@ export class ValueWalk {
     this.#depth -= 1;
   }
 
-  /** Counts what a part takes on the wire at the very least: a value far over its limit is then refused before it is encoded. */
+  /** Adds a part's minimum encoded size to the total, so that a value far over its limit is rejected before it is encoded. */
   spend(bytes: number): void {
     this.#bytes += bytes;
     if (this.#bytes > this.#limit.bytes) throw overLimit(this.#path, this.#limit);
   }
 
-  /** Counts a text, and makes sure that it has a UTF-8 form. */
+  /** Adds a string's size to the total, and checks that it can be encoded as UTF-8. */
   spendText(text: string): void {
     this.spend(text.length + 1);
     if (!text.isWellFormed()) throw this.refuse(text, "a string without lone surrogates");
@@ -65,7 +65,11 @@ export class ValueWalk {
     if (!key.isWellFormed()) throw this.refuse(key, "an object whose keys have no lone surrogates");
   }
 
-  /** @param found the value in words, where it would not tell by itself what is wrong */
+  /**
+   * Creates the error for an invalid value at the current path.
+   *
+   * @param found a description, if printing the value would not help
+   */
   refuse(value: unknown, expected: string, found?: string): InvalidArgumentError {
     let path = this.#path;
     for (let index = 0; index < this.#depth; index += 1) path += written(this.#trail[index]);
@@ -74,13 +78,17 @@ export class ValueWalk {
   }
 }
 
-/** @param bytes how many it takes, where that is known */
+/**
+ * Creates the error for a value that is too large.
+ *
+ * @param bytes its encoded size, if known
+ */
 export function overLimit(path: string, limit: ByteLimit, bytes?: number): LimitExceededError {
   const size = bytes === undefined ? "" : `: ${bytes} bytes`;
   return new LimitExceededError(limit.name, limit.bytes, `${path} is too large${size}`);
 }
 
-/** A step as JavaScript writes it. */
+/** Formats a path segment in JavaScript syntax, such as `.key` or `[0]`. */
 export function written(step: Step | undefined): string {
   if (step === undefined) return "";
   if (typeof step === "number") return `[${step}]`;

@@ -8,43 +8,45 @@ import { copyTree, isBytes, NOT_A_TREE, settleTree } from "./value-tree.ts";
 import { type ByteLimit, overLimit, ValueWalk } from "./value-walk.ts";
 
 /**
- * In front of a value that is written as a graph. MessagePack never starts with this byte, so a plain tree, which most values
- * are, is MessagePack as it stands.
+ * Prefix byte of a value that is encoded as a graph. MessagePack never uses this byte, so plain trees, the common case, need no
+ * prefix.
  */
 const GRAPH = 0xc1;
 
 const NOTHING = pack(undefined);
 
-/** In place of a value that somebody was given, and nobody else may be. */
+/** Replaces a cached mutable value after it was returned to a reader, so that no other reader gets the same object. */
 const GIVEN_AWAY: unique symbol = Symbol("given away");
 
-/** Room for an object's key, the name and id of a call, and the chain of its callers. */
+/** Size allowance for an object's key, the name and id of a call, and the chain of its callers. */
 const ENVELOPE_BYTES = 4_096;
 
-/** A message of Rollcall's own around a user's value. `Value.encode` does not count its overhead against the user's limit. */
+/** An internal message that wraps a user's value. `Value.encode` does not count its overhead against the user's limit. */
 export class Envelope<T> {
   constructor(
     readonly message: T,
-    /** The default is an upper bound, for values whose size was checked before. */
+    /** The default is an upper bound, for values whose size has already been checked. */
     readonly overheadBytes = ENVELOPE_BYTES,
   ) {}
 }
 
 /**
- * What a user sends, or says about a name or a member: taken by copy when it enters. Where it is received, no reader sees what
- * another does to it.
+ * An encoded user message or metadata value. The input is copied when it is encoded, and no reader can see another reader's
+ * changes.
  *
- * It may be anything that structured clone takes, except functions and instances of classes: primitives (not symbols), plain
- * objects and arrays, Map, Set, Date, RegExp, ArrayBuffer, typed arrays and DataView, boxed primitives, and errors, with
- * shared and cyclic references. It differs from structured clone in this: an object without a prototype arrives without one;
- * a view takes along only the bytes it shows; a subclass of an error or of Date arrives as the built-in class it extends; only
- * the items of an array are taken, not other properties of it; text that has no UTF-8 form is refused.
+ * Accepts what structured clone accepts, except functions and class instances: primitives (not symbols), plain objects and
+ * arrays, Map, Set, Date, RegExp, ArrayBuffer, typed arrays and DataView, boxed primitives, and errors, with shared and cyclic
+ * references.
+ *
+ * Differences from structured clone: an object without a prototype arrives without one; a view carries only its own bytes; a
+ * subclass of Error or Date arrives as the built-in class; extra properties of an array are dropped; lone surrogates are
+ * rejected.
  */
 export class Value {
-  /** Carries undefined: the metadata of what was given none. */
+  /** The encoding of `undefined`, used when no metadata is given. */
   static readonly undefined: Value = new Value(NOTHING);
 
-  /** MessagePack, or the byte 0xc1 and then MessagePack. Nobody may write to it. */
+  /** MessagePack, optionally prefixed with the byte 0xc1. Must not be modified. */
   readonly bytes: Uint8Array;
   #decoded: Rebuilt | undefined;
 
@@ -54,11 +56,11 @@ export class Value {
   }
 
   /**
-   * Takes a copy of `input`: later changes to it show nowhere.
+   * Encodes a copy of `input`. Later changes to `input` have no effect.
    *
-   * @param path how messages of errors call `input`
-   * @throws InvalidArgumentError for what is not a value, or is nested more than 200 deep; its `path` leads to the part
-   * @throws LimitExceededError when the copy would be larger than `limit`
+   * @param path the name of `input` in error messages
+   * @throws InvalidArgumentError if a part cannot be serialized, or is nested more than 200 deep; its `path` points to that part
+   * @throws LimitExceededError if the encoding is larger than `limit`
    */
   static encode(input: unknown, limit: ByteLimit, path: string): Value {
     if (input === undefined) return Value.undefined;
@@ -77,7 +79,7 @@ export class Value {
     return new Value(bytes);
   }
 
-  /** Undefined for what takes more than a look to judge. */
+  /** Fast path for valid strings and byte arrays within the limit. Returns undefined for any other input. */
   static #encodeFlat(input: unknown, limit: ByteLimit): Value | undefined {
     let bytes: Uint8Array;
     let decoded: Rebuilt | undefined;
@@ -92,27 +94,27 @@ export class Value {
     return bytes.length > limit.bytes ? undefined : new Value(bytes, decoded);
   }
 
-  /** Takes bytes as they came from the bus, neither decoded nor copied: `kept` copies. */
+  /** Wraps bytes received from the bus without decoding or copying them. Use `kept` to get a copy. */
   static fromBytes(bytes: Uint8Array): Value {
     return new Value(bytes);
   }
 
-  /** As `fromBytes`, with bytes of its own. */
+  /** Like `fromBytes`, but copies the bytes. */
   static copyOf(bytes: Uint8Array): Value {
-    // Most metadata is undefined, which nothing else begins like.
+    // Most metadata is undefined, and no other encoding starts with the same byte.
     return bytes[0] === NOTHING[0] ? Value.undefined : new Value(new Uint8Array(bytes));
   }
 
-  /** The same value with bytes of its own, for tables: the others are views that hold on to a whole frame. */
+  /** Returns a copy that owns its bytes, for storing in tables. A received value is a view that keeps its whole frame in memory. */
   kept(): Value {
     return Value.copyOf(this.bytes);
   }
 
   /**
-   * Whether `get` gives everyone the same object: when it holds nothing but primitives, plain objects and arrays, which are
-   * frozen all the way down. Map, Set, Date, RegExp, Error, boxed primitives, buffers and typed arrays cannot be.
+   * True if `get` returns the same object to every reader. That is the case if the value has only primitives, plain objects and
+   * arrays, which are deeply frozen. Map, Set, Date, RegExp, Error, boxed primitives, buffers and typed arrays cannot be frozen.
    *
-   * @throws MalformedError when the bytes are not a value
+   * @throws MalformedError if the bytes cannot be decoded
    */
   get isShared(): boolean {
     this.#decoded ??= decode(this.bytes);
@@ -120,9 +122,9 @@ export class Value {
   }
 
   /**
-   * An estimate of the memory of the decoded value, which can be 60 times its encoding.
+   * An estimate of the memory of the decoded value, which can be 60 times its encoded size.
    *
-   * @throws MalformedError when the bytes are not a value
+   * @throws MalformedError if the bytes cannot be decoded
    */
   get decodedBytes(): number {
     this.#decoded ??= decode(this.bytes);
@@ -130,9 +132,9 @@ export class Value {
   }
 
   /**
-   * What was encoded. It is decoded once and given to everyone, if it is shared; else everyone is given another.
+   * Returns the decoded value. If it can be frozen, it is decoded once and shared. Otherwise each call returns a new copy.
    *
-   * @throws MalformedError when the bytes are not a value
+   * @throws MalformedError if the bytes cannot be decoded
    */
   get(): unknown {
     this.#decoded ??= decode(this.bytes);
@@ -144,9 +146,9 @@ export class Value {
   }
 
   /**
-   * A new copy that its reader may change: nothing in it is frozen or shared.
+   * Returns a new copy that the caller may modify: nothing in it is frozen or shared.
    *
-   * @throws MalformedError when the bytes are not a value
+   * @throws MalformedError if the bytes cannot be decoded
    */
   mutableCopy(): unknown {
     const { bytes } = this;
@@ -155,14 +157,14 @@ export class Value {
       : settleTree(unpack(bytes), undefined);
   }
 
-  /** For many readers: what all of them are given, if it is shared; else this, and each calls `get`. */
+  /** For delivery to many readers: returns the decoded value if it can be shared, else this `Value`, on which each calls `get`. */
   forMany(): unknown {
     return this.isShared ? this.get() : this;
   }
 
   /**
-   * Whether both decode to the same: the order of keys does not matter. Of values that take long to compare (shared
-   * references, objects in a Set or as keys of a Map) only the bytes are compared. Never throws.
+   * True if both values are deeply equal, ignoring key order. Values that are expensive to compare (shared references, objects in
+   * a Set or as Map keys) are compared by their bytes only. Never throws.
    */
   equals(other: Value): boolean {
     if (this === other || Buffer.compare(this.bytes, other.bytes) === 0) return true;
@@ -201,11 +203,10 @@ function decode(bytes: Uint8Array): Rebuilt {
 }
 
 /**
- * Lets users read metadata as the property `meta` of an object. One object may be given to many of them, as an event is to all
- * who watch; so what they could change there is decoded anew at each access. Other metadata is a property like any other.
+ * Exposes metadata to users as the `meta` property of `holder`. The object may go to many users, such as all watchers of an
+ * event, so mutable metadata is decoded on each access through a getter. Frozen metadata becomes a plain property.
  *
- * Bytes of a peer that are no value are found out only here. They show as undefined, for they must not keep anyone from
- * reading the rest.
+ * Malformed metadata from a peer is first detected here. It appears as undefined, so that the rest of the object stays readable.
  */
 export function showMeta<T extends { readonly meta: unknown }>(holder: T, meta: Value): T {
   try {
@@ -220,10 +221,10 @@ export function showMeta<T extends { readonly meta: unknown }>(holder: T, meta: 
   return showAnew(holder, () => meta.get());
 }
 
-/** As `showMeta`, of metadata that is made anew at each access. */
+/** Like `showMeta`, but always defines `meta` as a getter that calls `get` on each access. */
 export function showAnew<T extends { readonly meta: unknown }>(holder: T, get: () => unknown): T {
   Object.defineProperty(holder, "meta", { get, enumerable: true, configurable: true });
-  // Printed like any property, and not as "[Getter]".
+  // Make `util.inspect` print the value instead of "[Getter]".
   Object.defineProperty(holder, inspect.custom, { value: plainCopy, configurable: true });
   return holder;
 }
@@ -232,7 +233,7 @@ function plainCopy(this: object): object {
   return { ...this };
 }
 
-/** Whether `showMeta` made it a property like any other: then a copy of the object is as good as another one. */
+/** True if `showMeta` set `meta` as a plain property instead of a getter, so that the object can be copied safely. */
 export function showsPlainly(holder: object): boolean {
   return !(inspect.custom in holder);
 }

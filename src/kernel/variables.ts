@@ -5,20 +5,20 @@ export type Variables = Readonly<Record<string, string | undefined>>;
 const QUOTED = /^(["'])(.*)\1$/s;
 
 /**
- * The value of an environment variable. An empty one counts as unset, because that is how compose files and unit files leave one out.
- * Env files add line breaks and blanks, and `docker --env-file` keeps quotation marks: these are removed where they cannot be meant.
+ * Reads an environment variable. An empty value counts as unset, because compose files and systemd units omit variables that way.
+ * Env files add line breaks and spaces, and `docker --env-file` keeps quotes. These are stripped where they cannot be intended.
  */
 export function readVariable(variables: Variables, name: string): string | undefined {
   const text = variables[name];
   if (text === undefined || text === "") return undefined;
-  // Nodes of earlier versions use the name as it is, and must still be found.
+  // Earlier versions use the cluster name untrimmed, and this node must still find their nodes.
   if (name === "ROLLCALL_CLUSTER") return text;
-  // A blank secret or token is an error: as unset, it would turn a protection off.
+  // A blank secret or token is an error. Treating it as unset would turn off authentication.
   if (name === "ROLLCALL_SECRET" || name === "ROLLCALL_TOKEN") return withoutFileMarks(text);
   return text.trim().replace(QUOTED, "$2").trim() || undefined;
 }
 
-/** Whether the text has blanks or quotation marks around it, as env files leave them. */
+/** True if the string has surrounding whitespace or quotes, as env files often leave. */
 export function isPadded(text: string): boolean {
   return text !== text.trim() || QUOTED.test(text);
 }

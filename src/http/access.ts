@@ -3,7 +3,7 @@ import { InvalidArgumentError } from "../kernel/errors.ts";
 import { ServiceError } from "./problem.ts";
 import { isSameSecret } from "./secrets.ts";
 
-/** What a token is good for: `write` includes `read`, and `admin` both. */
+/** The permission level of a token. `write` includes `read`, and `admin` includes both. */
 export type AccessScope = "read" | "write" | "admin";
 
 export interface AccessToken {
@@ -11,7 +11,7 @@ export interface AccessToken {
   readonly token: string;
 }
 
-/** What of a request decides. */
+/** The request headers that access control depends on. */
 interface Credentials {
   readonly authorization: string | undefined;
   readonly host: string | undefined;
@@ -20,23 +20,23 @@ interface Credentials {
 
 interface AccessOptions {
   readonly tokens: readonly AccessToken[];
-  /** Whether only this machine can reach the service. */
+  /** True if the service listens on a loopback address only. */
   readonly isLoopback: boolean;
-  /** Names by which it may be addressed, besides those of this machine. */
+  /** Allowed `Host` names, in addition to `localhost` and IP addresses. */
   readonly hosts: readonly string[];
-  /** Pages that may use it, as browsers tell their origin. */
+  /** Allowed `Origin` values for requests from browsers. */
   readonly origins: readonly string[];
 }
 
 const RANK: Readonly<Record<AccessScope, number>> = { read: 1, write: 2, admin: 3 };
 const LEAST_TOKEN_CHARS = 16;
-/** Equals signs stand at the end, as in base64. */
+/** Printable ASCII without commas. Equals signs are allowed only at the end, as in base64. */
 const TOKEN = /^[\x21-\x2b\x2d-\x3c\x3e-\x7e]+=*$/;
 const SCOPED_TOKEN = /^([^=]*)=([^=]+=*)$/;
 const BEARER = /^bearer +(\S+)$/i;
 const TAKES_TOKENS = `one token (with all rights), or several such as "read=…,write=…,admin=…". A token has at least ${LEAST_TOKEN_CHARS} printable characters, no commas, and equals signs only at its end`;
 
-/** As in `ROLLCALL_TOKEN`: `read=…,admin=…`, or one admin token. */
+/** Parses the format of `ROLLCALL_TOKEN`: `read=…,admin=…`, or a single admin token. */
 export function parseTokens(text: string): readonly AccessToken[] {
   return text.split(",").map((part) => {
     const [, scope = "admin", token = part] = SCOPED_TOKEN.exec(part.trim()) ?? [];
@@ -45,14 +45,18 @@ export function parseTokens(text: string): readonly AccessToken[] {
   });
 }
 
-/** @returns it without what stands around it: files and secrets of Kubernetes often end with a line break */
+/**
+ * Validates a token.
+ *
+ * @returns the trimmed token, because files and Kubernetes secrets often end with a line break
+ */
 export function checkToken(given: string): string {
   const token = given.trim();
   if (token.length >= LEAST_TOKEN_CHARS && TOKEN.test(token)) return token;
   throw new InvalidArgumentError("token", "(hidden)", TAKES_TOKENS);
 }
 
-/** What a request takes. Undefined: whoever can reach the service may. */
+/** Returns the permission that a request needs, or undefined if it needs no token. */
 export function neededFor(method: string, path: string): AccessScope | undefined {
   if (!path.startsWith("/v1/")) return path === "/metrics" ? "read" : undefined;
   if (path.startsWith("/v1/sessions")) return "write";
@@ -60,7 +64,7 @@ export function neededFor(method: string, path: string): AccessScope | undefined
   return method === "DELETE" ? "admin" : "write";
 }
 
-/** Who may do what. Without tokens, which only a service on loopback goes without, everybody on this machine may read and write. */
+/** Authorizes requests. Only a service on loopback may run without tokens; all local clients may then read and write. */
 export class Access {
   readonly #options: AccessOptions;
 
@@ -68,7 +72,7 @@ export class Access {
     this.#options = options;
   }
 
-  /** @throws ServiceError when the request may not do what needs that scope */
+  /** @throws ServiceError if the request lacks the `needed` permission */
   check(needed: AccessScope, credentials: Credentials): void {
     this.checkSender(credentials);
     const { tokens } = this.#options;
@@ -80,17 +84,17 @@ export class Access {
         `This request needs a token that allows ${needed}. Send it as Authorization: Bearer …`,
       );
     let rank = 0;
-    // All of them, whichever fits: how long it takes tells nothing.
+    // Compare with every token, even after a match, so that timing reveals nothing.
     for (const { scope, token } of tokens) if (isSameSecret(token, given)) rank = Math.max(rank, RANK[scope]);
     if (rank === 0) throw new ServiceError("UNAUTHENTICATED", "The token is unknown.");
     if (rank < RANK[needed]) throw new ServiceError("FORBIDDEN", `The token does not allow ${needed}.`);
   }
 
   /**
-   * A page that somebody is looking at can send requests to their own machine, also under a name that it makes its own DNS point
-   * there. Browsers tell where a request comes from and under which name.
+   * Checks `Host` and `Origin`. Any web page can send requests to its visitor's machine, even under its own name by DNS
+   * rebinding.
    *
-   * @throws ServiceError for a page that was not let in
+   * @throws ServiceError if the host name or origin is not allowed
    */
   checkSender({ host, origin }: Credentials): void {
     if (!this.#isOwnHost(host))
@@ -108,18 +112,18 @@ export class Access {
 
   #isOwnHost(host: string | undefined): boolean {
     const { hosts, isLoopback, tokens } = this.#options;
-    // A page does not have the token; and a service for other machines goes by names that it cannot know.
+    // A malicious page has no token, and a service for other machines cannot know all of its host names.
     if (!isLoopback && tokens.length > 0 && hosts.length === 0) return true;
-    // HTTP/1.0, which no browser speaks.
+    // Only HTTP/1.0 omits `Host`, and no browser uses it.
     if (host === undefined) return true;
-    // A dot at the end says that the name is whole.
+    // Strip the port, and the trailing dot of a fully qualified name.
     const name = host.replace(/\.?(?::\d*)?$/, "").toLowerCase();
-    // No page can have its DNS make an address lead here.
+    // IP addresses are safe, because DNS rebinding needs a host name.
     return name === "localhost" || isIP(name.replace(/^\[(.*)\]$/, "$1")) !== 0 || hosts.includes(name);
   }
 }
 
-/** Some proxies name the port in `Host` that browsers leave out. */
+/** True if the origin matches the host. Compares parsed URLs, because some proxies add the default port to `Host`. */
 function isOriginOf(origin: string, host: string): boolean {
   if (!URL.canParse(origin)) return false;
   const { host: named, protocol } = new URL(origin);

@@ -21,16 +21,16 @@ import { handOn } from "./sessions/forwarding.ts";
 import { isHandedOn } from "./sessions/relay.ts";
 import { SessionElsewhere } from "./sessions/session-id.ts";
 
-/** How long a browser may take a page for one that is let in. */
+/** How long a browser may cache the result of a CORS preflight request. */
 const CORS_SECONDS = 600;
 const METHODS = ["GET", "POST", "PUT", "DELETE"];
 const JSON_MEDIA = /^application\/json\s*(;|$)/i;
-/** What comes there as it should is not asked for here. */
+/** WebSocket paths. Upgrade requests bypass this app, so only plain requests to these paths arrive here. */
 const SOCKETS = ["/v1/socket", "/v1/sessions/:session/socket"];
-/** For whoever can reach the service, by whatever name: probes of containers and balancers have no other. */
+/** Health probes are exempt from the `Host` check, because container runtimes and load balancers use arbitrary host names. */
 const PROBES = new Set(["/livez", "/readyz"]);
 
-/** The service's routes, behind the checks that all of them share. */
+/** Creates the Hono app with all routes and the middleware that they share. */
 export function createApp(
   parts: ServiceParts,
   metrics: Registry,
@@ -69,7 +69,7 @@ export function createApp(
 function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
   const { access, buckets, clock, counts, limits, readiness } = parts;
   app.use(async (c, next) => {
-    // They do not fit a `Request`, or say nothing here.
+    // Read the client address from Node's request, because a fetch `Request` does not have it.
     const client = c.env.incoming.socket.remoteAddress ?? "";
     const waitMs = isHandedOn(c.env.incoming) ? 0 : buckets.take(client, clock.now());
     if (waitMs > 0) {
@@ -82,7 +82,7 @@ function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
     c.header("x-content-type-options", "nosniff");
     c.header("cache-control", "no-store");
     await next();
-    // It began before the node was leaving, and its connection is not to be waited for.
+    // If shutdown began during this request, close the connection afterwards so that shutdown need not wait for it.
     if (readiness.isLeaving && !c.env.outgoing.headersSent) c.env.outgoing.setHeader("connection", "close");
     counts.requests.set(c.res.status, (counts.requests.get(c.res.status) ?? 0) + 1);
   });
@@ -94,7 +94,7 @@ function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
     };
     const { method, path } = c.req;
     const needed = neededFor(method, path);
-    // Whoever handed it on has looked at the token; nothing that is for admins is handed on.
+    // The forwarding server has already checked the token. Admin requests are never forwarded.
     const isChecked = needed !== "admin" && isHandedOn(c.env.incoming);
     if (needed !== undefined && !isChecked) access.check(needed, credentials);
     else if (!PROBES.has(path)) access.checkSender(credentials);
@@ -106,7 +106,7 @@ function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
     checkAddress(url);
     const said = c.req.raw.headers;
     if (headers["transfer-encoding"] === undefined && Number(headers["content-length"] ?? 0) === 0) {
-      // Libraries say what the body is also where there is none.
+      // Some HTTP clients send a content type even without a body.
       said.delete("content-type");
     } else {
       if (!JSON_MEDIA.test(headers["content-type"] ?? ""))
@@ -116,7 +116,8 @@ function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
         );
       const maxBytes = isHandedOn(incoming) ? Number.MAX_SAFE_INTEGER : limits.bodyBytes;
       const text = (await readBody(incoming, maxBytes)) || "{}";
-      // Where hono looks first, which would read the body without a limit, and as UTF-8 whatever it is. It keeps promises there, whatever its types say.
+      // Fill Hono's body cache, or Hono would read the body without a size limit and always as UTF-8. The cache holds promises,
+      // despite its types.
       c.req.bodyCache.text = Promise.resolve(text) as unknown as string;
       said.set("content-type", "application/json");
     }
@@ -125,7 +126,7 @@ function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
 }
 
 /**
- * A percent sign that begins no escape stands for itself. Bytes that are no UTF-8 would make another name.
+ * Rejects percent-escapes that are not valid UTF-8, which would decode to a different name. A lone percent sign is a literal.
  *
  * @throws ServiceError
  */
@@ -167,7 +168,7 @@ function notFound(app: OpenAPIHono<ServiceEnv>, c: Context<ServiceEnv>): Service
   );
   if (allow.length === 0)
     return new ServiceError("NOT_FOUND", `${method} ${path} does not exist. See /openapi.json.`);
-  // Whatever can be got has a head.
+  // Every GET route also supports HEAD.
   if (allow.includes("GET")) allow.push("HEAD");
   return new ServiceError(
     "METHOD_NOT_ALLOWED",
@@ -182,13 +183,13 @@ function refuse(c: Context<ServiceEnv>, parts: ServiceParts, error: unknown): Re
   const problem = problemOf(error) ?? unexpected(c, parts, error);
   const { counts } = parts;
   counts.problems.set(problem.code, (counts.problems.get(problem.code) ?? 0) + 1);
-  // Headers are out: the stream can only end.
+  // The headers were already sent, so the only way to signal the error is to abort the response.
   if (c.env.outgoing.headersSent) c.env.outgoing.destroy();
   return c.body(`${JSON.stringify(problem)}\n`, problem.status as 500, headersOf(problem));
 }
 
 function unexpected(c: Context<ServiceEnv>, { logger }: ServiceParts, error: unknown): Problem {
-  // Nobody is there any more to be told.
+  // The client has disconnected, so this is not a server error.
   if (c.req.raw.signal.aborted) logger.debug({ error }, "A client of the HTTP service disconnected.");
   else logger.error({ error, method: c.req.method, path: c.req.path }, "A request failed.");
   return INTERNAL_PROBLEM;

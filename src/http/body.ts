@@ -10,11 +10,11 @@ const CHARSET = /;\s*charset\s*=\s*"?([^\s";]+)/i;
 const ZLIB_METHOD = 8;
 const withHeader = promisify<Buffer, ZlibOptions, Buffer>(inflate);
 const withoutHeader = promisify<Buffer, ZlibOptions, Buffer>(inflateRaw);
-/** What bodies may be packed by, as HTTP calls it. */
+/** Decompression functions by `content-encoding`. */
 const UNPACK = {
   gzip: promisify(gunzip),
   "x-gzip": promisify(gunzip),
-  // .NET's `DeflateStream` and others leave out the header of zlib, whose first byte is one that no such stream begins with.
+  // .NET's `DeflateStream` and others omit the zlib header. No raw deflate stream starts with that header's first byte.
   deflate: (bytes: Buffer, options: ZlibOptions) =>
     ((bytes[0] ?? 0) & 0x0f) === ZLIB_METHOD ? withHeader(bytes, options) : withoutHeader(bytes, options),
   br: promisify(brotliDecompress),
@@ -22,9 +22,10 @@ const UNPACK = {
 const CODINGS = ["gzip", "deflate", "br"];
 
 /**
- * The body of a request: JSON, in whatever encoding and packing its headers name, or nothing. What `JSON.parse` reads from it is what was sent.
+ * Reads a request's JSON body, decompressing and decoding it as its headers specify. Returns "" if there is no body. The result
+ * is checked, so `JSON.parse` reads it without losing data.
  *
- * @throws ServiceError when it is longer than that, packed or not, ends before it is whole, or cannot be read as it was sent
+ * @throws ServiceError if the body exceeds `maxBytes` (compressed or not), is incomplete, or cannot be decoded without loss
  */
 export async function readBody(incoming: IncomingMessage, maxBytes: number): Promise<string> {
   const { headers } = incoming;
@@ -85,7 +86,7 @@ function tooLarge(maxBytes: number): ServiceError {
 }
 
 /**
- * In one piece from the start: a client may send each byte by itself, and a buffer for each would take a hundred times as much.
+ * Reads the body into one growing buffer. A client may send single bytes, and a buffer per chunk would take 100 times the memory.
  */
 function readBytes(incoming: IncomingMessage, maxBytes: number): Promise<Buffer> {
   return new Promise((resolve, reject) => {
@@ -97,7 +98,7 @@ function readBytes(incoming: IncomingMessage, maxBytes: number): Promise<Buffer>
     const take = (chunk: Buffer): void => {
       if (length + chunk.length > maxBytes) {
         done();
-        // What is left is read and thrown away until the connection is closed: else the answer would not get through.
+        // Discard the rest of the body until the connection closes. Otherwise the client would not receive the response.
         incoming.resume();
         reject(tooLarge(maxBytes));
         return;

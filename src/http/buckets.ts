@@ -11,13 +11,13 @@ interface Bucket {
   atMs: number;
 }
 
-/** How many clients are told apart. Past that the one that was refilled longest ago is forgotten, which gives it a full bucket. */
+/** Maximum number of tracked clients. Beyond it, the least recently seen client is evicted, which resets its bucket to full. */
 const MOST_CLIENTS = 10_000;
 
-/** A token bucket for each client address. */
+/** A rate limiter with one token bucket per client address. */
 export class Buckets {
   readonly #limits: BucketLimits;
-  /** In the order in which they were used last. */
+  /** Buckets by client address, least recently used first. */
   readonly #buckets = new Map<string, Bucket>();
 
   constructor(limits: BucketLimits) {
@@ -28,7 +28,11 @@ export class Buckets {
     return this.#buckets.size;
   }
 
-  /** @returns 0, or for how many milliseconds the client has to wait */
+  /**
+   * Takes a token.
+   *
+   * @returns 0 if the request is allowed, else the milliseconds that the client must wait
+   */
   take(client: string, now: Now): number {
     const { requestBurst, requestsPerSecond } = this.#limits;
     const known = this.#buckets.get(client) ?? { left: requestBurst, atMs: now.monotonicMs };

@@ -11,7 +11,7 @@ import type { Operations } from "./sessions/operations.ts";
 import type { Relay } from "./sessions/relay.ts";
 import type { Sessions } from "./sessions/sessions.ts";
 
-/** What the parts of one service share. */
+/** The components of one HTTP service, shared by its routes. */
 export interface ServiceParts {
   readonly node: ClusterNode;
   readonly clock: Clock;
@@ -27,15 +27,15 @@ export interface ServiceParts {
   readonly counts: ServiceCounts;
 }
 
-/** Since the start. */
+/** Counters since the service started. */
 interface ServiceCounts {
-  /** By status. */
+  /** Number of responses by HTTP status. */
   readonly requests: Map<number, number>;
-  /** By code of the problem. */
+  /** Number of error responses by problem code. */
   readonly problems: Map<string, number>;
 }
 
-/** What hono hands to handlers: the request and response of Node's own. */
+/** Hono's environment type. It gives handlers access to Node's own request and response objects. */
 export interface ServiceEnv {
   readonly Bindings: HttpBindings;
 }

@@ -3,7 +3,7 @@ import { messageOf } from "../kernel/errors.ts";
 import type { ClusterNode, Scope } from "../node/types.ts";
 import type { Process } from "../runtime/types.ts";
 
-/** One thing that must be so for the node to be of use. */
+/** The result of one readiness check. */
 interface Check {
   readonly name: string;
   readonly ok: boolean;
@@ -15,13 +15,13 @@ interface Health {
   readonly checks: readonly Check[];
 }
 
-/** Looking is not free: those who ask more often are told what was seen last. */
+/** How long a readiness result is cached, because the checks are not free. */
 const KEPT_MS = 500;
 const CHECK_MS = 2_000;
-/** Where services register to be called by themselves: out of sight of those who list names. */
+/** The scope in which a service registers for its self-check call. It keeps that name out of users' name lists. */
 const SERVICE_SCOPE = "rollcall.service";
 
-/** Whether the node can be sent work. */
+/** Checks whether the node is ready to accept work. */
 export class Readiness {
   readonly #node: ClusterNode;
   readonly #scope: Scope;
@@ -49,9 +49,9 @@ export class Readiness {
   }
 
   /**
-   * @param name of this service alone: one node may have several, and another node of its name may have been there
-   * @param self the process that answers for the service; it ends with this
-   * @throws whatever hinders its registration
+   * @param name unique to this service instance: a node may run several services, and an earlier node may have had the same name
+   * @param self the process that answers the self-check call; it exits when `end` is called
+   * @throws any error from registering that process
    */
   static async create(
     node: ClusterNode,
@@ -75,7 +75,7 @@ export class Readiness {
     return this.#isLeaving;
   }
 
-  /** From now on it is not ready. */
+  /** Reports "not ready" from now on. */
   leave(): void {
     this.#isLeaving = true;
     this.#seen = undefined;
@@ -110,8 +110,8 @@ export class Readiness {
   }
 
   /**
-   * They were in step with the cluster when the node started, and are kept so for as long as it hears the others. One that is
-   * silent may be at fault itself; several at once are not.
+   * The tables were in sync when the node started, and stay in sync while it can reach other nodes. If its only peer is silent,
+   * that peer may be at fault. If all of several peers are silent, this node is.
    */
   #tables(): Check {
     const others = this.#node.nodes().filter(({ id }) => id !== this.#node.id);

@@ -1,23 +1,23 @@
 import { Repeats } from "../kernel/repeats.ts";
 
 /**
- * A value of the cluster as JSON can say it. What JSON has no word for is an object with one key that starts with a dollar sign:
- * `$bigint`, `$bytes` (base64), `$date`, `$map`, `$set`, `$number` (NaN and the infinities), `$error`, `$deep` and
- * `$large` for what is left out. Undefined is null.
+ * Converts a cluster value to JSON-compatible data. Types that JSON lacks become an object with one key that starts with a dollar
+ * sign: `$bigint`, `$bytes` (base64), `$date`, `$map`, `$set`, `$number` (NaN and the infinities), `$error`. `$deep` and `$large`
+ * mark omitted parts. Undefined becomes null.
  */
 export function toJson(value: unknown): unknown {
   return say(value, { depth: 0, isAgain: false, parents: new Set(), repeats: new Repeats() });
 }
 
-/** Values of the cluster may go in circles, and be nested deeper than readers of JSON like. */
+/** Cluster values may be cyclic, or nested deeper than JSON parsers accept. Such parts are replaced by `$deep`. */
 const DEEPEST = 200;
 const BEYOND = { $deep: true };
-/** What was said before, and would make the whole too large if it were said again. */
+/** Replaces a repeated reference whose expansion would make the output too large. */
 const LARGE = { $large: true };
 
 interface Around {
   readonly depth: number;
-  /** Whether this is within something that was said before. */
+  /** True inside an object that has already been written once. */
   readonly isAgain: boolean;
   readonly parents: Set<object>;
   readonly repeats: Repeats;
@@ -59,12 +59,12 @@ function sayObject(value: object, { depth, parents, repeats, ...around }: Around
 }
 
 function sayParts(value: object, inner: (part: unknown) => unknown): unknown {
-  // `Array.from`, because a hole is passed over by `map`.
+  // `Array.from` visits holes, which `map` would skip.
   if (Array.isArray(value)) return Array.from(value, inner);
   if (value instanceof Map) return { $map: Array.from(value, ([key, of]) => [inner(key), inner(of)]) };
   if (value instanceof Set) return { $set: Array.from(value, inner) };
   if (value instanceof Error) return { $error: { name: value.name, message: value.message } };
-  // An own `__proto__`, which assignment would swallow.
+  // `Object.fromEntries` preserves an own `__proto__` key, which assignment would lose.
   return Object.fromEntries(Object.entries(value).map(([key, part]) => [key.toWellFormed(), inner(part)]));
 }
 

@@ -1,49 +1,64 @@
 import { getHeapStatistics } from "node:v8";
 
-/** The named limits of the HTTP service. What is over one is refused with the code `LIMIT_EXCEEDED` and the limit's name, or dropped and counted. */
+/**
+ * The limits of the HTTP service. Anything over a limit is rejected with the code `LIMIT_EXCEEDED` and the limit's name, or is
+ * dropped and counted.
+ */
 export interface ServiceLimits {
-  /** Of one request's body. Messages and metadata are limited by the node's own `messageBytes` and `metadataBytes` as well. */
+  /** Maximum size of a request body. The node's `messageBytes` and `metadataBytes` also apply to messages and metadata. */
   readonly bodyBytes: number;
-  /** Of one request's headers. */
+  /** Maximum size of a request's headers. */
   readonly headerBytes: number;
   /** How long a client may take to send a request, in milliseconds. */
   readonly requestMs: number;
-  /** How long a connection may be idle, in milliseconds. Longer than a load balancer in front keeps its own, else it answers 502 now and then. */
+  /**
+   * How long a connection may be idle, in milliseconds. Keep it above the load balancer's idle timeout to avoid sporadic 502
+   * errors.
+   */
   readonly keepAliveMs: number;
   /**
-   * Connections open at once. Further ones are closed at once. Also requests that are handed on to other servers of the cluster, and
-   * those that come from there: so many of each.
+   * Maximum open connections. Further connections are closed immediately. The same limit applies separately to requests forwarded
+   * to other servers of the cluster, and to requests forwarded from them.
    */
   readonly connections: number;
-  /** Requests per second and client address, over time; and how many at once. Also messages of a WebSocket. */
+  /** Rate limit per client address: the sustained rate, and the burst size. It also applies to WebSocket messages. */
   readonly requestsPerSecond: number;
   readonly requestBurst: number;
-  /** Open sessions. */
+  /** Maximum open sessions. */
   readonly sessions: number;
-  /** What one session may hold of names, strict names, memberships and monitors together, requests under way included. */
+  /** Maximum total of names, strict names, memberships and monitors per session, including pending requests. */
   readonly holdings: number;
-  /** Events that wait for a session's client, by number and by bytes; further messages are dropped and counted, calls fail. */
+  /**
+   * Maximum number and size of the events queued for a session's client. Beyond it, messages are dropped and counted, and calls
+   * fail.
+   */
   readonly inboxEvents: number;
   readonly inboxBytes: number;
-  /** The same for all sessions together. Over it, each session keeps only an equal share of it. Default: 1/8 of the heap limit. */
+  /**
+   * Maximum size of all sessions' queued events. Beyond it, each session gets only an equal share. Default: 1/8 of the heap
+   * limit.
+   */
   readonly totalInboxBytes: number;
-  /** Calls that a session's client has not answered. */
+  /** Maximum calls that a session's client has not answered yet. */
   readonly pendingReplies: number;
   /** How long a session's client has to answer a call, in milliseconds. */
   readonly replyMs: number;
-  /** Streams of `/v1/watch` open at once. */
+  /** Maximum open `/v1/watch` streams. */
   readonly watchers: number;
-  /** Changes that each watched table keeps for those who come back with `Last-Event-ID`, or read slowly. Who is further behind gets a resync. */
+  /**
+   * Changes retained per watched table, for slow clients and those that resume with `Last-Event-ID`. A client further behind gets
+   * a resync.
+   */
   readonly watchLog: number;
-  /** The same in bytes, for all tables together. Default: 1/16 of the heap limit. */
+  /** Maximum size of the retained changes of all tables together. Default: 1/16 of the heap limit. */
   readonly watchLogBytes: number;
-  /** How long a stream may take to read what was written to it, in milliseconds. Then it is closed. */
+  /** How long a stream's client may leave written data unread, in milliseconds. The stream is then closed. */
   readonly stallMs: number;
-  /** How long an event stream of a session lives, in milliseconds. The client connects anew, which shows that it is there. */
+  /** Lifetime of a session's event stream, in milliseconds. The client must then reconnect, which proves that it is alive. */
   readonly streamMs: number;
-  /** What a WebSocket may have waiting to be sent. Over it the connection is closed; the session has its grace. */
+  /** Maximum unsent bytes per WebSocket. Beyond it, the connection is closed and the session's grace period begins. */
   readonly socketBytes: number;
-  /** Calls, registrations and lookups of one node that wait for an answer. */
+  /** Maximum pending calls, registrations and lookups on one node. */
   readonly waits: number;
 }
 
@@ -55,7 +70,7 @@ export const DEFAULT_LIMITS: ServiceLimits = {
   bodyBytes: MIB,
   headerBytes: 16 * KIB,
   requestMs: 30_000,
-  // AWS and nginx keep theirs for 60 s.
+  // AWS load balancers and nginx keep idle connections for 60 s.
   keepAliveMs: 75_000,
   connections: 20_000,
   requestsPerSecond: 5_000,
@@ -76,11 +91,11 @@ export const DEFAULT_LIMITS: ServiceLimits = {
   waits: 10_000,
 };
 
-/** How long a session lives without a sign of life, in milliseconds. */
+/** How long a session lives without client activity, in milliseconds. */
 export const SESSION_TTL = { least: 1_000, most: 3_600_000, usual: 30_000 } as const;
-/** How long a session outlives its dropped WebSocket, in milliseconds. */
+/** How long a session survives after its WebSocket drops, in milliseconds. */
 export const SESSION_GRACE = { least: 0, most: 300_000, usual: 2_000 } as const;
-/** How long a request may wait. */
+/** The maximum timeout that a request may specify. */
 export const LONGEST_WAIT_MS = 600_000;
-/** How many entries a page has. */
+/** The default and maximum number of entries per page. */
 export const PAGE = { usual: 100, most: 1_000 } as const;

@@ -1,7 +1,7 @@
 import type { MiddlewareHandler } from "hono";
 import type { ServiceEnv } from "./context.ts";
 
-/** JSON with a line's end behind it: in a terminal the prompt is not to stand right behind an answer. */
+/** Appends a newline to JSON responses, so that a shell prompt does not follow the response on the same line. */
 export const withLineEnd: MiddlewareHandler<ServiceEnv> = async (c, next) => {
   const json = (value: unknown, status?: number, headers?: Readonly<Record<string, string>>) =>
     c.body(`${JSON.stringify(value)}\n`, status as 200, { "content-type": "application/json", ...headers });

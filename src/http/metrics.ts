@@ -7,10 +7,10 @@ const PREFIX = "rollcall_";
 
 type Collect = () => number | Iterable<readonly [labels: Readonly<Record<string, string>>, value: number]>;
 
-/** What Prometheus is told: read from the node's own counts when it asks, so that counting costs nothing. */
+/** Creates the Prometheus registry. Metrics are read from the node's counters on each scrape, so they add no cost in between. */
 export function createMetrics(parts: ServiceParts, webSockets: WebSockets, ofProcess: boolean): Registry {
   const registry = new Registry();
-  // What it looks at belongs to the whole program, and it looks for as long as that runs.
+  // Optional, because default metrics cover the whole OS process, and their collectors run until it exits.
   if (ofProcess) collectDefaultMetrics({ register: registry, prefix: PREFIX });
   const adding =
     (Metric: typeof Gauge<string> | typeof Counter<string>, ending = ""): Add =>

@@ -7,21 +7,24 @@ import type { Logger } from "../runtime/logger.ts";
 import { type AccessToken, checkToken } from "./access.ts";
 import { DEFAULT_LIMITS, type ServiceLimits } from "./limits.ts";
 
-/** What `startService` takes. Everything has a default. */
+/** Options of `startService`. All are optional. */
 export interface ServiceOptions {
-  /** The address to listen at. Any but one of this machine's own (loopback) needs `tokens`. Default: `127.0.0.1`. */
+  /** The address to listen on. A non-loopback address requires `tokens`. Default: `127.0.0.1`. */
   readonly host?: string | undefined;
-  /** 0: any that is free. Default: 4780. */
+  /** The port to listen on, or 0 for any free port. Default: 4780. */
   readonly port?: number | undefined;
-  /** Who may do what. Default: on loopback everybody may read and write, and nobody may evict. */
+  /** Bearer tokens and their permissions. Default: none; on loopback, any client may then read and write, but not evict names. */
   readonly tokens?: readonly AccessToken[] | undefined;
-  /** The scopes that clients may use, besides `default`. They are opened. */
+  /** The scopes that clients may use, besides `default`. The service opens them on the node. */
   readonly scopes?: readonly string[] | undefined;
-  /** Names by which clients address the service, besides `localhost`. Without any, and with tokens, every name will do. */
+  /** Host names that clients may use for the service, besides `localhost`. If empty and `tokens` is set, any name is accepted. */
   readonly hosts?: readonly string[] | undefined;
-  /** Origins of pages that may use the service, such as `https://admin.example`. Default: only its own. */
+  /** Origins of web pages that may use the service, such as `https://admin.example`. Default: only the service's own origin. */
   readonly origins?: readonly string[] | undefined;
-  /** Whether `/metrics` tells of the whole program too: memory, processor, handles, event loop. For one service of a program. Default: false. */
+  /**
+   * Whether `/metrics` includes process metrics: memory, CPU, handles, event loop. Enable it for only one service per program.
+   * Default: false.
+   */
   readonly processMetrics?: boolean | undefined;
   readonly limits?: { readonly [K in keyof ServiceLimits]?: number | undefined } | undefined;
   readonly logger?: Logger | undefined;
@@ -76,7 +79,11 @@ const schema = strictObject({
   logger: z.unknown().optional(),
 });
 
-/** @throws InvalidArgumentError for the first option that is wrong */
+/**
+ * Validates the options and applies defaults.
+ *
+ * @throws InvalidArgumentError for the first invalid option
+ */
 export function parseServiceOptions(options: ServiceOptions): ServiceSettings {
   const parsed = schema.safeParse(options);
   if (!parsed.success) {

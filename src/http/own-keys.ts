@@ -2,10 +2,10 @@ import type { MiddlewareHandler } from "hono";
 import { isAnythingCommon, withoutCommon } from "../kernel/strict-object.ts";
 import type { ServiceEnv } from "./context.ts";
 
-/** What of a request has keys that the service knows. What clients say to each other stays as it came. */
+/** Nested request objects that the service validates. Message payloads are left unchanged. */
 const INNER = ["target", "to"];
 
-/** A request as its schema is to see it, which would find in it what somebody gave to all objects of the program. */
+/** Strips properties inherited from a polluted `Object.prototype` from a request, because its schema would reject them. */
 export function requestOf(json: unknown): unknown {
   if (!isAnythingCommon() || typeof json !== "object" || json === null) return json;
   const request = withoutCommon(json) as Record<string, unknown>;
@@ -13,7 +13,7 @@ export function requestOf(json: unknown): unknown {
   return request;
 }
 
-/** Where all objects were given something, hono would take it for headers of each answer, and fail. */
+/** Works around a polluted `Object.prototype`: Hono would treat its properties as headers of every response, and fail. */
 export const withOwnKeys: MiddlewareHandler<ServiceEnv> = async (c, next) => {
   if (isAnythingCommon()) {
     const answer = (body: string | null, status?: number, headers?: Readonly<Record<string, string>>) =>

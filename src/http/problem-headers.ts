@@ -1,6 +1,6 @@
 import type { Problem } from "./problem.ts";
 
-/** The headers of an answer that is a problem, with those that HTTP demands beside its status (RFC 9110, 15.5). */
+/** Returns the headers of an error response, including those that HTTP requires for its status (RFC 9110, 15.5). */
 export function headersOf(problem: Problem): Readonly<Record<string, string>> {
   return { "content-type": "application/problem+json", ...demandedBy(problem) };
 }
@@ -8,9 +8,9 @@ export function headersOf(problem: Problem): Readonly<Record<string, string>> {
 function demandedBy(problem: Problem): Readonly<Record<string, string>> {
   const { allow, code, codings, retryAfterMs } = problem;
   if (code === "UNAUTHENTICATED") return { "www-authenticate": 'Bearer realm="rollcall"' };
-  // Without `close` it would stay open also for clients that ask for its end: Node leaves this header alone.
+  // Node does not override this header, so without `close` the connection would stay open even if the client asked to close it.
   if (code === "UPGRADE_REQUIRED") return { connection: "upgrade, close", upgrade: "websocket" };
-  // What is left of its body is not waited for.
+  // Close the connection instead of waiting for the rest of the body.
   if (code === "BODY_TOO_LARGE") return { connection: "close" };
   if (Array.isArray(allow)) return { allow: allow.join(", ") };
   if (Array.isArray(codings)) return { "accept-encoding": codings.join(", ") };

@@ -6,7 +6,7 @@ import {
   RollcallError,
 } from "../kernel/errors.ts";
 
-/** What a client is told, as RFC 9457 has it. `code` is stable; `detail` is for people. */
+/** An error response in the format of RFC 9457. `code` is stable; `detail` is for humans. */
 export interface Problem {
   readonly type: string;
   readonly title: string;
@@ -16,7 +16,7 @@ export interface Problem {
   readonly [member: string]: unknown;
 }
 
-/** Codes of the service's own; all others are those of the library's errors. */
+/** Status and title of the service's own error codes. All other codes come from the library's errors. */
 const OWN = {
   BAD_JSON: [400, "The body is not valid JSON"],
   BAD_REQUEST: [400, "The request is invalid"],
@@ -59,17 +59,17 @@ const OF_LIBRARY: Readonly<Record<string, readonly [number, string]>> = {
   TIMEOUT: [504, "The request timed out"],
 };
 
-/** For who runs the server: the library's own words are for who writes the program. */
+/** A message for the server's operator. The library's own message is written for programmers. */
 const NO_LEASES =
   "Strict names need lease servers. Start the server with REDIS_URLS, or with ROLLCALL_LEASES=jetstream and NATS_URL.";
-/** Limits that the request itself is over, whenever it is sent. */
+/** Size limits, which the request would exceed again if it were retried. */
 const OF_SIZE = new Set(["messageBytes", "metadataBytes"]);
 const TYPE = "urn:rollcall:problem:";
 
-/** Thrown by the service for its own reasons. */
+/** An error that originates in the HTTP service rather than in the library. */
 export class ServiceError extends Error {
   readonly code: OwnCode;
-  /** Further members of the problem. */
+  /** Extra fields of the problem response. */
   readonly members: Readonly<Record<string, unknown>>;
 
   constructor(code: OwnCode, detail: string, members: Readonly<Record<string, unknown>> = {}) {
@@ -80,7 +80,7 @@ export class ServiceError extends Error {
   }
 }
 
-/** What a client may know of an error: undefined when it says nothing that was meant for clients, and has to be logged. */
+/** Converts an error to a problem response. Returns undefined if the error is not meant for clients and must be logged instead. */
 export function problemOf(error: unknown): Problem | undefined {
   if (error instanceof ServiceError)
     return problem(error.code, OWN[error.code], error.message, error.members);

@@ -1,11 +1,11 @@
 import { z } from "@hono/zod-openapi";
 import { LONGEST_WAIT_MS, PAGE, SESSION_GRACE, SESSION_TTL } from "./limits.ts";
 
-/* What clients may send and what they get, in the words of OpenAPI. The WebSocket's operations take the same. */
+/* Request and response schemas, with OpenAPI annotations. The WebSocket operations use the same schemas. */
 
 const WHOLE = { type: "integer" } as const;
 
-/** What a client did wrong: where, unless it is the request as a whole, and what. */
+/** Describes the first validation issue: the path of the field, if any, and the message. */
 export function faultIn({ issues: [issue] }: Pick<z.ZodError, "issues">): string {
   return [...(issue?.path.length ? [issue.path.join(".")] : []), issue?.message ?? ""].join(": ");
 }
@@ -16,7 +16,7 @@ export const scopeSchema = z.string().min(1).openapi({
   description: "A scope that the service was started with. Default: `default`",
 });
 const anything = z.unknown().openapi({ description: "Any JSON", example: { text: "hello" } });
-/** As above, and there must be one. */
+/** Any JSON value, but required. */
 const message = z
   .unknown()
   .refine((value) => value !== undefined, { error: "is missing" })
@@ -105,7 +105,7 @@ const object = z
   .strictObject({ object: z.string().openapi({ example: "list" }), key: keySchema })
   .openapi({ description: "An object. The message is { call, args?, id? }" });
 
-/** Whom a message is for: exactly one of them. */
+/** The recipient of a message, in exactly one of these forms. */
 const address = z
   .union([
     z.strictObject({ pid }),
@@ -225,7 +225,7 @@ const told = <K extends string, S extends z.ZodRawShape>(kind: K, shape: S) =>
 const ofName = { name: nameSchema, scope: scopeSchema };
 const said = { message: anything, from: pid.optional(), token: token.optional() };
 
-/** What a session is told. */
+/** An event that is delivered to a session's client. */
 const sessionEvent = z
   .discriminatedUnion("kind", [
     told("message", said),

@@ -1,7 +1,7 @@
 import { createHash, timingSafeEqual } from "node:crypto";
 import type { Random } from "../kernel/random.ts";
 
-/** 128 bits: nobody guesses one. */
+/** Four 32-bit words give 128 bits, which cannot be guessed. */
 const WORDS = 4;
 
 export function secretId(random: Random): string {
@@ -9,7 +9,7 @@ export function secretId(random: Random): string {
   return Buffer.from(words.buffer).toString("base64url");
 }
 
-/** Takes the same time whatever the texts are: a difference would tell how much of a guess was right. */
+/** Compares in constant time, so that timing does not reveal how much of a guess was right. */
 export function isSameSecret(one: string, other: string): boolean {
   return timingSafeEqual(digest(one), digest(other));
 }

@@ -26,26 +26,28 @@ import { WebSockets } from "./sessions/websocket.ts";
 
 /** An HTTP server in front of one node. */
 export interface Service {
-  /** Such as `http://127.0.0.1:4780`. */
+  /** The base URL, such as `http://127.0.0.1:4780`. */
   readonly url: string;
   readonly port: number;
   /**
-   * Says `not ready` from now on, tells the sessions (`draining`), and goes on serving, for whoever sends it work to notice: for
-   * so long, as the sessions are told, until `close`.
+   * Begins a graceful shutdown: reports `not ready` and sends `draining` to the sessions, but keeps serving until `close`, so
+   * that load balancers have time to notice. `deadlineMs` tells the sessions how much time they have left.
    */
   leave(options: { readonly deadlineMs: number }): void;
-  /** Ends the sessions and streams, waits for requests under way, for `deadlineMs` at most, and closes. The node lives on. Idempotent. */
+  /**
+   * Ends all sessions and streams, waits up to `deadlineMs` for pending requests, and closes. The node keeps running. Idempotent.
+   */
   close(options?: { readonly deadlineMs?: number }): Promise<void>;
 }
 
 const CLOSE_MS = 5_000;
-/** How often Node looks for clients that are too slow. */
+/** How often Node checks connections for request timeouts. */
 const CHECK_CLIENTS_MS = 1_000;
 
 /**
  * Serves a node over HTTP and WebSockets.
  *
- * @throws InvalidArgumentError for options that are wrong; whatever `listen` throws, such as for a port that is taken
+ * @throws InvalidArgumentError for invalid options; any error from `listen`, such as for a port that is in use
  */
 export async function startService(node: ClusterNode, options: ServiceOptions = {}): Promise<Service> {
   const settings = parseServiceOptions(options);
@@ -90,7 +92,7 @@ async function assemble(
     limits,
     access: new Access({
       tokens,
-      // Its own URL is right whatever else is. None at all: any.
+      // Always allow the host of the service's own URL. An empty list stays empty, because it can mean "any host".
       hosts: hosts.length === 0 ? hosts : [...hosts, host.toLowerCase()],
       origins,
       isLoopback: isLoopback(host),
@@ -114,7 +116,7 @@ class HttpService implements Service {
   readonly #settings: ServiceSettings;
   readonly #webSockets: WebSockets;
   readonly #server: Server;
-  /** All connections: Node.js forgets those that were upgraded, and waits for them all the same. */
+  /** All open connections. Node.js stops tracking upgraded connections, but `close` still waits for them. */
   readonly #open = new Set<Duplex>();
   #port = 0;
   #closing: Promise<void> | undefined;
@@ -126,7 +128,7 @@ class HttpService implements Service {
     this.#webSockets = new WebSockets(parts);
     const metrics = createMetrics(parts, this.#webSockets, settings.processMetrics);
     const app = createApp(parts, metrics, settings.origins);
-    // HTTP/1.0 needs no name of a host, and HTTP/1.1 takes an empty one: probes send such.
+    // A fallback host name: HTTP/1.0 may omit `Host` and HTTP/1.1 may leave it empty, as some health probes do.
     const listener = getRequestListener(app.fetch, { overrideGlobalObjects: false, hostname: "localhost" });
     this.#server = createServer(
       {
@@ -137,7 +139,7 @@ class HttpService implements Service {
         keepAliveTimeout: limits.keepAliveMs,
       },
       (incoming, outgoing) => {
-        // Clients that keep their connections would come back to a closed door.
+        // Disable keep-alive during shutdown, so that clients do not reuse a connection that is about to close.
         if (parts.readiness.isLeaving) outgoing.setHeader("connection", "close");
         void listener(incoming, outgoing);
       },
@@ -203,7 +205,7 @@ class HttpService implements Service {
 
   #upgrade(incoming: IncomingMessage, socket: Duplex, head: Buffer): void {
     const { buckets, clock, logger } = this.#parts;
-    // Its end is the connection's.
+    // Ignore socket errors: they only close this connection.
     socket.on("error", () => {});
     if (incoming.headers.upgrade?.toLowerCase() !== "websocket") {
       this.#ignoreUpgrade(incoming, socket);
@@ -230,8 +232,8 @@ class HttpService implements Service {
   }
 
   /**
-   * A server may leave another protocol that is offered alone: some clients offer HTTP/2 each time. A body cannot be had any more
-   * from here.
+   * Serves a request that offers another upgrade as plain HTTP, since some clients offer HTTP/2 every time. A request with a body
+   * is rejected, because the body can no longer be read at this point.
    */
   #ignoreUpgrade(incoming: IncomingMessage, socket: Duplex): void {
     const { headers } = incoming;
@@ -245,7 +247,7 @@ class HttpService implements Service {
     this.#server.emit("request", incoming, responseOn(socket, incoming));
   }
 
-  /** The connection is closed, whatever the client does. */
+  /** Sends an error response and closes the connection, by force if the client keeps it open. */
   #refuse(incoming: IncomingMessage, socket: Duplex, problem: Problem): void {
     const outgoing = responseOn(socket, incoming);
     outgoing.statusCode = problem.status;
@@ -255,7 +257,7 @@ class HttpService implements Service {
   }
 }
 
-/** An upgrade has no response of Node's. */
+/** Creates a response on a raw socket, because Node provides none for upgrade requests. */
 function responseOn(socket: Duplex, incoming: IncomingMessage): ServerResponse {
   const outgoing = new ServerResponse(incoming);
   outgoing.setHeader("connection", "close");

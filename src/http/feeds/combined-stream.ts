@@ -8,20 +8,20 @@ const DIGEST_CHARS = 12;
 const ID = new RegExp(`^(\\d{1,15}(?:\\.\\d{1,15}){0,15})\\.([\\w-]{${DIGEST_CHARS}})$`);
 
 interface CombinedStreamOptions {
-  /** In the order in which they are told. */
+  /** Feeds by table name, in the order in which they are sent. */
   readonly feeds: ReadonlyMap<string, Feed>;
-  /** The one that has no rows: its latest changes are told instead. */
+  /** The feed that has no rows. A new client gets its `latest` most recent changes instead of a snapshot. */
   readonly timeline: { readonly table: string; readonly latest: number };
   readonly stream: EventStream;
   readonly lastEventId: string | undefined;
-  /** What the stream begins with, each time. JSON. */
+  /** The JSON data of the `hello` event, which starts every connection. */
   readonly hello: string;
 }
 
 /**
- * Several feeds in one stream, for a browser has no more than six connections to a server, however many pages are open: the data
- * of each event is `{ table, data }`. A table that is told anew is told to its end before any other says something, so that
- * every change can carry an id which says where the reader is in all of them.
+ * Multiplexes several feeds into one event stream, because a browser opens at most six connections to a server across all tabs.
+ * Each event's data is `{ table, data }`. A snapshot is sent completely before any event of another table, so that every change
+ * can carry an id with the client's position in all feeds.
  */
 export class CombinedStream implements Stepper {
   readonly #feeds: readonly Feed[];
@@ -46,7 +46,7 @@ export class CombinedStream implements Stepper {
     stream.write(sseEvent("hello", hello));
   }
 
-  /** Writes what the client has room for, as soon as others leave it the time. */
+  /** Schedules this stream to write as much as the client can accept. Streams take turns. */
   pump(): void {
     this.#feeds[0]?.turns.ask(this);
   }
@@ -68,10 +68,10 @@ export class CombinedStream implements Stepper {
     return "";
   }
 
-  /** Where the reader is in each feed; the epochs, which seldom change, as one digest. */
+  /** Returns the event id: the position in each feed, then one digest of the epochs, which rarely change. */
   #id(): string | undefined {
     const places: Place[] = [];
-    // Called by readers, which are made one after the other.
+    // Called by the readers. There is no id while any reader has yet to finish its snapshot.
     for (const { place } of this.#readers) {
       if (place === undefined) return undefined;
       places.push(place);

@@ -5,20 +5,20 @@ import type { Cancel, Clock } from "../../kernel/clock.ts";
 interface EventStreamOptions {
   readonly response: ServerResponse;
   readonly clock: Clock;
-  /** How long the reader may leave what was written unread, in milliseconds. */
+  /** How long the client may leave written data unread before the stream is closed, in milliseconds. */
   readonly stallMs: number;
   readonly headers?: Readonly<Record<string, string>>;
   readonly onWritable: () => void;
   readonly onClose: () => void;
 }
 
-/** Proxies close what is silent for a minute. */
+/** Ping interval. Proxies close connections that are idle for a minute. */
 const PING_EVERY_MS = 15_000;
-/** For how long a client waits before it comes back. */
+/** How long a client waits before it reconnects. */
 const RETRY_MS = 1_000;
 const KEEP_ALIVE_AFTER_MS = 5_000;
 
-/** Server-sent events to one client: nothing more is written until the client has taken what was. */
+/** A server-sent event stream to one client, with backpressure: it is not writable until the client has read the buffered data. */
 export class EventStream {
   readonly #options: EventStreamOptions;
   #withdrawPing: Cancel | undefined;
@@ -33,14 +33,14 @@ export class EventStream {
       ...headers,
       "content-type": "text/event-stream; charset=utf-8",
       "cache-control": "no-store",
-      // Else nginx keeps events back until it has a buffer full of them.
+      // Without this header, nginx holds events back until its buffer is full.
       "x-accel-buffering": "no",
     });
-    // One that comes from another server has no socket here.
+    // A request forwarded from another server has no TCP socket here.
     if (response.socket instanceof Socket) response.socket.setKeepAlive(true, KEEP_ALIVE_AFTER_MS);
     response.on("close", () => this.#closed());
     response.on("drain", () => this.#drained());
-    // A reset by the client is followed by `close`.
+    // Ignore errors: a connection reset by the client is followed by `close`.
     response.on("error", () => {});
     this.write(`retry: ${RETRY_MS}\n\n`);
     this.#schedulePing();
@@ -50,7 +50,7 @@ export class EventStream {
     return this.#isWritable && !this.#isClosed;
   }
 
-  /** What does not fit is taken all the same: write only while `isWritable`. */
+  /** Buffers the text even if the client is not ready, so callers must check `isWritable` first. */
   write(text: string): void {
     if (this.#isClosed || this.#options.response.write(text)) return;
     if (!this.#isWritable) return;
@@ -63,7 +63,7 @@ export class EventStream {
     const { clock, response, stallMs } = this.#options;
     response.end(lastWords);
     this.#closed();
-    // Whoever does not read would keep it open, with all that was written, for ever.
+    // A client that does not read would otherwise keep the connection and its buffered data alive forever.
     response.once(
       "close",
       clock.after(stallMs, () => response.destroy()),
@@ -97,7 +97,11 @@ export class EventStream {
   }
 }
 
-/** @param text without line ends, as JSON is */
+/**
+ * Formats a server-sent event.
+ *
+ * @param text a single line, such as JSON
+ */
 export function sseEvent(event: string, text: string, id?: string): string {
   return `${id === undefined ? "" : `id: ${id}\n`}event: ${event}\ndata: ${text}\n\n`;
 }

@@ -3,31 +3,31 @@ import { CHUNK_CHARS, type Snapshot } from "./snapshot.ts";
 
 type Beginning = "state" | "resync";
 
-/** How an event is written. The place is that after it; in the midst of a snapshot there is none. */
+/** Formats an event. `place` is the feed position after the event, or undefined in the middle of a snapshot. */
 type Show = (event: string, text: string, place: Place | undefined) => string;
 
 interface FeedReaderOptions {
   readonly feed: Feed;
-  /** Undefined for all: those who want all share what is made for one. */
+  /** Filter by key. Undefined selects all rows, which lets readers share one snapshot. */
   readonly isWanted: ((key: string) => boolean) | undefined;
-  /** Where to go on, if it is kept. */
+  /** The position to resume from, if the feed still has the changes after it. */
   readonly place: Place | undefined;
-  /** Whether the reader has been here before: a table that it has to be told anew is a `resync` then. */
+  /** True if the client is reconnecting. A snapshot is then sent as `resync` instead of `state`. */
   readonly isBack: boolean;
   readonly show: Show;
 }
 
 /**
- * One reader's way through a feed: first the table, in one or more `state` events of which the last says `last: true`; then each
- * change. One that comes back with a place that is kept goes on from there; else, as when it falls behind, the table comes anew,
- * in `resync` events. Keeps nothing for the reader but its place.
+ * One client's cursor in a feed. It yields a snapshot of the table as `state` events, the last with `last: true`, and then each
+ * change. A reconnecting client resumes from its position if the feed still has it. Otherwise, or if the client falls behind, it
+ * gets a new snapshot as `resync` events. No events are buffered per client.
  */
 export class FeedReader {
   readonly #options: FeedReaderOptions;
   #place: Place | undefined;
-  /** How the snapshot is told that is to be taken, or under way. */
+  /** The event name for the current or next snapshot. */
   #beginning: Beginning;
-  /** The snapshot under way, and the row that comes next. */
+  /** The snapshot being sent, and the index of its next row. */
   #snapshot: Snapshot | undefined;
   #next = 0;
 
@@ -38,12 +38,12 @@ export class FeedReader {
     if (place !== undefined && feed.isKept(place)) this.#place = place;
   }
 
-  /** Absent in the midst of a snapshot, and before it. */
+  /** The position in the feed. Undefined until the snapshot has been sent completely. */
   get place(): Place | undefined {
     return this.#place;
   }
 
-  /** What comes next, as `show` writes it: about so much as is sent in one go. Empty when there is nothing. */
+  /** Returns about one chunk of formatted events, or "" if there are none. */
   take(): string {
     if (this.#place === undefined) return this.#rows();
     if (this.#options.feed.isKept(this.#place)) return this.#changes(this.#place);
@@ -54,7 +54,7 @@ export class FeedReader {
 
   #rows(): string {
     const { feed, isWanted, show } = this.#options;
-    // Not before it is needed: of a crowd that waits nobody holds one.
+    // Take the snapshot lazily, so that clients waiting for their turn do not each hold one in memory.
     this.#snapshot ??= feed.snapshot(isWanted);
     const { place } = this.#snapshot;
     const { next, text } = this.#snapshot.part(this.#next);

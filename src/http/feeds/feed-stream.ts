@@ -3,13 +3,13 @@ import type { Feed, Place } from "./feed.ts";
 import { FeedReader } from "./feed-reader.ts";
 import type { Stepper } from "./turns.ts";
 
-/** Where a watcher's text goes. */
+/** The destination that a watcher's events are written to. */
 export interface FeedSink {
   readonly isWritable: boolean;
   write(text: string): void;
 }
 
-/** One watcher of a feed, as server-sent events. Pulls as fast as its client reads. */
+/** Sends one feed to one client as server-sent events, as fast as the client reads them. */
 export class FeedStream implements Stepper {
   readonly #feed: Feed;
   readonly #stream: FeedSink;
@@ -32,7 +32,7 @@ export class FeedStream implements Stepper {
     });
   }
 
-  /** Writes what the client has room for, as soon as others leave it the time. */
+  /** Schedules this stream to write as much as the client can accept. Streams take turns. */
   pump(): void {
     this.#feed.turns.ask(this);
   }

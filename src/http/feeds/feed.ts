@@ -3,16 +3,16 @@ import type { Evictable, EvictingBudget } from "../../kernel/evicting-budget.ts"
 import { Snapshot } from "./snapshot.ts";
 import type { Turns } from "./turns.ts";
 
-/** From how many rows on a snapshot is shared when it is not of this very moment, and how many changes it may be behind. */
+/** A snapshot of at least `LARGE_ROWS` rows is reused for new readers while it is at most `BEHIND` changes old. */
 const LARGE_ROWS = 2_000;
 const BEHIND = 1_000;
 
-/** A change to a table, or what a timeline tells. */
+/** A change to a table, or an entry in the timeline. */
 interface Change {
-  /** What it is about: what watchers choose by. */
+  /** The name, group or node that changed. Watchers filter by this key. */
   readonly key: string;
   readonly event: string;
-  /** JSON. */
+  /** The event's data, as JSON. */
   readonly text: string;
 }
 
@@ -20,14 +20,14 @@ interface Logged extends Change {
   readonly number: number;
 }
 
-/** A row of the table, as a snapshot has it. */
+/** A table row in a snapshot. */
 export interface Row {
   readonly key: string;
-  /** JSON, made when it is needed. */
+  /** Serializes the row to JSON on demand. */
   text(): string;
 }
 
-/** Where the rows come from that a snapshot begins with. */
+/** Returns the table's current rows, for taking a snapshot. */
 export type Rows = () => Iterable<Row>;
 
 interface Watcher {
@@ -35,36 +35,36 @@ interface Watcher {
   readonly end: () => void;
 }
 
-/** One stream's place in a feed. */
+/** A stream's position in a feed. */
 export interface Place {
   readonly epoch: string;
   readonly number: number;
 }
 
 /**
- * One table, watched once however many watch it: its changes, numbered, the latest of them kept. A watcher has a place in it and
- * takes what it has room for; one whose place is not kept any more begins anew with a snapshot.
+ * The change log of one table, shared by all its watchers. Changes are numbered, and the most recent are retained. Each watcher
+ * reads from its own position at its own pace, and starts over with a snapshot if that position has been evicted.
  */
 export class Feed implements Evictable {
-  /** The memory of the changes that are kept. */
+  /** The memory used by the retained changes. */
   bytes = 0;
-  /** Where its streams wait to write. */
+  /** The scheduler through which this feed's streams write. */
   readonly turns: Turns;
   readonly #rows: Rows;
   readonly #clock: Clock;
   readonly #capacity: number;
   readonly #newEpoch: () => string;
   readonly #watchers = new Set<Watcher>();
-  /** A ring: number `n` stands at `n % capacity`. */
+  /** Ring buffer: change number `n` is at index `n % capacity`. */
   readonly #log: (Logged | undefined)[] = [];
   readonly #budget: EvictingBudget;
   #last = 0;
-  /** The last number before the present epoch, or that was evicted. */
+  /** Changes up to this number are unavailable: they were evicted, or belong to an earlier epoch. */
   #floor = 0;
   #epoch: string;
   #isWaking = false;
   #isOver = false;
-  /** That of the latest reader, for as long as somebody reads it. */
+  /** The most recent snapshot, cached for as long as a reader uses it. */
   #shared: WeakRef<Snapshot> | undefined;
 
   constructor(options: {
@@ -105,14 +105,14 @@ export class Feed implements Evictable {
     }
   }
 
-  /** The table was replaced: everybody begins anew. */
+  /** Starts a new epoch after the table was replaced, so that every watcher gets a new snapshot. */
   restart(): void {
     this.#epoch = this.#newEpoch();
     this.#floor = this.#last;
     this.#wake();
   }
 
-  /** Whether all changes after that place are kept. */
+  /** True if all changes after this position are still retained. */
   isKept({ epoch, number }: Place): boolean {
     return (
       epoch === this.#epoch &&
@@ -121,22 +121,22 @@ export class Feed implements Evictable {
     );
   }
 
-  /** The place from which there are so many changes to come, or as many as are kept. */
+  /** Returns the position before the last `changes` changes, or the oldest retained position if there are fewer. */
   latest(changes: number): Place {
     const number = Math.max(this.#floor, this.#last - Math.min(changes, this.#capacity));
     return { epoch: this.#epoch, number };
   }
 
-  /** The change after a place that is kept. */
+  /** Returns the next change after a retained position, or undefined if there is none yet. */
   next({ number }: Place): Logged | undefined {
     return number < this.#last ? this.#log[(number + 1) % this.#capacity] : undefined;
   }
 
   /**
-   * The rows, and the place after which the changes to them come. One for all who want all rows, if it is of this place, or not
-   * far behind where there are so many rows that a copy for each reader would be felt.
+   * Returns the table's rows and the feed position that they reflect. Unfiltered readers share a snapshot if it is current. They
+   * also share a slightly stale one if the table is so large that a copy per reader would be expensive.
    *
-   * @param isWanted by default every row is
+   * @param isWanted filters rows by key; by default all rows are included
    */
   snapshot(isWanted?: (key: string) => boolean): Snapshot {
     if (isWanted !== undefined) {
@@ -161,8 +161,10 @@ export class Feed implements Evictable {
   }
 
   /**
-   * @param wake called when there is more, once for what happens in a turn of the event loop
-   * @param end called when there will never be more
+   * Subscribes to the feed, and returns a function that unsubscribes.
+   *
+   * @param wake called when there are new changes, at most once per turn of the event loop
+   * @param end called when the feed ends
    */
   watch(wake: () => void, end: () => void): () => void {
     const watcher = { wake, end };
@@ -170,7 +172,7 @@ export class Feed implements Evictable {
     return () => this.#watchers.delete(watcher);
   }
 
-  /** Whether there will never be more: the rows are those of a table that nobody keeps any longer. */
+  /** True if the feed has ended. Its table is no longer updated. */
   get isOver(): boolean {
     return this.#isOver;
   }

@@ -2,18 +2,18 @@ import { forgetOldest } from "../../kernel/forget-oldest.ts";
 import type { Feed, Row } from "./feed.ts";
 import type { NodesTable, Story } from "./tables.ts";
 
-/** A node that went down, what went with it as far as this node is concerned, and when it was heard again. */
+/** A node that went down, the entries that this node purged as a result, and when the node came back. */
 interface LostNode {
   readonly id: string;
   readonly name: string;
-  /** As exits have it. */
+  /** Why the node went down, in the form of an exit reason. */
   readonly reason: unknown;
-  /** ISO 8601, by the calendar of this machine. */
+  /** When the node went down, in ISO 8601, by this machine's wall clock. */
   readonly at: string;
-  /** Registrations and memberships that were purged from the tables, over all scopes that are served. */
+  /** Numbers of registrations and memberships that were purged, across all scopes that the service exposes. */
   readonly names: number;
   readonly members: number;
-  /** When a node of its name came up again: itself, or its next incarnation. */
+  /** When a node with this name came up again, whether the same incarnation or a new one. */
   readonly backAt?: string;
 }
 
@@ -22,24 +22,24 @@ interface Purged {
   members: number;
 }
 
-/** How many are remembered: the latest. A rolling restart of a large cluster must not be told at length to every new page. */
+/** Only this many recent nodes are kept, so that a rolling restart of a large cluster is not replayed in full to every new page. */
 const MOST = 100;
 
 /**
- * The nodes that went down lately: the tables of the cluster know them no more, and whoever looks now would otherwise not see
- * that there is a partition. Read from the timeline, whose stories come in the order in which the watches told them: a node may be
- * purged before or after it is told to be down.
+ * The nodes that went down recently. The cluster's tables forget them, so without this table a new viewer could not see a
+ * partition. It is built from timeline events, which come from separate watches: a node's entries may be purged before or after
+ * its down event.
  */
 export class LostNodesTable {
   readonly #rows = new Map<string, LostNode>();
-  /** Of nodes that were not told to be down yet. */
+  /** Purge counts for nodes whose down event has not arrived yet. */
   readonly #purged = new Map<string, Purged>();
   readonly #touched = new Set<string>();
   readonly #later: (run: () => void) => void;
   readonly #nodes: Pick<NodesTable, "has" | "hasName">;
   #feed: Pick<Feed, "append"> | undefined;
 
-  /** @param later runs once, at the end of this turn: a purge of many names is told as one change */
+  /** @param later runs a function at the end of this event loop turn, so that a purge of many names is emitted as one change */
   constructor(later: (run: () => void) => void, nodes: Pick<NodesTable, "has" | "hasName">) {
     this.#later = later;
     this.#nodes = nodes;
@@ -64,9 +64,9 @@ export class LostNodesTable {
     const key = String(id);
     const purged = this.#purged.get(key) ?? { names: 0, members: 0 };
     this.#purged.delete(key);
-    // Its next incarnation may have been heard of first.
+    // The node's next incarnation may have come up before this down event.
     const back = this.#nodes.hasName(String(name)) ? { backAt: at } : {};
-    // The latest last.
+    // Delete first, so that the row moves to the end of the insertion order.
     this.#rows.delete(key);
     this.#rows.set(key, { id: key, name: String(name), reason, at, ...purged, ...back });
     forgetOldest(this.#rows, MOST);
@@ -86,7 +86,7 @@ export class LostNodesTable {
     if (kind !== "nodeDown") return;
     const id = String(node);
     const row = this.#rows.get(id);
-    // While it is there, its down is still to come, and a row that there is tells of an earlier one.
+    // If the node is still listed as live, its down event is yet to come, and an existing row is from an earlier outage.
     if (row !== undefined && !this.#nodes.has(id)) {
       this.#rows.set(id, { ...row, [what]: row[what] + 1 });
       this.#touch(id);

@@ -1,7 +1,7 @@
-/** One page of a long list, in order of its keys. */
+/** One page of a list, sorted by key. */
 export interface Page<T> {
   readonly items: readonly T[];
-  /** Give it as `after` for the next page; absent on the last. */
+  /** Pass it as `after` to get the next page. Absent on the last page. */
   readonly next?: string;
 }
 
@@ -11,21 +11,21 @@ export interface PageQuery {
   readonly limit: number;
 }
 
-/** Each page looks through the changes since the keys were sorted. Over so many, they are sorted in. */
+/** Reading a page scans the keys added since the last sort. After this many changes, the keys are sorted again. */
 const MOST_CHANGES = 10_000;
 
 interface Order {
-  /** The keys as they were: some may be gone. */
+  /** The keys at the time of the last sort. Some may have been deleted since. */
   readonly sorted: readonly string[];
   readonly added: Set<string>;
   changes: number;
 }
 
-/** A Map that is read in pages without a look at all its keys for each. It keeps no order until somebody reads one. */
+/** A Map that can be read in sorted pages without scanning all keys for each page. The sorted index is built on the first read. */
 export class PagedMap<V> extends Map<string, V> {
   #order: Order | undefined;
 
-  /** Without entries: `Map` would set them before there is room for their order. */
+  /** Takes no initial entries, because `Map` would call `set` before `#order` is initialized. */
   constructor() {
     super([]);
   }
@@ -63,13 +63,15 @@ export class PagedMap<V> extends Map<string, V> {
   #sort(): Order {
     if (this.#order !== undefined && this.#order.changes <= MOST_CHANGES) return this.#order;
     const { sorted, added } = this.#order ?? { sorted: [], added: this };
-    // What is in order already costs the sort little.
+    // Most keys are already in order, which makes this sort cheap.
     const keys = [...sorted.filter((key) => this.has(key) && !added.has(key)), ...added.keys()];
     this.#order = { sorted: keys.sort(), added: new Set(), changes: 0 };
     return this.#order;
   }
 
-  /** An order with more changes than keys saves nothing, and holds on to keys that are gone. */
+  /**
+   * Counts a change. Drops the sorted index once it has as many changes as keys: it then saves nothing, and retains deleted keys.
+   */
   #changed(): Order | undefined {
     if (this.#order === undefined) return undefined;
     this.#order.changes += 1;
@@ -78,7 +80,7 @@ export class PagedMap<V> extends Map<string, V> {
   }
 }
 
-/** Keeps no more than a page of the rows at a time, however many there are. */
+/** Selects one page from unsorted rows, holding no more than a page in memory at a time. */
 export function pageOf<T>(rows: Iterable<T>, keyOf: (row: T) => string, query: PageQuery): Page<T> {
   const { after, limit, prefix } = query;
   const kept: { readonly key: string; readonly row: T }[] = [];
@@ -92,7 +94,7 @@ export function pageOf<T>(rows: Iterable<T>, keyOf: (row: T) => string, query: P
       0,
       { key, row },
     );
-    // One more than the page: to know whether there is another.
+    // Keep one extra row to detect whether there is a next page.
     if (kept.length > limit + 1) kept.pop();
   }
   const items = kept.slice(0, limit).map(({ row }) => row);
@@ -100,7 +102,7 @@ export function pageOf<T>(rows: Iterable<T>, keyOf: (row: T) => string, query: P
   return kept.length > limit && lastKey !== undefined ? { items, next: lastKey } : { items };
 }
 
-/** The first place in a sorted list whose item is not before what is sought. */
+/** Binary search: returns the index of the first item for which `isBefore` is false. */
 function placeOf<T>(sorted: readonly T[], isBefore: (item: T) => boolean): number {
   let low = 0;
   let high = sorted.length;

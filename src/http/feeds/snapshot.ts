@@ -1,18 +1,18 @@
 import type { Place, Row } from "./feed.ts";
 
-/** How many rows an event of a snapshot has, and about how much is taken in one go. */
+/** Maximum rows per snapshot event, and the approximate number of characters per write. */
 const ROWS = 500;
 export const CHUNK_CHARS = 64 * 1024;
 
-/** What one event tells of a snapshot. */
+/** The part of a snapshot that is sent in one event. */
 interface Part {
-  /** JSON. */
+  /** The event's data, as JSON. */
   readonly text: string;
-  /** The row with which the next part begins, or undefined after the last. */
+  /** Index of the first row of the next part, or undefined if this is the last part. */
   readonly next: number | undefined;
 }
 
-/** The rows of a table at one place, in parts that are made when they are first needed and kept for the next reader. */
+/** A table's rows at one feed position. They are serialized lazily in parts, which are cached for other readers. */
 export class Snapshot {
   readonly place: Place;
   readonly #rows: readonly Row[];
@@ -27,7 +27,7 @@ export class Snapshot {
     return this.#rows.length;
   }
 
-  /** The part that begins with that row. */
+  /** Returns the part that starts at row `from`. */
   part(from: number): Part {
     const kept = this.#parts?.get(from);
     if (kept !== undefined) return kept;
@@ -36,7 +36,7 @@ export class Snapshot {
     return part;
   }
 
-  /** No new reader will come: what is under way makes its parts itself, so that their texts do not pile up. */
+  /** Stops caching parts, to free memory once no new reader will use this snapshot. Current readers serialize their own parts. */
   retire(): void {
     this.#parts = undefined;
   }

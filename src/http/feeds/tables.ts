@@ -8,8 +8,8 @@ import type { Feed, Row } from "./feed.ts";
 import { type Page, PagedMap, type PageQuery } from "./paged-map.ts";
 
 /*
- * The tables that are watched, as the watches of the node tell them: kept beside the feeds, so that a snapshot and the changes
- * after it fit together. Rows are shared with the node's own tables.
+ * Copies of the node's tables, built from its watch events. They are updated together with the feeds, so that a snapshot is
+ * consistent with the changes that follow it. Row values are shared with the node's own tables.
  */
 
 /** One event of the timeline. */
@@ -19,7 +19,7 @@ export interface Story {
   readonly told: Readonly<Record<string, unknown>>;
 }
 
-/** Made when something changes, and shared by all snapshots: thousands may begin at once, after a server was restarted. */
+/** Created once per change and shared by all snapshots, because thousands of clients may reconnect at once after a restart. */
 class TableRow<T> implements Row {
   readonly key: string;
   readonly value: T;
@@ -40,7 +40,7 @@ type Shown<T> = (key: string, value: T) => unknown;
 
 type Tell = (story: Story) => void;
 
-/** Those who watch the table are told of a change, and so is the timeline, where it may go by another name. */
+/** Emits a change to the table's feed and to the timeline, where the event may have a different name. */
 function tellAll(feed: Feed, tell: Tell, { event, key, told }: Story, story = event): void {
   feed.append({ key, event, text: JSON.stringify(told) });
   tell({ event: story, key, told });

@@ -1,25 +1,25 @@
 import type { Clock } from "../../kernel/clock.ts";
 
-/** How long streams may write in one turn of the event loop: everything else waits meanwhile, heartbeats too. */
+/** Time budget for stream writes per turn of the event loop. Everything else, including heartbeats, waits meanwhile. */
 const TURN_MS = 20;
-/** About how much they may write in one turn: the system copies it, and that takes time as well. */
+/** Approximate size budget per turn of the event loop, because the kernel also needs time to copy the data. */
 const TURN_CHARS = 1024 * 1024;
-/** What a step costs that writes little or nothing, in characters. */
+/** Fixed cost charged for each step, in characters, so that steps that write little or nothing still count. */
 const STEP_CHARS = 1024;
 
-/** One who writes step by step. */
+/** A stream that writes one chunk at a time. */
 export interface Stepper {
-  /** Writes about so much as is sent in one go; says how many characters that were, 0 when there is no more or no room. */
+  /** Writes about one chunk. Returns the number of characters written, or 0 if there is no data or the client is not ready. */
   step(): number;
 }
 
 /**
- * Lets streams write, each a step at a time, one after the other, and no more in one turn of the event loop than it can bear: when a
- * server was restarted, thousands come at once for a table of many megabytes.
+ * Schedules stream writes round-robin, one chunk at a time, within a budget per turn of the event loop. After a server restart,
+ * thousands of clients may request a table of many megabytes at once.
  */
 export class Turns {
   readonly #clock: Clock;
-  /** In the order in which they have their steps. */
+  /** Streams waiting to write, in round-robin order. */
   readonly #waiting = new Set<Stepper>();
   #chars = 0;
   #startMs: number | undefined;
@@ -29,7 +29,7 @@ export class Turns {
     this.#clock = clock;
   }
 
-  /** Lets it write until it says that there is no more: at once, if the turn has room. */
+  /** Queues the stream until it has nothing more to write. Writing starts immediately if this turn has budget left. */
   ask(stepper: Stepper): void {
     this.#waiting.add(stepper);
     if (!this.#isRunning) this.#run();
@@ -39,7 +39,7 @@ export class Turns {
     this.#begin();
     this.#isRunning = true;
     try {
-      // Who is added again comes last.
+      // A stream that is added again moves to the end of the queue.
       for (const stepper of this.#waiting) {
         if (this.#isSpent()) return;
         this.#waiting.delete(stepper);

@@ -17,16 +17,16 @@ import { GroupsTable, NamesTable, NodesTable, type Story, StrictNamesTable } fro
 import { Turns } from "./turns.ts";
 
 const SCOPED_KINDS = ["names", "strict-names", "groups"] as const;
-/** In the order in which a stream of all of them tells them: who is there, then what they have, then what happens. */
+/** In the order in which the combined stream sends them: nodes, then their names and groups, then the timeline. */
 export const WATCH_KINDS = ["nodes", "lost-nodes", ...SCOPED_KINDS, "events"] as const;
 type WatchKind = (typeof WATCH_KINDS)[number];
 
-/** What the service's copy of a name, member or group counts against the node's `limits.tableBytes`. */
+/** Bytes charged to the node's `limits.tableBytes` for the service's copy of each name, member or group. */
 const ROW_BYTES = 320;
 
 interface WatchingOptions {
   readonly node: ClusterNode;
-  /** Those that clients may use. */
+  /** The scopes that clients may use. */
   readonly scopes: readonly Scope[];
   readonly clock: Clock;
   readonly random: Random;
@@ -34,7 +34,7 @@ interface WatchingOptions {
   readonly logger: Logger;
   /** Whether the node has lease servers. */
   readonly isStrict: boolean;
-  /** Somebody gave a name back: the process that held it, or anybody for it. */
+  /** Called when a name was released, whether by its holder or by another caller. */
   readonly onFreed: (pid: Pid, scope: string, name: string) => void;
 }
 
@@ -47,12 +47,12 @@ interface ScopeFeeds {
   readonly strictTable: StrictNamesTable;
 }
 
-/** The tables of the node, each watched once, and a timeline of all that happened to them. */
+/** Watches each of the node's tables once, and provides a feed per table and a timeline of all changes. */
 export class Watching {
   readonly nodes = new NodesTable();
   readonly #options: WatchingOptions;
   readonly #abort = new AbortController();
-  /** Of all streams of all feeds. */
+  /** The write scheduler, shared by all streams of all feeds. */
   readonly #turns: Turns;
   readonly #budget: EvictingBudget;
   readonly #scopes = new Map<string, ScopeFeeds>();
@@ -61,10 +61,10 @@ export class Watching {
   readonly #lostFeed: Feed;
   readonly #timeline: Feed;
   readonly #counts = new Map<string, number>();
-  /** Stories told to the timeline, and streams open. */
+  /** Number of timeline events so far, and number of open streams. */
   #told = 0;
   #streams = 0;
-  /** What the copies of the tables count now. */
+  /** Bytes currently charged to the node's table budget for the copied tables. */
   #rowBytes = 0;
 
   constructor(options: WatchingOptions) {
@@ -85,9 +85,9 @@ export class Watching {
   }
 
   /**
-   * Undefined for a scope that clients may not use.
+   * Returns the feed of a table, or undefined if clients may not use the scope.
    *
-   * @throws ServiceError `DRAINING` once the node has stopped: what its tables say stays as it was then
+   * @throws ServiceError `DRAINING` once the node has stopped, because its tables are no longer updated
    */
   feed(kind: WatchKind, scope: string): Feed | undefined {
     const feed = this.#find(kind, scope);
@@ -106,7 +106,7 @@ export class Watching {
   }
 
   /**
-   * Of all kinds, or undefined for a scope that clients may not use.
+   * Returns the feeds of all tables, or undefined if clients may not use the scope.
    *
    * @throws ServiceError `DRAINING` once the node has stopped
    */
@@ -120,7 +120,7 @@ export class Watching {
     return feeds;
   }
 
-  /** One stream, of one feed or of several. */
+  /** Subscribes one stream to one or more feeds. Returns a function that unsubscribes. */
   watch(feeds: Iterable<Feed>, wake: () => void, end: () => void): () => void {
     const unwatch = Array.from(feeds, (feed) => feed.watch(wake, end));
     this.#streams += 1;
@@ -141,12 +141,12 @@ export class Watching {
     return this.#scopes;
   }
 
-  /** By table, event, and why if it ended. */
+  /** Event counts for metrics, keyed by table, event name and reason, if any. */
   get counts(): ReadonlyMap<string, number> {
     return this.#counts;
   }
 
-  /** Streams that are open. */
+  /** Number of open streams. */
   get watchers(): number {
     return this.#streams;
   }
@@ -178,7 +178,7 @@ export class Watching {
       groups: this.#feed(() => groupsTable.rows()),
       strictNames: this.#feed(() => strictTable.rows()),
     };
-    // Without lease servers nothing ends the strict names but the end of the others.
+    // Without lease servers there is no watch of strict names, so that feed ends together with the names feed.
     const namesFeeds = this.#options.isStrict ? [feeds.names] : [feeds.names, feeds.strictNames];
     this.#follow(names.watch(undefined, { signal }), namesFeeds, (event) => {
       namesTable.apply(event, feeds.names, (story) => this.#tell("names", scope, story));
@@ -207,7 +207,11 @@ export class Watching {
     });
   }
 
-  /** @param feeds those that end with it, and the timeline, which would not tell everything any more */
+  /**
+   * Applies each event of a watch.
+   *
+   * @param feeds end when the watch ends, as does the timeline, which would be incomplete
+   */
   #follow<T>(watch: WatchIterator<T>, feeds: readonly Feed[], apply: (event: T) => void): void {
     const run = async (): Promise<void> => {
       for await (const event of watch) {
@@ -215,11 +219,11 @@ export class Watching {
         this.#countRows();
       }
     };
-    // It ends with an error only when the node was closed against its will, of which the node itself tells.
+    // A watch fails only if the node was closed unexpectedly, which the node reports itself.
     run()
       .catch((error: unknown) => this.#options.logger.warn({ error }, "A watch of the HTTP service failed."))
       .finally(() => {
-        // After the watchers were woken for its last events.
+        // Deferred, so that watchers are first woken for the last events.
         this.#options.clock.endOfTurn(() => {
           for (const feed of [...feeds, this.#timeline]) feed.end();
         });
@@ -255,7 +259,7 @@ export class Watching {
   }
 }
 
-/** Whether the node was given lease servers: nothing else tells. */
+/** True if the node was configured with lease servers. Probes with a lookup, because the node has no property for this. */
 export function hasLeases({ strictNames }: Pick<ClusterNode, "strictNames">): boolean {
   try {
     strictNames.whereis("rollcall");
@@ -266,10 +270,10 @@ export function hasLeases({ strictNames }: Pick<ClusterNode, "strictNames">): bo
   }
 }
 
-/** Why something ended, or how a clash did: what it is counted by. */
+/** Returns the metrics label of an event: why something ended, or the outcome of a clash. */
 function detailOf({ reason, verdict }: Story["told"]): string | undefined {
   if (verdict !== undefined) return (verdict as Verdict).keep === "none" ? "nobody" : "kept";
   const { cause, kind } = (reason ?? {}) as { readonly cause?: string; readonly kind?: string };
-  // What an alarm is about is whether it said goodbye.
+  // For a down node, use the cause: alerts depend on whether the node left gracefully.
   return kind === "nodeDown" ? cause : kind;
 }

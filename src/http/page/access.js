@@ -8,7 +8,7 @@ import { said } from "./words.js";
 
 const KEPT_AS = "rollcall.token";
 
-/** The token that somebody gave, for as long as this tab is open, and what may be done with it. */
+/** Manages the access token that the user entered, kept while this tab is open, and the eviction dialog that needs it. */
 export class Access {
   /** @type {string | undefined} */
   #token = remembered();
@@ -45,7 +45,7 @@ export class Access {
     return this.#token;
   }
 
-  /** Whether there is a token which was not refused for that: what it allows, only a refusal tells. */
+  /** True if there is a token and no eviction with it was rejected. Only a rejection reveals a token's permissions. */
   get canEvict() {
     return this.#token !== undefined && this.#mayEvict;
   }
@@ -58,7 +58,7 @@ export class Access {
   }
 
   /**
-   * Asks whether it is meant.
+   * Asks the user to confirm an eviction.
    *
    * @param {NameRow} row
    * @param {string} scope
@@ -77,7 +77,7 @@ export class Access {
       if (token === "") sessionStorage.removeItem(KEPT_AS);
       else sessionStorage.setItem(KEPT_AS, token);
     } catch {
-      // A private window: forgotten with the page.
+      // Storage is unavailable, as in a private window. The token then lasts until the page is reloaded.
     }
     this.#onChange();
   }
@@ -121,7 +121,7 @@ function remembered() {
   try {
     return sessionStorage.getItem(KEPT_AS) ?? undefined;
   } catch {
-    // It is not to be had: as if there were none.
+    // Storage is unavailable, so there is no saved token.
     return undefined;
   }
 }

@@ -13,7 +13,7 @@ import { counted } from "./words.js";
  * @typedef {{ text: string, kind: string, canEvict: boolean, evict: (row: NameRow) => void }} Wanted
  */
 
-/** More than anybody reads: who looks for one of the others searches. */
+/** Maximum rows displayed. Users can find the others by searching. */
 const MOST_NAMES = 200;
 const MOST_GROUPS = 60;
 const MOST_NODES = 6;
@@ -22,7 +22,7 @@ const META_CHARS = 64;
 const META_OPEN_CHARS = 20_000;
 
 /**
- * The first of those that are wanted, in order, of how many there are.
+ * Returns the first `most` matching items in sort order, and the total number of matches.
  *
  * @template T
  * @param {Iterable<T>} items
@@ -100,7 +100,7 @@ function* held(model, kind) {
 
 /**
  * @param {string} text
- * @param {string} needle in small letters
+ * @param {string} needle in lower case
  */
 function holds(text, needle) {
   return text.toLowerCase().includes(needle);
@@ -120,7 +120,7 @@ function noteOf(count, shown, all, what) {
   return count < all ? `${counted(count, what)} of ${all.toLocaleString("en")}` : counted(count, what);
 }
 
-/** What was last shown of a row, to find out whether anything has changed. @type {WeakMap<Element, NameRow>} */
+/** The data last rendered in each table row, to detect changes. @type {WeakMap<Element, NameRow>} */
 const shownRows = new WeakMap();
 
 /**
@@ -169,7 +169,7 @@ function updateName(line, { kind, row }, canEvict) {
   if (meta !== undefined && !(before !== undefined && same(before.meta, row.meta))) setMeta(meta, row.meta);
   if (before !== undefined) {
     line.classList.remove("changed");
-    // It has to be laid out without it, for the motion to begin anew.
+    // Force a reflow without the class, so that the animation restarts.
     void line.offsetWidth;
     line.classList.add("changed");
   }
@@ -202,7 +202,7 @@ function setMeta(cell, meta) {
   const summary = made("summary");
   summary.append(made("code", "", short), made("small", "", ` ${counted(text.length, "character")}`));
   details.append(summary);
-  // Made when somebody looks: most are never opened.
+  // Render the full metadata lazily, because most rows are never expanded.
   details.addEventListener("toggle", () => {
     if (!details.open || details.children.length > 1) return;
     details.append(

@@ -5,7 +5,7 @@
 const SVG = "http://www.w3.org/2000/svg";
 
 /**
- * An element of the page that must be there.
+ * Returns the element with this id, and throws if it is missing.
  *
  * @param {string} id
  * @returns {HTMLElement}
@@ -41,7 +41,7 @@ export function drawn(tag, attributes = {}) {
 }
 
 /**
- * Only if it is another: what does not change is not laid out again, nor read out.
+ * Sets the text only if it differs, to avoid needless layout and repeated screen reader announcements.
  *
  * @param {Element} of
  * @param {string} text
@@ -51,7 +51,7 @@ export function setText(of, text) {
 }
 
 /**
- * A sentence: what somebody outside has named stands by itself, whichever way it is read.
+ * Renders a sentence. User-supplied names go in `<bdi>` elements, so that their text direction does not affect the rest.
  *
  * @param {Element} of
  * @param {readonly Part[]} parts
@@ -65,7 +65,7 @@ export function setParts(of, parts) {
 }
 
 /**
- * Makes the children fit the items: an item keeps its element, so that focus, selection and motion outlive an update.
+ * Reconciles the children with the items by key. Elements are reused, so that focus, selection and animations survive updates.
  *
  * @template T
  * @param {Element} parent
@@ -90,7 +90,7 @@ export function arrange(parent, items, keyOf, make, update) {
     kept.set(key, element);
     if (place !== null && element === place) place = place.nextElementSibling;
     else parent.insertBefore(element, place);
-    // In its place, where it can be measured.
+    // Update after insertion, so that the element can be measured.
     update(element, item);
   }
 }

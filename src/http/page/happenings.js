@@ -77,7 +77,7 @@ export function drawClashes(model) {
 }
 
 /**
- * What happened in each second, upwards; what was lost in red, on top.
+ * Draws a stacked bar for the events of each second, with losses in red on top.
  *
  * @param {readonly Second[]} seconds
  */
@@ -106,7 +106,7 @@ export function drawRates(seconds) {
       [lost, "--bad"],
     ])) {
       if (count === 0) continue;
-      // Few are to be seen beside many.
+      // Use a minimum height, so that small counts stay visible next to large ones.
       const size = Math.max(2 * ratio, (count / most) * height);
       context.fillStyle = style.getPropertyValue(color);
       context.fillRect(index * step, top - size, Math.max(1, step - ratio), size);

@@ -1,13 +1,13 @@
 /*
- * Where the nodes stand in the picture: this node in the midst of those it hears, and those it has lost on the other side of a
- * rift. Beside each other where there is room, else below.
+ * Positions the nodes in the diagram: this node in the middle of the reachable nodes, and the lost nodes across a dividing line
+ * (the rift). The two zones are side by side if there is room, and stacked otherwise.
  */
 
 /**
  * @typedef {{ x: number, y: number }} Point
  * @typedef {{ x: number, y: number, width: number, height: number }} Box
  *
- * Nodes, and what there is room for: their names below them, and what they hold below that.
+ * The positions of a zone's nodes, and whether there is room below each for its name and its counts.
  * @typedef {{ points: Point[], radius: number, isLabelled: boolean, isCounted: boolean }} Zone
  *
  * @typedef {object} Layout
@@ -19,21 +19,21 @@
  * @property {Point} lostTitle
  */
 
-/** More would be dots that nobody can tell apart: they are counted. */
+/** Maximum nodes drawn per zone. More would be indistinguishable dots, so the rest are only counted. */
 export const MOST_DRAWN = 48;
 const WIDE = 640;
 const RADIUS = { least: 7, most: 30 };
-/** Of a name, and of the three lines below a node. */
+/** The width of a node's label, and the height of the three text lines below a node. */
 export const LABEL_WIDTH = 120;
 const LABEL_HEIGHT = 56;
-/** For the titles. */
+/** Vertical margins. The top margin holds the zone titles. */
 const ABOVE = 34;
 const BELOW = 10;
-/** Of the curve on which nodes stand: points that are looked at. */
+/** Number of points sampled on the curve that nodes are placed on. */
 const STEPS = 720;
 
 /**
- * @param {number} heard others than this node
+ * @param {number} heard number of reachable nodes, excluding this node
  * @param {number} lost
  * @param {number} width
  * @param {number} height
@@ -41,7 +41,7 @@ const STEPS = 720;
  */
 export function layout(heard, lost, width, height) {
   const isWide = width >= WIDE;
-  // The lost are given room by their number, and never so little that nobody sees them.
+  // Divide the space by the number of nodes, but leave the lost nodes enough to be visible.
   const share = lost === 0 ? 1 : Math.min(0.66, Math.max(0.5, (heard + 1) / (heard + 1 + lost)));
   const near = isWide
     ? { x: 0, y: 0, width: width * share, height }
@@ -63,7 +63,7 @@ export function layout(heard, lost, width, height) {
 }
 
 /**
- * Around the middle, as far apart from each other as there is room.
+ * Places the reachable nodes in a ring around this node, as far apart as the box allows.
  *
  * @param {Box} box
  * @param {number} count
@@ -71,12 +71,12 @@ export function layout(heard, lost, width, height) {
  */
 function ring(box, count) {
   const self = { x: box.x + box.width / 2, y: box.y + ABOVE + (box.height - ABOVE - LABEL_HEIGHT) / 2 };
-  // Half the length of the curve is about this, whatever its form.
+  // Width plus height approximates half the curve's length, whatever its shape.
   const space = (box.width + box.height) / Math.max(1, count);
   const radius = Math.min(RADIUS.most, Math.max(RADIUS.least, space * 0.28));
   const across = Math.min(330, Math.max(20, box.width / 2 - Math.max(radius + 12, LABEL_WIDTH / 2)));
   const down = Math.max(20, (box.height - ABOVE - LABEL_HEIGHT) / 2 - radius);
-  // Nobody right above or below the middle, where the names would stand in each other's way.
+  // Avoid placing a node directly above or below the center, where labels would overlap.
   const aside = count === 2 ? 0.1 : count % 4 === 0 ? 0.5 : 0;
   const curve = evenly(Math.max(1, count), aside, (angle) => ({
     x: self.x + across * towardsEdge(Math.cos(angle)),
@@ -88,7 +88,7 @@ function ring(box, count) {
 }
 
 /**
- * Side by side: of those that are lost this node cannot know who hears whom.
+ * Places the lost nodes in a grid without links, because this node cannot know which of them reach each other.
  *
  * @param {Box} box
  * @param {number} count
@@ -112,7 +112,7 @@ function grid(box, count) {
   const radius = Math.min(RADIUS.most, Math.max(RADIUS.least, room * 0.4));
   const points = Array.from({ length: count }, (_, index) => {
     const row = Math.floor(index / columns);
-    // The last row has its middle where the others have theirs.
+    // Center the last row, which may be shorter.
     const inRow = row === rows - 1 ? count - row * columns : columns;
     const x = box.x + box.width / 2 + ((index % columns) - (inRow - 1) / 2) * cell.width;
     const y = box.y + ABOVE + (row + 0.5) * cell.height - (isLabelled ? LABEL_HEIGHT / 2 : 0);
@@ -122,10 +122,10 @@ function grid(box, count) {
 }
 
 /**
- * Points of a closed curve with the same way between them: by its angles alone they would crowd where it bends.
+ * Returns points at equal distances along a closed curve. Equal angles would crowd them where the curve bends.
  *
  * @param {number} count
- * @param {number} aside of the way between two
+ * @param {number} aside offset of the first point, as a fraction of the distance between two points
  * @param {(angle: number) => Point} curve
  * @returns {Point[]}
  */
@@ -146,7 +146,7 @@ function evenly(count, aside, curve) {
 }
 
 /**
- * Makes an ellipse fill its box.
+ * Pushes a coordinate of an ellipse outward, so that the curve fills more of its box.
  *
  * @param {number} part
  */
@@ -155,7 +155,7 @@ function towardsEdge(part) {
 }
 
 /**
- * A line that looks torn.
+ * Returns an SVG path for the zigzag line between the two zones.
  *
  * @param {{ from: Point, to: Point }} rift
  */

@@ -16,14 +16,14 @@ import { SseParser } from "./sse.js";
  * @property {(status: Status) => void} onStatus
  */
 
-/** The server says something every 15 s. A connection whose other end is gone does not end by itself. */
+/** Timeout for a silent stream. The server pings every 15 s, and a connection to a dead server does not close by itself. */
 const SILENCE_MS = 40_000;
 const FIRST_RETRY_MS = 1_000;
 const MOST_RETRY_MS = 15_000;
-/** As many answers that say no are no accident. */
+/** HTTP statuses that are permanent rejections, and are not retried. */
 const NO = new Set([400, 401, 403, 404]);
 
-/** Follows a stream of server-sent events for as long as it is wanted: comes back where it was when it breaks. */
+/** Consumes a stream of server-sent events. If the stream breaks, reconnects with backoff and resumes from the last event. */
 export class Live {
   #options;
   #lastEventId = "";
@@ -38,13 +38,13 @@ export class Live {
     this.#options = options;
   }
 
-  /** Now, whatever it waits for. */
+  /** Connects immediately, cancelling any current connection or retry timer. */
   start() {
     this.#end();
     void this.#run();
   }
 
-  /** Until `start`, which goes on where it was. */
+  /** Disconnects until `start` is called, which resumes from the last event. */
   pause() {
     this.#end();
     this.#options.onStatus({ kind: "paused" });
@@ -70,7 +70,7 @@ export class Live {
     } catch (error) {
       why = error instanceof Error ? error.message : String(error);
     }
-    // Somebody else runs by now, or nobody is to.
+    // This connection was superseded by a newer one, or paused.
     if (this.#abort !== abort) return;
     abort.abort();
     this.#waitAndRetry(why);
@@ -78,7 +78,7 @@ export class Live {
 
   /**
    * @param {AbortController} abort
-   * @returns {Promise<Status | undefined>} when there is no use in trying again
+   * @returns {Promise<Status | undefined>} the rejection, if retrying would not help
    */
   async #follow(abort) {
     const { onEvents, onStatus, token, url } = this.#options;
@@ -112,7 +112,7 @@ export class Live {
         if (events.length === 0) continue;
         this.#failures = 0;
         onEvents(events);
-        // Only now that they were taken: else they are told again.
+        // Advance the id only after the events were handled, so that they are resent after a failure.
         this.#lastEventId = events.at(-1)?.id || this.#lastEventId;
       }
     } finally {
@@ -121,7 +121,7 @@ export class Live {
   }
 
   /**
-   * Gives the connection up when nothing comes for long.
+   * Aborts the connection if no data arrives for `SILENCE_MS`.
    *
    * @param {AbortController} abort
    */
@@ -140,7 +140,7 @@ export class Live {
     const { after, onStatus, random } = this.#options;
     const longest = Math.min(MOST_RETRY_MS, this.#retryMs * 2 ** this.#failures);
     this.#failures += 1;
-    // Not all pages at once when a node is back.
+    // Add jitter, so that pages do not all reconnect at once when a node comes back.
     const ms = Math.round(longest * (0.5 + random() / 2));
     onStatus({ kind: "waiting", ms, why });
     this.#cancel = after(ms, () => void this.#run());

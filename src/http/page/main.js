@@ -10,15 +10,13 @@ import { shortened, visible } from "./safe-text.js";
 import { situation } from "./situation.js";
 import { counted, lasting } from "./words.js";
 
-/*
- * What comes changes the model at once, and what is shown once in a frame at most; the long lists less often.
- */
+/* Events update the model immediately. The page is redrawn at most once per frame, and the long lists less often. */
 
 const LISTS_EVERY_MS = 300;
 const TICK_MS = 1_000;
 const READY_EVERY_MS = 5_000;
 const RUNNING_EVERY_MS = 3_000;
-/** How long a page that nobody looks at keeps its connection, of which a browser has six for all pages of a server. */
+/** How long a hidden tab keeps its connection. A browser allows only six connections per server across all tabs. */
 const HIDDEN_MS = 30_000;
 const RESYNCED_MS = 15_000;
 

@@ -1,8 +1,8 @@
 import { Timeline } from "./timeline.js";
 
 /*
- * What the page knows: the tables of the node that serves it, kept up to date by the events of `/v1/watch/all`. It decides
- * nothing about how that looks.
+ * The page's data model: the tables of the node that serves the page, kept current by the events of `/v1/watch/all`. It contains
+ * no rendering logic.
  */
 
 /**
@@ -38,17 +38,17 @@ export class Model {
   /** How many objects run on each node, by its id. @type {ReadonlyMap<string, number>} */
   objects = new Map();
   timeline = new Timeline();
-  /** When a table was told anew last, by the page's clock. */
+  /** When a table was last resynced, by the page's clock. */
   resyncedAtMs = Number.NEGATIVE_INFINITY;
-  /** Grows when something has changed in a table: whoever draws it looks whether it is the one that was drawn. */
+  /** Incremented on every change to a table, so that a renderer can tell whether it needs to redraw. */
   revision = 0;
   /** @type {Map<string, Holdings>} */
   #holdings = new Map();
-  /** Parts of tables that are told anew, until their end. @type {Map<string, unknown[]>} */
+  /** The rows of snapshots that are still arriving, by table. @type {Map<string, unknown[]>} */
   #pending = new Map();
 
   /**
-   * What a node holds of the scope, by its id.
+   * Returns how many names, strict names and memberships a node holds in this scope.
    *
    * @param {string} id
    * @returns {Readonly<Holdings>}
@@ -75,10 +75,10 @@ export class Model {
    * @param {number} nowMs
    */
   #greet(hello, nowMs) {
-    // What was half told is told anew.
+    // Discard partial snapshots. The server sends them again.
     this.#pending.clear();
     this.skewMs = Date.parse(hello.at) - nowMs;
-    // Another service: its timeline counts anew.
+    // This is a different service instance, whose timeline numbers start over.
     if (this.hello?.timeline !== hello.timeline) this.timeline.restart();
     this.hello = hello;
   }
@@ -121,7 +121,7 @@ export class Model {
 
   /**
    * @param {string} table
-   * @param {string} event empty for a row
+   * @param {string} event empty for a snapshot row
    * @param {any} row
    */
   #change(table, event, row) {
@@ -129,7 +129,7 @@ export class Model {
       if (event === "down") this.nodes.delete(row.id);
       else this.nodes.set(row.id, row);
     } else if (table === "lost-nodes") {
-      // The latest last.
+      // Delete first, so that the row moves to the end of the insertion order.
       this.lost.delete(row.id);
       this.lost.set(row.id, row);
     } else if (table === "names") this.#changeName(event, row);
@@ -161,7 +161,7 @@ export class Model {
    */
   #changeStrict(event, row) {
     const before = this.strict.get(row.name);
-    // It is told late that a former holder's lease has ended.
+    // Ignore a late event about the end of a previous holder's lease.
     if (event === "unregistered" && before?.token !== row.token) return;
     if (before !== undefined) this.#count(before.node, "strict", -1);
     if (event === "unregistered") this.strict.delete(row.name);
@@ -195,7 +195,7 @@ export class Model {
   #count(node, what, change) {
     const holdings = this.#holdings.get(node) ?? { ...NOTHING };
     holdings[what] += change;
-    // A node that is gone for ever is not to be remembered for ever.
+    // Drop empty entries, so that departed nodes do not accumulate.
     if (holdings.names + holdings.strict + holdings.members === 0) this.#holdings.delete(node);
     else this.#holdings.set(node, holdings);
   }

@@ -19,14 +19,14 @@ import { counted, downWords, lasting } from "./words.js";
  */
 
 const LABEL_CHARS = 13;
-/** Of this node: it is found among however many. */
+/** Minimum radius of this node's circle, so that it stands out among many nodes. */
 const MIDDLE = 18;
 
 /**
- * The nodes as a picture, and as a list for those who cannot see it, or want to know more.
+ * Draws the nodes as a diagram, and as a more detailed list that screen readers can use.
  *
  * @param {Model} model
- * @param {number} nowMs by the clock of the node
+ * @param {number} nowMs the current time by the node's clock
  */
 export function drawPicture(model, nowMs) {
   const svg = element("picture");
@@ -34,7 +34,7 @@ export function drawPicture(model, nowMs) {
   const height = Math.max(220, Math.round(svg.clientHeight));
   const nodes = nodesOf(model, nowMs);
   const self = nodes.find(({ state }) => state === "self");
-  // Who said goodbye stays where it was: nothing parted it from this node.
+  // A node that left gracefully stays in the reachable zone, because no partition separated it from this node.
   const heard = nodes.filter(({ state }) => state === "up" || state === "suspect" || state === "left");
   const lost = nodes.filter(({ state }) => state === "down");
   const shownHeard = heard.slice(0, MOST_DRAWN);
@@ -88,7 +88,7 @@ function nodesOf(model, nowMs) {
     const state = node.id === model.hello?.self ? /** @type {const} */ ("self") : node.state;
     const objects = model.objects.get(node.id) ?? 0;
     const named = names + strict;
-    // Where there are only objects, "0 names" would look as if nothing ran.
+    // If a node runs only objects, "0 names" would suggest that it is idle.
     const isAllObjects = named === 0 && objects > 0;
     const first = isAllObjects ? counted(objects, "object") : counted(named, "name");
     const second = counted(members, "membership");
@@ -203,7 +203,7 @@ function updateNode(group, node, { heard, lost }) {
 }
 
 /**
- * No wider than a label may be: some letters are twice as wide as others, and it would be cut off at the edge.
+ * Sets a label's text, and squeezes it to `LABEL_WIDTH` if needed. Wide letters would otherwise be clipped at the edge.
  *
  * @param {Element | undefined} label
  * @param {string} text
@@ -218,7 +218,7 @@ function write(label, text) {
 }
 
 /**
- * By a style, which moves there, as an attribute does not.
+ * Positions an element with a CSS transform, which can be animated, unlike the SVG attribute.
  *
  * @param {SVGElement} of
  * @param {Point} to

@@ -2,9 +2,7 @@ import { arrange, element, made, setParts, setText } from "./dom.js";
 import { nodeName } from "./safe-text.js";
 import { counted, listed, said } from "./words.js";
 
-/*
- * What runs in the cluster: objects and singletons. The service is asked for it now and then, for it asks other nodes itself.
- */
+/* Displays the cluster's objects and singletons. They are polled, because the service has to query other nodes for them. */
 
 /**
  * @typedef {import("./words.js").Part} Part
@@ -19,7 +17,7 @@ const MOST = 100;
 
 /**
  * @param {string | undefined} token
- * @returns {Promise<ReadonlyMap<string, number> | undefined>} how many objects run on each node. Never rejects: what was shown stays
+ * @returns {Promise<ReadonlyMap<string, number> | undefined>} object counts by node, or undefined on failure. Never rejects
  */
 export async function showRunning(token) {
   /** @type {RequestInit} */
@@ -39,7 +37,7 @@ export async function showRunning(token) {
     drawRows("singleton", singletons, (/** @type {SingletonRow} */ { name }) => name, wordsOfSingleton);
     return countObjects(types);
   } catch {
-    // The page says elsewhere that the service does not answer, or wants a token.
+    // The page already shows elsewhere that the service is unreachable or needs a token.
     return undefined;
   }
 }

@@ -1,17 +1,17 @@
 /*
- * Names and metadata come from whoever may register: they may hold what looks like nothing, turns text around, or looks like
- * another name. The page shows such characters by their numbers; it never makes markup of text.
+ * Names and metadata are untrusted: they may contain invisible characters, reverse the text direction, or imitate another name.
+ * The page shows such characters as code points, and never interprets text as markup.
  */
 
-/** Controls, what is invisible, what reorders, what breaks lines, and every space but the ordinary one. */
+/** Control, invisible, bidirectional and line-breaking characters, and every space except the ordinary one. */
 const UNSEEN =
   /[\p{Cc}\p{Cf}\p{Cs}\p{Co}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000\u2800]/gu;
-/** What follows a pictograph, and belongs to it. */
+/** Characters that are a legitimate part of an emoji if they follow a pictograph. */
 const OF_EMOJI = /^[\ufe0f\u200d]$/;
 const EMOJI_BEFORE = /(?:\p{Extended_Pictographic}|\p{Emoji_Modifier}|\ufe0f)$/u;
 
 /**
- * The text, with what cannot be seen shown as `\u{…}`.
+ * Returns the text with invisible characters escaped as `\u{…}`.
  *
  * @param {string} text
  * @returns {string}
@@ -25,7 +25,7 @@ export function visible(text) {
 }
 
 /**
- * So much of it as a line has room for, its end too: names that differ often differ there.
+ * Truncates the text in the middle. The end is kept, because similar names often differ there.
  *
  * @param {string} text
  * @param {number} most
@@ -38,7 +38,7 @@ export function shortened(text, most) {
 }
 
 /**
- * The name of a node or of the node of a process, by its id: `web-1` of `web-1@0mwqi6o6xhqrpxhn5/3`.
+ * Extracts the node name from a node id or pid: `web-1` from `web-1@0mwqi6o6xhqrpxhn5/3`.
  *
  * @param {string} id
  * @returns {string}

@@ -8,21 +8,21 @@ import { counted, downWords, lasting, listed, said } from "./words.js";
  * @typedef {object} Situation
  * @property {"unknown" | "alone" | "good" | "healed" | "warn" | "bad"} tone
  * @property {string} headline
- * @property {Part[]} details with times, which change every second
- * @property {string} spoken without them, for screen readers: it changes when something has happened
+ * @property {Part[]} details includes durations, which change every second
+ * @property {string} spoken a summary for screen readers, without durations, so that it changes only on events
  */
 
-/** For how long a node that went down is shown, if it does not come back: long enough to be seen by whoever is called. */
+/** How long a down node stays visible if it does not come back: long enough for an on-call operator to see it. */
 const LOST_MS = 600_000;
 const LEFT_MS = 30_000;
-/** For how long it is said that all is well again. */
+/** How long the page reports that lost nodes have come back. */
 const HEALED_MS = 120_000;
 
 /**
- * The nodes that are missed, or said goodbye a moment ago.
+ * Returns the nodes that went down recently and are not back, including those that just left gracefully.
  *
  * @param {Model} model
- * @param {number} nowMs by the clock of the node
+ * @param {number} nowMs the current time by the node's clock
  * @returns {LostRow[]}
  */
 export function missing(model, nowMs) {
@@ -38,10 +38,10 @@ function lostByName(model) {
 }
 
 /**
- * What there is to say first.
+ * Summarizes the cluster's health for the page's headline.
  *
  * @param {Model} model
- * @param {number} nowMs by the clock of the node
+ * @param {number} nowMs the current time by the node's clock
  * @returns {Situation}
  */
 export function situation(model, nowMs) {

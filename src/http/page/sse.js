@@ -2,18 +2,18 @@
  * @typedef {object} SseEvent
  * @property {string} event
  * @property {string} data
- * @property {string} id of the last event that had one
+ * @property {string} id the most recent event id in the stream
  */
 
-/** Of one event: more is no answer of ours. */
+/** Maximum size of one event. The service never sends anything larger. */
 const MOST_CHARS = 64 * 1024 * 1024;
 
 /**
- * Server-sent events from a stream of text, as the HTML standard reads them. By hand, because `EventSource` cannot send an
- * `Authorization` header.
+ * Parses server-sent events as the HTML standard specifies. `EventSource` is not used, because it cannot send an `Authorization`
+ * header.
  */
 export class SseParser {
-  /** @type {string[]} of a line that has not ended */
+  /** @type {string[]} the pieces of the current, unfinished line */
   #parts = [];
   #partChars = 0;
   #endedInReturn = false;
@@ -25,20 +25,20 @@ export class SseParser {
   /** @type {number | undefined} */
   #retryMs;
 
-  /** How long to wait before coming back, as the server asks for. */
+  /** The reconnection delay that the server requested. */
   get retryMs() {
     return this.#retryMs;
   }
 
   /**
-   * @param {string} text what came, cut anywhere; without a byte order mark, which decoders take off
-   * @returns {SseEvent[]} what is complete with it
+   * @param {string} text the next chunk, split at any point. The decoder has already removed any byte order mark
+   * @returns {SseEvent[]} the events that this chunk completes
    */
   push(text) {
     /** @type {SseEvent[]} */
     const events = [];
     let rest = text;
-    // The rest of a line end that was cut in two.
+    // Skip the LF of a CRLF that was split across two chunks.
     if (this.#endedInReturn && rest !== "") {
       this.#endedInReturn = false;
       if (rest.startsWith("\n")) rest = rest.slice(1);

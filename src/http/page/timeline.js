@@ -7,12 +7,12 @@ import { counted, downWords, endWords, listed, said, verdictWords } from "./word
  * @typedef {import("./model.js").Reason} Reason
  * @typedef {"nodes" | "names" | "strict-names" | "groups"} Table
  *
- * What the server tells.
+ * A timeline event from the server.
  * @typedef {{ number: number, at: string, table: Table, event: string, scope?: string, reason?: Reason, name: string, node: string,
  *   pid: string, group: string, token: string, id: string, contenders: { pid: string, node: string }[],
  *   verdict: import("./words.js").Verdict }} Story
  *
- * What is shown of one story, or of several of the same kind in a row.
+ * A displayed entry: one event, or several consecutive events of the same kind.
  * @typedef {object} Entry
  * @property {number} key
  * @property {number} atMs
@@ -20,52 +20,52 @@ import { counted, downWords, endWords, listed, said, verdictWords } from "./word
  * @property {Table | "clashes"} kind
  * @property {number} count
  * @property {Part[]} parts
- * @property {string} fold what the next one has to be like to be shown as one with it
- * @property {string[]} names of those that are shown as one
+ * @property {string} fold the merge key: later events with the same key are merged into this entry
+ * @property {string[]} names the names or groups of the merged events
  *
  * @typedef {{ atMs: number, story: Story, isOutcome: boolean }} ClashEntry
  * @typedef {{ gained: number, lost: number, other: number }} Second
  */
 
-/** Of each: what is kept to be shown. */
+/** Maximum entries and clashes that are kept for display. */
 const MOST_ENTRIES = 400;
 const MOST_CLASHES = 20;
-/** How far apart the outcome of a clash and its verdict are told. */
+/** The outcome and the verdict of a clash count as the same clash if they arrive within this time. */
 const SAME_CLASH_MS = 10_000;
 const MOST_NAMES = 200;
-/** For how long one holder's end and another's beginning are told as one move, and of how many names at once. */
+/** A name that is released and acquired again within `MOVE_MS` is shown as one move. Up to `MOST_ENDED` names are tracked. */
 const MOVE_MS = 60_000;
 const MOST_ENDED = 10_000;
-/** Ends that nobody meant. */
+/** Exit reasons that count as failures. */
 const FAILURES = new Set(["nodeDown", "error", "killed", "leaseLost"]);
 const FOLD_MS = 2_000;
 const FOLD_ENTRIES = 12;
-/** How far back the rates go. */
+/** How many seconds of history the rate chart shows. */
 export const SECONDS = 120;
 
-/** What happened lately: entries to read, clashes and their verdicts, and how much happened in each second. */
+/** Recent activity: timeline entries, clashes with their verdicts, and event counts per second. */
 export class Timeline {
-  /** The latest first. @type {Entry[]} */
+  /** Newest first. @type {Entry[]} */
   entries = [];
-  /** The latest first. @type {ClashEntry[]} */
+  /** Newest first. @type {ClashEntry[]} */
   clashes = [];
-  /** That were never told, because too much happened at once. */
+  /** Number of events that the server skipped, because too many happened at once. */
   missed = 0;
   #lastNumber = 0;
   #lastKey = 0;
   /** @type {Map<string, { node: string, pid: string, atMs: number, reason: Reason | undefined }>} */
   #ended = new Map();
-  /** By second. @type {Map<number, Second>} */
+  /** Event counts by second. @type {Map<number, Second>} */
   #seconds = new Map();
 
-  /** The numbers of what is told begin anew. */
+  /** Resets duplicate detection, because the server's event numbers start over. */
   restart() {
     this.#lastNumber = 0;
   }
 
   /** @param {Story} story */
   add(story) {
-    // After a reconnect the latest may be told again.
+    // After a reconnect, the server may resend recent events.
     if (story.number <= this.#lastNumber) return;
     if (this.#lastNumber > 0 && story.number > this.#lastNumber + 1) {
       const missed = story.number - this.#lastNumber - 1;
@@ -90,7 +90,7 @@ export class Timeline {
   }
 
   /**
-   * Of a clash a node may learn from its outcome alone, when it is told a table as a whole: whose name ended so, says who won.
+   * Records a clash. A node that gets a whole table may see only the outcome: the loser's exit reason, which names the winner.
    *
    * @param {Story} story
    * @param {number} atMs
@@ -102,7 +102,7 @@ export class Timeline {
     const place = this.clashes.findIndex(
       (each) => each.story.name === name && atMs - each.atMs < SAME_CLASH_MS,
     );
-    // A verdict tells all that its outcome told; and of outcomes the later counts, as one may stand until the verdict.
+    // A verdict supersedes an outcome. Of two outcomes the later wins, because the earlier may have been provisional.
     if (isOutcome && this.clashes[place]?.isOutcome === false) return;
     if (this.clashes[place]?.isOutcome === true) this.clashes.splice(place, 1);
     const { winner } = reason ?? {};
@@ -113,7 +113,7 @@ export class Timeline {
   }
 
   /**
-   * What this can be told as one with: when a node is lost, the ends of its names and memberships come in turns.
+   * Finds a recent entry to merge with. It need not be the last: a lost node's names and memberships are removed interleaved.
    *
    * @param {string} fold
    * @param {number} atMs
@@ -128,9 +128,9 @@ export class Timeline {
   }
 
   /**
-   * How much happened in the seconds up to now, the latest last.
+   * Returns the event counts for each recent second, oldest first.
    *
-   * @param {number} nowMs by the clock of the node
+   * @param {number} nowMs the current time by the node's clock
    * @returns {Second[]}
    */
   rates(nowMs) {
@@ -238,7 +238,7 @@ export class Timeline {
     /** @type {Part[]} */
     const from = before.node === node ? [] : [" from ", said(nodeName(before.node))];
     const parts = [said(name), ` ${verb}`, ...from, " to ", said(nodeName(node)), what, after];
-    // Of which the verdict tells more.
+    // Do not highlight a move after a clash, because the verdict's entry has more detail.
     return { tone: before.reason?.kind === "nameClash" ? "calm" : "moved", parts };
   }
 
@@ -313,7 +313,7 @@ const FOLDED = {
 
 /**
  * @param {Entry} entry
- * @param {Story} story the last of them
+ * @param {Story} story the last of the merged events
  * @returns {Part[]}
  */
 function foldedWords(entry, story) {

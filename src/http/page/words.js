@@ -1,7 +1,8 @@
 import { nodeName, shortened, visible } from "./safe-text.js";
 
 /*
- * Events in sentences. A part of a sentence is plain text, or something that somebody outside has named, which is set apart.
+ * Formats events as sentences. Each part of a sentence is either plain text or a user-supplied name, which is rendered
+ * separately.
  */
 
 /**
@@ -13,7 +14,7 @@ import { nodeName, shortened, visible } from "./safe-text.js";
 const NAME_CHARS = 60;
 
 /**
- * @param {unknown} text from outside
+ * @param {unknown} text untrusted
  * @returns {Part}
  */
 export function said(text) {
@@ -44,9 +45,9 @@ export function lasting(ms) {
 }
 
 /**
- * Texts as a list in a sentence.
+ * Formats names as a list in a sentence, such as "a, b and 3 more".
  *
- * @param {readonly string[]} names from outside
+ * @param {readonly string[]} names untrusted
  * @param {number} [most]
  * @returns {Part[]}
  */
@@ -71,7 +72,7 @@ const CAUSES = {
 };
 
 /**
- * What became of a node.
+ * Describes why a node went down.
  *
  * @param {Reason} reason
  */
@@ -92,7 +93,7 @@ const ENDS = {
 };
 
 /**
- * Why something ended.
+ * Describes why a registration or membership ended.
  *
  * @param {Reason} reason
  * @returns {Part[]}
@@ -116,7 +117,7 @@ const FATES = {
 };
 
 /**
- * Who keeps the name, and what becomes of the others.
+ * Describes a clash's verdict: which node keeps the name, and what happens to the losers.
  *
  * @param {ClashTold} told
  * @returns {Part[]}

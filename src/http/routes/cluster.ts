@@ -148,7 +148,7 @@ const call = endpoint({
   body: z.object({ result: z.unknown() }),
 });
 
-/** Reads of the whole cluster, and messages to it. */
+/** Adds the routes that read cluster state or send messages. */
 export function addClusterRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
   const { node, operations } = parts;
   app.openapi(listNodes, (c) =>
@@ -178,7 +178,7 @@ export function addClusterRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePar
 
 function addLists(app: OpenAPIHono<ServiceEnv>, { operations, watching }: ServiceParts): void {
   const tablesOf = (scope: string) => {
-    // Throws for an unknown scope, and once the node has stopped: the tables then stay as they were.
+    // Throws for an unknown scope, or if the node has stopped and its tables are stale.
     operations.scope(scope).names.count();
     const tables = watching.scope(scope);
     if (tables === undefined) throw new InvariantError("every scope of the service is watched");

@@ -16,17 +16,17 @@ interface Endpoint<
   readonly tag: string;
   readonly summary: string;
   readonly description?: string;
-  /** `{}` when there is nothing to say. */
+  /** Schemas of the path parameters, query and body, or `{}` if there are none. */
   readonly request: R;
   readonly status: S;
-  /** What the answer is. */
+  /** The description of the success response. */
   readonly says: string;
   readonly body: B;
-  /** Default: JSON. */
+  /** The media type of the response. Default: JSON. */
   readonly media?: string;
 }
 
-/** A route as OpenAPI tells it. All of them answer with a problem when something is wrong. */
+/** Defines a route and its OpenAPI description. Every route reports errors as problem responses. */
 export function endpoint<
   const M extends Method,
   const P extends string,
@@ -42,7 +42,7 @@ export function endpoint<
   });
 }
 
-/** A route whose handler writes the answer itself. */
+/** Defines a route whose handler writes the response itself. */
 export function rawEndpoint<
   const M extends Method,
   const P extends string,
@@ -78,7 +78,7 @@ function start<M extends Method, P extends string, R extends object, S extends n
   };
 }
 
-/** Such as `putSessionsNames`: what generators of clients name their functions by. */
+/** Returns the OpenAPI `operationId`, such as `putSessionsNames`. Client generators use it as the function name. */
 function nameOf(method: string, path: string): string {
   const words = path.split("/").filter((word) => word !== "" && word !== "v1" && !word.startsWith("{"));
   const isOne = path.endsWith("}") ? "One" : "";

@@ -40,7 +40,7 @@ const metrics = rawEndpoint({
   body: z.string(),
 });
 
-/** `/livez` and `/readyz` are for everybody who can reach the service; `/metrics` for who may read. */
+/** Adds `/livez` and `/readyz`, which need no token, and `/metrics`, which needs read permission. */
 export function addHealthRoutes(
   app: OpenAPIHono<ServiceEnv>,
   { readiness }: ServiceParts,

@@ -26,7 +26,7 @@ const listSingletons = endpoint({
   body: z.object({ items: z.array(schemas.singletonView).readonly() }),
 });
 
-/** What runs in the cluster, and where. */
+/** Adds the routes that list object types and singletons, with the nodes that run them. */
 export function addObjectRoutes(app: OpenAPIHono<ServiceEnv>, { operations }: ServiceParts): void {
   app.openapi(listObjects, async (c) => c.json({ items: await operations.objectTypes() }, 200));
   app.openapi(listSingletons, (c) => c.json({ items: operations.singletons() }, 200));

@@ -9,11 +9,11 @@ const MEDIA: Readonly<Record<string, string>> = {
   svg: "image/svg+xml",
 };
 
-/** Nothing from anywhere else, and nothing inside the text of the page. */
+/** Content Security Policy: same-origin resources only, and no inline scripts or styles. */
 const POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/** The live page: plain files. */
+/** Serves the live page's static files. */
 export function addPage(app: OpenAPIHono<ServiceEnv>): void {
   for (const [name, text] of PAGE_FILES) {
     app.get(name === "index.html" ? "/" : `/${name}`, (c) =>

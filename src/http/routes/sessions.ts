@@ -148,7 +148,7 @@ const reply = endpoint({
 export function addSessionRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
   const { operations, sessions } = parts;
   app.openapi(open, (c) => {
-    // Without a body nobody has put defaults in.
+    // Parse again, because the schema's defaults are not applied to a request without a body.
     const { ttlMs } = schemas.openSession.parse(withoutCommon(c.req.valid("json")));
     const session = sessions.open(ttlMs);
     return c.json(operations.sessionView(session), 201, { location: `${c.req.path}/${session.id}` });
@@ -222,7 +222,7 @@ function addGroups(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
   });
 }
 
-/** The session, which has just been heard from. */
+/** Returns the session and resets its expiry timer. */
 function alive({ sessions }: ServiceParts, id: string) {
   const session = sessions.get(id);
   session.touch();

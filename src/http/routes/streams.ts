@@ -17,11 +17,11 @@ import { rawEndpoint } from "./endpoint.ts";
 
 const SSE = "text/event-stream";
 /**
- * The last id of a reader whose place another one has taken. Browsers come back after each end of a stream, with the last id that
- * they were told: without it, two tabs of one page would throw each other out for ever.
+ * The final event id of a stream that a newer stream replaced. Browsers reconnect with the last id whenever a stream ends, so
+ * without this marker two tabs would keep displacing each other forever.
  */
 const REPLACED = "replaced";
-/** How much of the timeline a new reader of everything is told. */
+/** Number of recent timeline events sent to a new client of `/v1/watch/all`. */
 const LATEST_STORIES = 200;
 
 const events = rawEndpoint({
@@ -65,7 +65,7 @@ const watchAll = rawEndpoint({
   body: z.string(),
 });
 
-/** What goes on until somebody ends it. */
+/** Adds the streaming and long-polling routes. */
 export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
   app.openapi(events, (c): Promise<Response> => {
     const session = parts.sessions.get(c.req.valid("param").session);
@@ -74,12 +74,12 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
     const lastId = lastEventId(c) ?? after;
     if (isHead(c)) return Promise.resolve(c.body(null, 200));
     if (c.req.header("accept")?.includes(SSE) !== true) return poll(c, parts, session, after, waitMs);
-    // The one answer but for errors after which they stay away.
+    // Apart from errors, 204 is the only status that stops a browser from reconnecting.
     if (c.req.header("last-event-id") === REPLACED) return Promise.resolve(c.body(null, 204));
     streamEvents(c, parts, session, lastId);
     return Promise.resolve(RESPONSE_ALREADY_SENT);
   });
-  // Before `watch`, which would take `all` for a kind.
+  // Registered before `watch`, which would match `all` as a kind.
   app.openapi(watchAll, (c): Response => {
     if (isHead(c)) return c.body(null, 200, { "content-type": SSE });
     const { scope } = c.req.valid("query");
@@ -93,7 +93,7 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
       scope,
       scopes: [...watching.scopes.keys()],
       at: new Date(clock.now().wallMs).toISOString(),
-      // Whose numbers the entries of the timeline have.
+      // The timeline's epoch, which identifies the sequence that its entry numbers belong to.
       timeline: watching.feed("events", scope)?.head.epoch,
     });
     streamFeeds(c, parts, [...feeds.values()], (stream) => {
@@ -125,12 +125,12 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
   });
 }
 
-/** What all answers bear: hono would send them with a response of its own. */
+/** Returns the headers set by middleware. Hono would add them only to a response that it sends itself. */
 function headersOf(c: Context<ServiceEnv>): Readonly<Record<string, string>> {
   return Object.fromEntries(c.res.headers);
 }
 
-/** Hono asks for a body, and leaves it away. */
+/** Checks Node's request, because Hono runs the GET handler for HEAD and then discards the body. */
 function isHead(c: Context<ServiceEnv>): boolean {
   return c.env.incoming.method === "HEAD";
 }
@@ -213,7 +213,7 @@ function asSse({ id, kind, text }: InboxEvent): string {
   return sseEvent(kind, text, String(id));
 }
 
-/** Answers with what there is, or as soon as there is something. */
+/** Long poll: responds with the queued events, or waits up to `waitMs` for the next one. */
 async function poll(
   c: Context<ServiceEnv>,
   { clock }: ServiceParts,

@@ -9,14 +9,14 @@ import type { Line } from "./line.ts";
 import { explainSilence, type Relay } from "./relay.ts";
 import type { SessionElsewhere } from "./session-id.ts";
 
-/* What a client asks of a session that another server has: that one is asked in its place, and the client notices nothing. */
+/* Transparently forwards requests for a session to the server that owns the session. */
 
-/** What of a request its handlers look at, besides the body. */
+/** Request headers that are forwarded, because the handlers read them. */
 const HANDED = ["accept", "last-event-id"];
-/** What of an answer the client needs: the rest is between the two servers, or said here already. */
+/** Response headers that are passed back to the client. The others are hop-by-hop, or already set by this server. */
 const ANSWERED = ["content-type", "location", "retry-after", "x-accel-buffering"];
 
-/** Asks the server that has the session. The request has been looked at here, and its body read. */
+/** Forwards the request to the server that owns the session. The request has already been authorized, and its body read. */
 export async function handOn(
   c: Context<ServiceEnv>,
   { relay }: ServiceParts,
@@ -28,10 +28,10 @@ export async function handOn(
     const status = answer.statusCode ?? 502;
     if (answer.headers["content-type"]?.startsWith("text/event-stream") !== true) {
       const body = await text(answer);
-      // A status such as 204 goes with none, not with an empty one.
+      // A status such as 204 requires a null body, not an empty string.
       return body === "" ? c.body(null, status as 200, headers) : c.body(body, status as 200, headers);
     }
-    // A stream that breaks off is one that the client comes back for.
+    // Errors can be ignored, because the client reconnects if the stream breaks.
     pipeline(answer, c.env.outgoing.writeHead(status, headers), () => {});
     return RESPONSE_ALREADY_SENT;
   } catch (error) {
@@ -68,14 +68,14 @@ function pick({ headers }: IncomingMessage, names: readonly string[]): Record<st
 interface UpgradeToHandOn {
   readonly incoming: IncomingMessage;
   readonly socket: Duplex;
-  /** What came after the request. */
+  /** Bytes that were received after the request headers. */
   readonly head: Buffer;
   readonly relay: Relay;
   readonly home: Pid;
   readonly refuse: (error: unknown) => void;
 }
 
-/** A WebSocket is between the client and the server that has the session: here only bytes go through. */
+/** Forwards a WebSocket upgrade to the server that owns the session. This server then only relays bytes. */
 export function handOnUpgrade(upgrade: UpgradeToHandOn): void {
   const { home, incoming, refuse, relay } = upgrade;
   try {
@@ -96,7 +96,7 @@ function connectThrough(line: Line, { head, home, incoming, refuse, socket }: Up
   line.once("data", () => {
     isAnswered = true;
   });
-  // A line that was cut off has no end that a pipe would pass on: the client would stay, with nobody at the other end.
+  // `pipe` does not end the socket if the tunnel is destroyed, which would leave the client connected to nothing.
   finished(line, (error) => {
     if (error == null || socket.destroyed) return;
     if (isAnswered) socket.destroy();

@@ -4,33 +4,36 @@ import type { ByteBudget } from "../../kernel/byte-budget.ts";
 export interface InboxEvent {
   readonly id: number;
   readonly kind: string;
-  /** JSON, with `id` and `kind`. */
+  /** The event as JSON, including `id` and `kind`. */
   readonly text: string;
   readonly isEssential?: boolean;
-  /** It concerns nobody any more: whoever has not been given it is not. */
+  /** Returns true if the event is obsolete. It is then skipped instead of delivered. */
   readonly isOver?: (() => boolean) | undefined;
 }
 
 interface InboxLimits {
   readonly inboxEvents: number;
   readonly inboxBytes: number;
-  /** How many events may wait in all when one that is never left out comes. */
+  /** An essential event is accepted only while fewer than this many events of any kind are waiting. */
   readonly essentialEvents: number;
 }
 
-/** The memory of all inboxes of a service. */
+/** The memory budget shared by all inboxes of a service. */
 export interface SharedRoom {
   readonly budget: ByteBudget;
-  /** What each inbox may hold however full the others are. */
+  /** The bytes that each inbox may hold even when the shared budget is exhausted. */
   readonly shareBytes: number;
 }
 
-/** Whether an event may be left out when there is no room. What a session lost is not: whoever does not read even that has to end. */
+/**
+ * Whether an event may be dropped when the inbox is full. Losses of names and leases are essential: if they overflow, the session
+ * ends.
+ */
 type Weight = "droppable" | "essential";
 
 /**
- * What waits for a session's client, in order, and for as long as there is room what it was given lately, for when it comes back
- * and says that it did not get it.
+ * The ordered queue of events for a session's client. Delivered events are retained while there is room, so that a client that
+ * reconnects can get those that it missed.
  */
 export class Inbox {
   /** The limit that last refused an event. */
@@ -40,7 +43,7 @@ export class Inbox {
   #events: InboxEvent[] = [];
   #bytes = 0;
   #lastId = 0;
-  /** The last one that was given to the client. */
+  /** Id of the last event that was delivered to the client. */
   #givenId = 0;
   #missed = 0;
 
@@ -53,15 +56,16 @@ export class Inbox {
     return this.#lastId;
   }
 
-  /** How many were not given to the client yet. */
+  /** Number of events not yet delivered to the client. */
   get waiting(): number {
     return Math.min(this.#events.length, this.#lastId - this.#givenId);
   }
 
   /**
-   * False: there was no room, and it was left out; for an essential one, that the client has not read for far too long. The next one that finds room says how many were (`missed`).
+   * Queues an event. Returns false if it was dropped because the inbox is full; for an essential event, this means that the
+   * client has stopped reading. The next queued event reports the number of dropped events in `missed`.
    *
-   * @param missed how many the process's mailbox had left out in front of it
+   * @param missed number of messages that the process's mailbox dropped before this one
    */
   push(
     kind: string,
@@ -86,14 +90,14 @@ export class Inbox {
     return true;
   }
 
-  /** The client has all up to this one: they are forgotten. */
+  /** Drops the events up to this id, which the client has received. */
   acknowledge(id: number): void {
-    // All at once: taken off one by one, the rest would be moved as often.
+    // Remove them in one splice, because shifting one at a time would move the remaining events each time.
     for (const { text } of this.#events.splice(0, this.#indexAfter(id))) this.#count(-text.length);
     this.#givenId = Math.max(this.#givenId, Math.min(id, this.#lastId));
   }
 
-  /** Those after that one, up to the last: they count as given from now on. */
+  /** Returns the events after this id, and marks all events as delivered. */
   takeAfter(id: number): readonly InboxEvent[] {
     const events = this.#events.slice(this.#indexAfter(id)).filter(({ isOver }) => isOver?.() !== true);
     this.#givenId = this.#lastId;
@@ -101,13 +105,13 @@ export class Inbox {
     return events;
   }
 
-  /** The session has ended. Its last events can still be taken. */
+  /** Releases the shared budget when the session ends. The remaining events can still be read. */
   close(): void {
     this.#shared?.budget.release(this.#bytes);
     this.#shared = undefined;
   }
 
-  /** The first that a new client needs, after whatever an earlier one was given. */
+  /** Id of the last delivered event. A client that gives no id resumes after it. */
   get unread(): number {
     return this.#givenId;
   }
@@ -134,7 +138,7 @@ export class Inbox {
     return false;
   }
 
-  /** Events that the client was given must not take the room of those that other clients still wait for. */
+  /** Drops delivered events when the shared budget runs low, to leave room for other sessions' undelivered events. */
   #shrinkToShare(): void {
     if (this.#shared === undefined) return;
     const { budget, shareBytes } = this.#shared;

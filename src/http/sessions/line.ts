@@ -2,9 +2,9 @@ import { Duplex } from "node:stream";
 import type { Cancel, Clock } from "../../kernel/clock.ts";
 import { LimitExceededError } from "../../kernel/errors.ts";
 
-/** What the two ends of a line say to each other. */
+/** The messages that the two ends of a tunnel exchange. */
 export type LineMessage =
-  /** Answered with how many lines there may be, where there are as many. */
+  /** If the receiver has reached its tunnel limit, it replies with that limit. */
   | { readonly kind: "open"; readonly line: string; readonly client: string }
   | { readonly kind: "data"; readonly line: string; readonly bytes: Uint8Array }
   | { readonly kind: "end"; readonly line: string }
@@ -12,25 +12,25 @@ export type LineMessage =
 
 interface LineOptions {
   readonly id: string;
-  /** The address of whoever is at the outer end. */
+  /** The address of the HTTP client whose request is forwarded. */
   readonly client: string;
   readonly clock: Clock;
-  /** Resolves when the other end has taken it. */
+  /** Sends a message to the other end. Resolves when that end has accepted it. */
   readonly tell: (message: LineMessage) => Promise<unknown>;
   readonly onClose: () => void;
 }
 
-/** Of one message: a bus that takes little takes this. */
+/** Maximum data bytes per message, small enough for a bus with a low payload limit. */
 const PIECE_BYTES = 32 * 1024;
-/** How often the end that opened it looks whether the other one is still there. That one writes to it now and then: streams have pings. */
+/** How often the opening end checks that the other end is alive. The other end needs no check, because its streams send pings. */
 const LOOK_EVERY_MS = 5_000;
 
-/** One end of a connection between two servers of the cluster, over its bus: what is written at one end is read at the other. */
+/** One end of a tunnel: a duplex byte stream between two servers of the cluster, carried over the bus. */
 export class Line extends Duplex {
-  /** As sockets have it. */
+  /** The client's address, under the same property name as on a socket. */
   readonly remoteAddress: string;
   readonly #options: LineOptions;
-  /** What was taken and has no room yet: its sender waits. */
+  /** Backpressure: acknowledges the last received chunk once the read buffer has room. The sender waits until then. */
   #makeRoom: (() => void) | undefined;
   #isClosedThere = false;
   #withdrawLook: Cancel = () => {};
@@ -41,7 +41,7 @@ export class Line extends Duplex {
     this.remoteAddress = options.client;
   }
 
-  /** Opens the other end. What is written meanwhile comes after it. */
+  /** Asks the other server to open its end. Data written in the meantime is sent after that request. */
   open(): this {
     const { client, id } = this.#options;
     this.#tell({ kind: "open", line: id, client }).then(
@@ -56,7 +56,7 @@ export class Line extends Duplex {
     return this;
   }
 
-  /** From the other end. Resolves when there is room for more. */
+  /** Handles a message from the other end. If the read buffer is full, returns a promise that resolves when there is room. */
   hear(message: LineMessage): Promise<void> | undefined {
     if (message.kind === "close") {
       this.#isClosedThere = true;
@@ -88,7 +88,7 @@ export class Line extends Duplex {
     this._read();
     onClose();
     const isOver = this.readableEnded && this.writableFinished;
-    // Who does not hear it finds out when it looks.
+    // If this message is lost, the other end finds out at its next liveness check.
     if (!isOver && !this.#isClosedThere) this.#tell({ kind: "close", line: id }).catch(() => {});
     done(error);
   }

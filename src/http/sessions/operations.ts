@@ -13,13 +13,13 @@ import type * as schemas from "../schemas.ts";
 import type { Session } from "./session.ts";
 import type { Sessions } from "./sessions.ts";
 
-/** How long a look at the objects of the cluster is kept. */
+/** How long the list of object types is cached. */
 const KEPT_MS = 1_000;
 
 interface OperationsOptions {
   readonly node: ClusterNode;
   readonly clock: Clock;
-  /** Those that clients may use. */
+  /** The scopes that clients may use. */
   readonly scopes: ReadonlyMap<string, Scope>;
   readonly sessions: Sessions;
   readonly limits: ServiceLimits;
@@ -33,7 +33,7 @@ type RegisterStrict = z.output<typeof schemas.registerStrict>;
 type Reply = z.output<typeof schemas.reply>;
 type Target = z.output<typeof schemas.monitorTarget>;
 
-/** What clients can do, whatever way they ask. Throws the library's errors, and `ServiceError`. */
+/** The operations that clients can perform over both HTTP and WebSockets. Throws the library's errors and `ServiceError`. */
 export class Operations {
   readonly #options: OperationsOptions;
   #waits = 0;
@@ -43,7 +43,7 @@ export class Operations {
     this.#options = options;
   }
 
-  /** Asked for and not answered yet. */
+  /** Number of requests that are waiting for the cluster. */
   get waits(): number {
     return this.#waits;
   }
@@ -80,7 +80,7 @@ export class Operations {
     if (!isFreed) throw notHeld("name", name);
   }
 
-  /** Whoever holds it. */
+  /** Unregisters a name, regardless of which process holds it. */
   async evict(scope: string, name: string): Promise<void> {
     const { names } = this.scope(scope);
     if (!(await this.#waiting(() => names.unregister(name)))) throw new NoSuchNameError(name);
@@ -129,7 +129,7 @@ export class Operations {
 
   join(session: Session, scope: string, group: string, meta: unknown): void {
     const { groups } = this.scope(scope);
-    // Once is enough: a client that joins again after a doubt has not to leave twice.
+    // Make joining idempotent, so that a client that retries a join does not have to leave twice.
     if (groups.count(group) > 0 && groups.groupsOf(session.process).includes(group)) {
       groups.update(group, session.process, () => meta);
       return;
@@ -158,7 +158,7 @@ export class Operations {
     return toJson(answer);
   }
 
-  /** Hosts are asked for it: whoever asks often is told what was seen last. */
+  /** Lists the object types. The result is cached briefly, because this queries the hosting nodes. */
   objectTypes(): Promise<readonly ObjectTypeView[]> {
     const { clock, node } = this.#options;
     const { monotonicMs } = clock.now();

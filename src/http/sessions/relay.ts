@@ -18,34 +18,34 @@ interface RelayOptions {
   readonly limits: ServiceLimits;
 }
 
-/** How long the other end may take to take something, in milliseconds, if readers may not be slower (`stallMs`). */
+/** Minimum time that the other end of a tunnel has to accept a message, in milliseconds. `stallMs` applies if it is longer. */
 const PATIENCE_MS = 10_000;
-/** What one line has under way at most: data, a look, its end. */
+/** Maximum messages in flight per tunnel, such as data, a liveness check and the end marker. */
 const MESSAGES_PER_LINE = 4;
 
 const line = z.string().max(64);
 const lineMessage: z.ZodType<LineMessage> = z.discriminatedUnion("kind", [
   z.object({ kind: z.literal("open"), line, client: z.string().max(64) }),
-  // JSON cannot say bytes: no client of the service can speak on a line.
+  // JSON cannot express a Uint8Array, so HTTP clients of the service cannot inject data into a tunnel.
   z.object({ kind: z.literal("data"), line, bytes: z.instanceof(Uint8Array) }),
   z.object({ kind: z.literal("end"), line }),
   z.object({ kind: z.literal("close"), line }),
 ]);
 
-/** The connections of this service with others of the cluster, by which they hand requests on to whoever has the session. */
+/** Manages the tunnels between this service and others in the cluster, which carry requests to the server that owns a session. */
 export class Relay {
   readonly #options: RelayOptions;
-  /** Where others, and the service itself, find it. It outlives this: an answer may be on its way. */
+  /** The process at which this service is reached, also by its self-check. It outlives `close`, because a reply may be in flight. */
   readonly process: Process;
   readonly #lines = new Map<string, Line>();
-  /** Those by which clients of this server ask others, and whether they only wait, and can do so elsewhere. */
+  /** Outgoing tunnels. The value is true if the request only waits for events, so that its client can retry on another server. */
   readonly #handedOn = new Map<Line, boolean>();
   #onLine: (line: Line) => void = () => {};
   #onEmpty: () => void = () => {};
 
   constructor(options: RelayOptions) {
     this.#options = options;
-    // There may be so many lines to other servers, and as many from them.
+    // There may be `connections` tunnels in each direction.
     const most = 2 * options.limits.connections * MESSAGES_PER_LINE;
     this.process = options.node.spawn((message, context) => this.#take(message, context), {
       concurrency: Math.min(most, 1_000_000),
@@ -53,18 +53,20 @@ export class Relay {
     });
   }
 
-  /** Whoever serves the connections that others open. */
+  /** Sets the handler for tunnels that other servers open. */
   serve(onLine: (line: Line) => void): void {
     this.#onLine = onLine;
   }
 
   /**
-   * @param isWaiting whether it can be ended when this server leaves, because its client comes back
+   * Opens a tunnel to another server.
+   *
+   * @param isWaiting true if the tunnel may be closed when this server shuts down, because its client will reconnect
    * @throws LimitExceededError
    */
   open(to: Pid, client: string, isWaiting: boolean): Line {
     const { limits, random } = this.#options;
-    // A client may send many requests over one connection before it is answered.
+    // The limit on sockets does not bound this, because a client may pipeline many requests on one connection.
     if (this.#handedOn.size >= limits.connections)
       throw new LimitExceededError(
         "connections",
@@ -77,7 +79,7 @@ export class Relay {
     return opened.open();
   }
 
-  /** Resolves when no line is left. */
+  /** Closes the tunnels of waiting requests, and resolves when all tunnels have closed. */
   async close(): Promise<void> {
     for (const [line, isWaiting] of [...this.#handedOn])
       if (isWaiting)
@@ -124,15 +126,15 @@ export class Relay {
   }
 }
 
-/** Whether another server has let it in, and handed it on. */
+/** True if another server authorized this request and forwarded it here. */
 export function isHandedOn({ socket }: IncomingMessage): boolean {
   return (socket as unknown) instanceof Line;
 }
 
-/** What Node.js calls it, for requests and for streams. */
+/** Node's error codes for a request or stream that was cut off. */
 const CUT_OFF: ReadonlySet<unknown> = new Set(["ECONNRESET", "ERR_STREAM_PREMATURE_CLOSE"]);
 
-/** What the client is told when a session's server cannot be asked, or was gone before it had answered. */
+/** Converts a forwarding failure to `NO_SUCH_SESSION` if the session's server is unreachable or went away before replying. */
 export function explainSilence(error: unknown, home: Pid): unknown {
   const isCutOff = error instanceof Error && "code" in error && CUT_OFF.has(error.code);
   if (!(isCutOff || error instanceof NodeDownError || error instanceof NoSuchProcessError)) return error;

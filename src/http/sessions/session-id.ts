@@ -1,23 +1,26 @@
 import { isPid, makeNodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { ServiceError } from "../problem.ts";
 
-/** The secret, then where the session lives: the name and the incarnation of its node, and the serial of the service's process there. */
+/** A session id: the secret, then the owning service's node name, node incarnation and process serial. */
 const WITH_HOME = /^[\w-]+\.(.+)\.([0-9a-z]+)\.([0-9a-z]+)$/;
 
-/** The id of a session: who knows it may use it, and any server of the cluster reads from it who has the session. */
+/** Builds a session id. It is a bearer secret, and it tells any server of the cluster which server owns the session. */
 export function sessionId(secret: string, home: Pid): string {
-  // No character of it is ever written otherwise in an address.
+  // Use only characters that need no escaping in a URL.
   return `${secret}.${home.replace(/[@/]/g, ".")}`;
 }
 
-/** The service that opened it; undefined for what is no id, and for ids of earlier versions, which do not tell. */
+/**
+ * Returns the pid of the service that owns the session. Undefined for invalid ids, and for ids of earlier versions, which lack
+ * it.
+ */
 export function homeOf(id: string): Pid | undefined {
   const [, name = "", incarnation = "", serial = ""] = WITH_HOME.exec(id) ?? [];
   const home = `${makeNodeId(name, incarnation)}/${serial}`;
   return isPid(home) ? home : undefined;
 }
 
-/** Another server has the session: the request is for that one. */
+/** Thrown if another server owns the session, so that the request is forwarded there. */
 export class SessionElsewhere extends ServiceError {
   readonly home: Pid;
 

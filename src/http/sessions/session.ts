@@ -17,20 +17,20 @@ interface SessionOptions {
   readonly node: ClusterNode;
   readonly clock: Clock;
   readonly limits: ServiceLimits;
-  /** Those that it can hold something in. */
+  /** The scopes in which the session can hold names and memberships. */
   readonly scopes: Iterable<Pick<Scope, "groups" | "names">>;
-  /** How long it lives without a sign of life, in milliseconds. */
+  /** How long the session lives without client activity, in milliseconds. */
   readonly ttlMs: number;
   readonly inboxRoom: SharedRoom;
   readonly onEnd: (session: Session) => void;
 }
 
-/** Whoever a session's events go to. A new one takes the place of the last; only long polls are all answered. */
+/** A consumer of a session's events. A new reader replaces the previous one, except that long polls can coexist. */
 interface Reader {
   readonly isPoll: boolean;
-  /** There is something to be taken. */
+  /** Called when new events are available. */
   wake(): void;
-  /** Another reader has come, or the session has ended. */
+  /** Called when another reader takes over, or when the session ends. */
   end(why: "replaced" | "ended"): void;
 }
 
@@ -41,8 +41,8 @@ interface PendingCall {
 }
 
 /**
- * A process that a client of the service has: whatever it holds is held by a process of this node, which ends when the session
- * does. It lives for `ttlMs` from the last sign of life, and for as long as somebody keeps it (`keep`).
+ * A client's session. A process on this node holds the client's names and memberships, and exits when the session ends. The
+ * session expires `ttlMs` after the client's last activity, but not while it is kept alive with `keep`.
  */
 export class Session {
   readonly id: string;
@@ -56,15 +56,15 @@ export class Session {
   #lastCall = 0;
   #lastMonitor = 0;
   #asked = 0;
-  /** How many more things it may take before what it holds is counted again. */
+  /** How many more holdings the session may acquire before they are counted again. */
   #room = 0;
-  /** Names that it is giving back, by key. */
+  /** Keys of the names that the session is currently releasing itself. */
   readonly #freeing = new Set<string>();
   readonly #readers = new Set<Reader>();
   #keepers = 0;
   #expiresAtMs: number;
   #withdrawExpiry: Cancel | undefined;
-  /** When that timer looks whether it has expired. */
+  /** When the expiry timer fires next. */
   #looksAtMs = 0;
   #hasEnded = false;
 
@@ -77,7 +77,7 @@ export class Session {
     this.#inbox = new Inbox({ ...limits, essentialEvents }, options.inboxRoom);
     this.#expiresAtMs = clock.now().monotonicMs + ttlMs;
     this.process = node.spawn((message, context) => this.#handle(message, context), {
-      // A call waits for the client, and what comes after it must not.
+      // A call occupies a handler until the client replies. The extra slot keeps later messages from being blocked.
       concurrency: limits.pendingReplies + 1,
       mailbox: limits.inboxEvents,
       onNotice: (notice) => this.#notice(notice),
@@ -90,7 +90,7 @@ export class Session {
     return this.process.pid;
   }
 
-  /** Milliseconds until it ends, if nothing is heard; undefined while somebody keeps it. */
+  /** Milliseconds until the session expires if the client stays idle. Undefined while it is kept alive. */
   get expiresInMs(): number | undefined {
     if (this.#keepers > 0) return undefined;
     return Math.max(0, this.#expiresAtMs - this.#options.clock.now().monotonicMs);
@@ -104,13 +104,13 @@ export class Session {
     return this.#calls.size;
   }
 
-  /** A sign of life. */
+  /** Records client activity: the session now expires after `forMs`. */
   touch(forMs = this.ttlMs): void {
     this.#expiresAtMs = this.#options.clock.now().monotonicMs + forMs;
     if (!this.#hasEnded) this.#watchExpiry();
   }
 
-  /** It does not expire until the returned function is called, which says for how long it lives from then on. */
+  /** Prevents expiry until the returned function is called. Its argument is the time to live from then on. */
   keep(): (forMs?: number) => void {
     this.#keepers += 1;
     let isKept = true;
@@ -122,10 +122,10 @@ export class Session {
     };
   }
 
-  /** Room for one more thing to hold, for as long as it is being asked for. */
+  /** Runs a request that acquires a name, and reserves a slot under `limits.holdings` while it is pending. */
   async asking<T>(ask: () => Promise<T>): Promise<T> {
     this.#asked += 1;
-    // Whoever waits for an answer is there.
+    // A client that is waiting for a reply is alive.
     const unkeep = this.keep();
     try {
       this.takeRoom(this.#asked - 1);
@@ -137,7 +137,7 @@ export class Session {
   }
 
   /**
-   * Takes room for one more thing to hold.
+   * Reserves a slot for one more name, membership or monitor.
    *
    * @throws LimitExceededError
    */
@@ -146,7 +146,9 @@ export class Session {
     this.#room -= 1;
   }
 
-  /** Counting costs as much as it holds, so one count serves for as many requests. What others give it shows at the next count. */
+  /**
+   * Counting is linear in the holdings, so one count covers as many requests. Holdings added by others show up at the next count.
+   */
   #countRoom(asked: number): number {
     const { limits, scopes } = this.#options;
     let held = this.leases.size + this.monitors.size + asked;
@@ -162,7 +164,7 @@ export class Session {
   }
 
   hold(scope: string, lease: Lease): void {
-    // It may have been lost before whoever asked for it was told.
+    // The lease may have been lost before the registration's promise resolved.
     if (lease.isHeld()) this.leases.set(keyOf(scope, lease.name), lease);
   }
 
@@ -171,29 +173,33 @@ export class Session {
     return `m${this.#lastMonitor}`;
   }
 
-  /** What must not be left out: what the session lost. */
+  /** Queues an event that must not be dropped, such as a lost name. Ends the session if the inbox has no room for it. */
   tell(kind: string, event: Readonly<Record<string, unknown>>): void {
     if (this.#hasEnded) return;
     if (this.#inbox.push(kind, event, "essential")) this.#wake();
     else this.end({ kind: "killed" });
   }
 
-  /** It frees a name itself: there is nothing to tell. Returns what takes that back. */
+  /** Suppresses `nameFreed` for a name that the session is releasing itself. Returns a function that undoes this. */
   frees(scope: string, name: string): () => void {
     const key = keyOf(scope, name);
     this.#freeing.add(key);
     return () => this.#freeing.delete(key);
   }
 
-  /** A name is its own no more, because somebody freed it. */
+  /** Notifies the client that one of its names was released, unless the session released it itself. */
   freed(scope: string, name: string): void {
     if (!this.#freeing.delete(keyOf(scope, name))) this.tell("nameFreed", { name, scope });
   }
 
-  /** @returns ends the reading */
+  /**
+   * Attaches a reader of events.
+   *
+   * @returns a function that detaches it
+   */
   read(reader: Reader): () => void {
     for (const other of [...this.#readers]) {
-      // Each poll that ended another would have its client ask again at once, and so on without a pause.
+      // Polls do not replace each other: each replaced client would poll again at once, causing a busy loop.
       if (reader.isPoll && other.isPoll) continue;
       this.#readers.delete(other);
       other.end("replaced");
@@ -206,7 +212,11 @@ export class Session {
     return this.#inbox.takeAfter(id);
   }
 
-  /** @throws ServiceError when nobody waits for it */
+  /**
+   * Replies to a pending call.
+   *
+   * @throws ServiceError if the call is no longer pending
+   */
   answer(call: string, answer: { readonly result: unknown } | { readonly error: string }): void {
     const pending = this.#calls.get(call);
     if (pending === undefined)
@@ -219,7 +229,9 @@ export class Session {
     else pending.resolve(answer.result);
   }
 
-  /** Ends it in good order: resolves when the lease servers have taken note that its strict names are free, or do not answer. */
+  /**
+   * Ends the session gracefully. Resolves when the lease servers have confirmed the release of its strict names, or do not reply.
+   */
   async close(): Promise<void> {
     const released = Array.from(this.leases.values(), (lease) => lease.release());
     this.end({ kind: "normal" });
@@ -253,7 +265,7 @@ export class Session {
     const { clock, limits } = this.#options;
     this.#lastCall += 1;
     const call = `c${this.#lastCall}`;
-    // A call that is over is not begun, and for the client it begins when it is told.
+    // Do not deliver a call that has timed out or been abandoned, because the client would start working on it.
     const isOver = (): boolean => !this.#calls.has(call) || !isAwaited();
     const hasRoom =
       this.#calls.size < limits.pendingReplies &&
@@ -286,7 +298,7 @@ export class Session {
   }
 
   #watchExpiry(): void {
-    // Seldom set anew: mostly it ends later than was thought, which is seen when the timer rings.
+    // Avoid resetting the timer on every request: if the expiry has moved later, the timer reschedules itself when it fires.
     if (this.#withdrawExpiry !== undefined && this.#looksAtMs <= this.#expiresAtMs) return;
     this.#withdrawExpiry?.();
     const { clock } = this.#options;

@@ -17,11 +17,11 @@ interface SessionsOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly limits: ServiceLimits;
-  /** Where other servers of the cluster find this one. */
+  /** The pid at which other servers of the cluster reach this service. */
   readonly home: Pid;
 }
 
-/** The open sessions, by the id that whoever has one may use it by. */
+/** The open sessions, by their secret ids. */
 export class Sessions {
   readonly #options: SessionsOptions;
   readonly #sessions = new Map<string, Session>();
@@ -44,12 +44,12 @@ export class Sessions {
     return this.#sessions.size;
   }
 
-  /** Since the start. */
+  /** Number of sessions opened since the service started. */
   get opened(): number {
     return this.#opened;
   }
 
-  /** Events that wait for clients. */
+  /** Total number of undelivered events in all sessions. */
   get waiting(): number {
     let waiting = 0;
     for (const session of this.#sessions.values()) waiting += session.inbox.waiting;
@@ -80,7 +80,7 @@ export class Sessions {
     return session;
   }
 
-  /** @throws ServiceError, LimitExceededError when no session can be opened */
+  /** @throws ServiceError if the service is shutting down; LimitExceededError if too many sessions are open */
   checkRoom(): void {
     const { limits } = this.#options;
     if (this.#isClosed)
@@ -89,7 +89,7 @@ export class Sessions {
       throw new LimitExceededError("sessions", limits.sessions, "Too many sessions are open");
   }
 
-  /** @throws SessionElsewhere, or another ServiceError when it never was, or has ended */
+  /** @throws SessionElsewhere if another server owns the session; another ServiceError if it has ended or never existed */
   get(id: string): Session {
     const session = this.#sessions.get(id);
     if (session !== undefined) return session;
@@ -103,17 +103,17 @@ export class Sessions {
     );
   }
 
-  /** That of a process, if it is one's. */
+  /** Returns the session that this process belongs to, if any. */
   ofPid(pid: string): Session | undefined {
     return this.#byPid.get(pid);
   }
 
-  /** No more are opened. */
+  /** Rejects new sessions from now on. */
   close(): void {
     this.#isClosed = true;
   }
 
-  /** Tells all of them, and those that are opened from now on. */
+  /** Sends `draining` to all sessions, including those that are opened later. */
   leave(deadlineMs: number): void {
     this.#leaving = { deadlineMs };
     for (const session of [...this.#sessions.values()]) session.tell("draining", this.#leaving);

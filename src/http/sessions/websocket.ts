@@ -12,13 +12,13 @@ import * as schemas from "../schemas.ts";
 import type { Session } from "./session.ts";
 
 /**
- * What clients offer and the service picks. A browser, which cannot set headers, offers its token as a second one: in base64url,
- * for a subprotocol has no slash or equals sign, or as it is.
+ * The WebSocket subprotocol. Browsers cannot set headers, so they send their token as a second subprotocol: either verbatim, or
+ * in base64url, because a subprotocol cannot contain slashes or equals signs.
  */
 const SUBPROTOCOL = "rollcall.v1";
 const TOKEN_PROTOCOL = /^(?:base64url\.bearer\.rollcall\.(?<encoded>.*)|rollcall\.token\.(?<plain>.*))$/;
 const PING_EVERY_MS = 10_000;
-/** How long an answer to a ping, or a closing handshake, may take. */
+/** Timeout for a pong, and for the closing handshake. */
 const PATIENCE_MS = 10_000;
 const CLOSE = { normal: 1_000, going: 1_001, policy: 1_008, tooBig: 1_009, restart: 1_012 } as const;
 
@@ -48,7 +48,10 @@ const request = z.discriminatedUnion("op", [
 
 type Request = z.output<typeof request>;
 
-/** Sessions over WebSockets: a request is `{ id, op, … }`, its answer `{ id, ok }` or `{ id, error }`, and an event `{ event }`. */
+/**
+ * Serves sessions over WebSockets. A request is `{ id, op, … }`, a reply `{ id, ok }` or `{ id, error }`, and an event `{ event
+ * }`.
+ */
 export class WebSockets {
   readonly #parts: ServiceParts;
   readonly #server: WebSocketServer;
@@ -59,7 +62,7 @@ export class WebSockets {
     this.#server = new WebSocketServer({
       noServer: true,
       maxPayload: parts.limits.bodyBytes,
-      // A message bomb costs its sender nothing.
+      // Compression is off, because a decompression bomb costs its sender almost nothing.
       perMessageDeflate: false,
       handleProtocols: (offered) => (offered.has(SUBPROTOCOL) ? SUBPROTOCOL : false),
     });
@@ -69,7 +72,11 @@ export class WebSockets {
     return this.#open.size;
   }
 
-  /** @throws ServiceError when it may not */
+  /**
+   * Authorizes an upgrade request.
+   *
+   * @throws ServiceError if it is not allowed
+   */
   check(incoming: IncomingMessage): void {
     const { headers } = incoming;
     const token = tokenOffered(headers["sec-websocket-protocol"]);
@@ -77,7 +84,11 @@ export class WebSockets {
     this.#parts.access.check("write", { authorization, host: headers.host, origin: headers.origin });
   }
 
-  /** @throws ServiceError, and whatever hinders a new session */
+  /**
+   * Completes the upgrade.
+   *
+   * @throws ServiceError for an invalid request, or any error that prevents opening a session
+   */
   accept(incoming: IncomingMessage, socket: Duplex, head: Buffer, url: URL): void {
     const existing = /^\/v1\/sessions\/([^/]+)\/socket$/.exec(url.pathname)?.[1];
     if (existing === undefined && url.pathname !== "/v1/socket")
@@ -95,12 +106,12 @@ export class WebSockets {
     if (existing === undefined) sessions.checkRoom();
     else sessions.get(existing);
     this.#server.handleUpgrade(incoming, socket, head, (webSocket) => {
-      // Not before: a handshake that fails must not leave one.
+      // Open the session only after the handshake, so that a failed handshake does not leak it.
       const session =
         existing === undefined
           ? sessions.open(Math.max(asked ?? SESSION_GRACE.usual, 1))
           : sessions.get(existing);
-      // One that was opened otherwise, or came back, lives on as it was to.
+      // By default, an existing session keeps its own time to live as its grace period.
       const graceMs = asked ?? session.ttlMs;
       const client = incoming.socket.remoteAddress ?? "";
       const open = new SessionSocket({
@@ -116,7 +127,7 @@ export class WebSockets {
     });
   }
 
-  /** Closes them: the node is leaving. */
+  /** Closes all WebSockets, because the node is shutting down. */
   close(): void {
     for (const open of [...this.#open]) open.close(CLOSE.restart, "The node is shutting down.");
   }
@@ -152,7 +163,7 @@ interface SessionSocketOptions {
   readonly onClose: () => void;
 }
 
-/** One connection of one session. When it is closed in good order the session ends; when it drops it has its grace. */
+/** A session's WebSocket connection. A normal close ends the session. If the connection drops, the session gets a grace period. */
 class SessionSocket {
   readonly #options: SessionSocketOptions;
   readonly #unkeep: (forMs?: number) => void;
@@ -173,7 +184,7 @@ class SessionSocket {
     webSocket.on("message", (data, isBinary) => this.#take(data, isBinary));
     webSocket.on("pong", () => this.#heard());
     webSocket.on("close", (code) => this.#closed(code));
-    // Followed by `close`.
+    // Ignore errors, which are always followed by `close`.
     webSocket.on("error", () => {});
     this.#send(JSON.stringify({ welcome: parts.operations.sessionView(session) }));
     this.#unread = session.read({
@@ -196,7 +207,7 @@ class SessionSocket {
     this.#withdraw = this.#options.parts.clock.after(PATIENCE_MS, () => this.#options.webSocket.terminate());
   }
 
-  /** A sign of life: the next one is asked for after a while. */
+  /** Records client activity, and restarts the timer for the next ping. */
   #heard(): void {
     if (this.#isClosed) return;
     const { parts, webSocket } = this.#options;
@@ -207,7 +218,7 @@ class SessionSocket {
     });
   }
 
-  /** Events, as far as the client reads them: the rest waits in the inbox, which has its own limits. */
+  /** Sends events as fast as the client reads them. The rest stay in the inbox, which has its own limits. */
   #pump(): void {
     const { parts, session, webSocket } = this.#options;
     if (this.#isFlushing || webSocket.readyState !== webSocket.OPEN) return;
@@ -300,7 +311,7 @@ class SessionSocket {
     this.#answer(id, { error });
   }
 
-  /** @param id as JSON */
+  /** @param id the request's id, already serialized as JSON */
   #answer(id: string, answer: object): void {
     this.#send(`{"id":${id},${JSON.stringify(answer).slice(1)}`);
   }
@@ -309,7 +320,7 @@ class SessionSocket {
     const { parts, webSocket } = this.#options;
     if (webSocket.readyState !== webSocket.OPEN) return;
     webSocket.send(text);
-    // A client that asks and does not read.
+    // Disconnect a client that sends requests but does not read the replies.
     if (webSocket.bufferedAmount > parts.limits.socketBytes + parts.limits.inboxBytes) webSocket.terminate();
   }
 
@@ -320,14 +331,17 @@ class SessionSocket {
     this.#withdraw();
     this.#abort.abort();
     this.#unread();
-    // One that was replaced has no say any more.
+    // A connection that was replaced must not end the session.
     if (code === CLOSE.normal && !this.#isReplaced) session.end({ kind: "normal" });
     this.#unkeep(graceMs);
     onClose();
   }
 }
 
-/** `id` is the JSON of the request's own, as its client wrote it: by another one the client would not know the answer. */
+/**
+ * A parsed request. `id` is its id as JSON, with numbers exactly as the client wrote them, so that the client can match the
+ * reply.
+ */
 type Read =
   | { readonly success: true; readonly id: string; readonly request: Request }
   | { readonly success: false; readonly id: string; readonly why: string };

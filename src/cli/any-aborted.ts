@@ -1,4 +1,4 @@
-/** Aborted with the first of them, for its reason. `AbortSignal.any` came with Node.js 20.3. */
+/** Returns a signal that aborts as soon as any input does, with its reason. `AbortSignal.any` needs Node.js 20.3. */
 export function anyAborted(...signals: readonly AbortSignal[]): AbortSignal {
   const controller = new AbortController();
   for (const signal of signals) {

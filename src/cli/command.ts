@@ -5,13 +5,13 @@ import type { CommonFlags, Visit, VisitOptions } from "./visit.ts";
 export type { CommonFlags, Visit } from "./visit.ts";
 
 /**
- * Adds one command, or several that belong together, to the program. Each file of `commands` has one.
+ * Adds a command, or several related commands, to the program. Each file in `commands` exports one such function.
  *
- * @param done to be told the exit code, when an action has come to its end without throwing
+ * @param done called with the exit code when the command finishes without throwing
  */
 export type AddCommand = (program: Command, done: (exitCode: number) => void) => void;
 
-/** Flags that may stand in front of the command too: `rollcall --cluster shop names`. */
+/** Adds the flags that may also appear before the command: `rollcall --cluster shop names`. */
 export function withClusterFlags(command: Command): Command {
   return command
     .option("--cluster <name>", "the cluster (default: ROLLCALL_CLUSTER, or `default`)")
@@ -28,12 +28,12 @@ export function examples(command: Command, lines: readonly string[]): Command {
   return command.addHelpText("after", `\nExamples:\n${indented}`);
 }
 
-/** Those of the command count, then those in front of it. */
+/** Merges the global flags with the command's own flags, which take precedence. */
 export function flagsOf<F extends CommonFlags>(command: Command): F {
   return { ...command.parent?.opts(), ...command.opts() } as F;
 }
 
-/** Joins the cluster, and does the work there. What that takes is loaded now: help, and the answer to a typing error, need none of it. */
+/** Joins the cluster and runs `work`. The library is imported lazily, because help and usage errors do not need it. */
 export async function visit(
   flags: CommonFlags,
   options: VisitOptions,
@@ -42,7 +42,7 @@ export async function visit(
   return (await import("./visit.ts")).visit(flags, options, work);
 }
 
-/** Until the command is to end. */
+/** Resolves when the signal aborts. */
 export function untilAborted(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (signal.aborted) resolve();
@@ -50,7 +50,7 @@ export function untilAborted(signal: AbortSignal): Promise<void> {
   });
 }
 
-/** @throws CommandError for what is no whole number in these bounds */
+/** Returns a parser for an integer flag. The parser throws InvalidArgumentError unless the value is an integer within the bounds. */
 export function parseWhole(flag: string, least: number, most: number): (text: string) => number {
   return (text) => {
     const value = Number(text);

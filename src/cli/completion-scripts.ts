@@ -1,6 +1,6 @@
 export type Shell = "bash" | "zsh" | "fish";
 
-/** What there is to complete. */
+/** A command and its options, as offered by shell completion. */
 interface CompletedCommand {
   readonly name: string;
   readonly description: string;
@@ -11,7 +11,7 @@ interface CompletedCommand {
   }[];
 }
 
-/** A script that a shell reads at its start. */
+/** Returns the completion script for a shell to load at startup. */
 export function scriptFor(shell: Shell, commands: readonly CompletedCommand[]): string {
   switch (shell) {
     case "bash":
@@ -85,7 +85,10 @@ function fish(commands: readonly CompletedCommand[]): string {
   return `${lines.join("\n")}\n`;
 }
 
-/** In all of these shells nothing is special between single quotes but they themselves (in fish also a backslash before one). */
+/**
+ * Quotes a string for all three shells. Inside single quotes, only a single quote is special (in fish, also a backslash before
+ * it).
+ */
 function quoted(text: string): string {
   return `'${text.replaceAll("'", "’")}'`;
 }

@@ -15,13 +15,13 @@ import {
 } from "../node/environment.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 
-/** What the command line and the service are told by environment variables, once it was found to be right. */
+/** The validated configuration of the CLI and the service, read from environment variables. */
 export interface Environment extends ClusterVariables {
   readonly node: string | undefined;
-  /** As it stands there: it is for the service to say what it takes. */
+  /** The raw value of `ROLLCALL_TOKEN`. The HTTP service validates it. */
   readonly token: string | undefined;
   readonly redis: readonly string[] | undefined;
-  /** Where leases are kept, if somebody said so. */
+  /** The kind of lease store, if set explicitly. */
   readonly leases: LeaseKind | undefined;
   readonly leaseTtlMs: number | undefined;
   readonly leaseNamespace: string | undefined;
@@ -33,7 +33,7 @@ export interface Environment extends ClusterVariables {
 export type LeaseKind = "redis" | "jetstream";
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
-/** Flags that say something else than the environment. */
+/** Flags that override environment variables. */
 interface EnvironmentFlags {
   readonly cluster?: string | undefined;
   readonly node?: string | undefined;
@@ -43,7 +43,7 @@ interface EnvironmentFlags {
 const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
 const LONGEST_TTL_MS = 600_000;
 
-/** What each variable takes, as the message about a wrong one says it. */
+/** The valid values of each variable, as described in error messages. */
 const TAKES = {
   ROLLCALL_NODE: "1 to 128 letters, digits, dots, dashes and underscores",
   ROLLCALL_TOKEN: "any text",
@@ -75,7 +75,9 @@ const schema = z.object({
 } satisfies Record<keyof typeof TAKES, z.ZodType>);
 
 /**
- * @throws CommandError naming the variable, or the flag, that is wrong, with the value unless it may be a secret, and what it takes
+ * Reads and validates the configuration from environment variables and flags.
+ *
+ * @throws CommandError with the invalid variable or flag, its value unless that may be a secret, and the valid values
  */
 export function readEnvironment(variables: Variables, flags: EnvironmentFlags = {}): Environment {
   const flagged = (name: string): string | undefined => {

@@ -1,7 +1,7 @@
 import type { GroupEvent, Member, NameEvent, NodeEvent, NodeView, Registration } from "../index.ts";
 import { shownText, shownValue } from "./shown.ts";
 
-/** What happened, in lines for people: `+` came, `-` went, `~` changed, `=` is there. */
+/** Formats a name event as human-readable lines: `+` added, `-` removed, `~` changed, `=` current state. */
 export function wordsOfName(event: NameEvent): readonly string[] {
   switch (event.kind) {
     case "state":

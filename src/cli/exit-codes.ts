@@ -14,25 +14,25 @@ import {
   UnauthorizedError,
 } from "../kernel/errors.ts";
 
-/** What the exit codes of `rollcall` mean. docs/cli.md tells them to users; scripts count on them. */
+/** The exit codes of `rollcall`. They are documented in docs/cli.md, and scripts depend on them. */
 export const EXIT = {
   ok: 0,
   failed: 1,
   misused: 2,
-  /** Nobody holds the name, or is in the group. */
+  /** No process holds the name, or the group is empty. */
   nobody: 3,
-  /** The bus, a majority of the lease servers, or whoever was asked, did not answer. */
+  /** The bus, a majority of the lease servers, or the called process did not respond. */
   outOfReach: 4,
-  /** Somebody else holds the name. */
+  /** Another process holds the name. */
   nameLost: 5,
-  /** A command that is to be run cannot be, or was not found: as shells have it. */
+  /** The command to run is not executable, or was not found. Shells use the same codes. */
   cannotRun: 126,
   notFound: 127,
 } as const;
 
-/** As shells have it for what a signal ended. */
+/** By shell convention, a process that is ended by a signal exits with 128 plus the signal's number. */
 const SIGNALLED = 128;
-/** Something that a command says to whoever called it, in one line. */
+/** An error that the CLI prints as one line, with the exit code to use. */
 export class CommandError extends Error {
   constructor(
     readonly exitCode: number,

@@ -1,11 +1,11 @@
 import { exitCodeOfSignal } from "./exit-codes.ts";
 
-/** What asks a program to end, and is not sent by an error of its own. */
+/** Signals that ask a program to terminate, as opposed to those caused by its own faults. */
 const ENDING = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
 /**
- * Ctrl-C, and what service managers and closing terminals send. The first asks for an end in good order: the node says goodbye.
- * Another one ends the program as it stands.
+ * Handles Ctrl-C and the termination signals of service managers and closing terminals. The first signal requests a graceful
+ * shutdown of the node. A second signal exits immediately.
  */
 export class Interrupts {
   readonly #controller = new AbortController();
@@ -33,17 +33,17 @@ export class Interrupts {
     return this.#caught;
   }
 
-  /** What any further one does. */
+  /** Sets the handler for every signal after the first. */
   again(run: (signal: NodeJS.Signals) => void): void {
     this.#onAnother = run;
   }
 
-  /** As shells have it for a program that ended because of one; undefined: none came. */
+  /** The conventional shell exit code for the caught signal, or undefined if none was caught. */
   get exitCode(): number | undefined {
     return this.#caught === undefined ? undefined : exitCodeOfSignal(this.#caught);
   }
 
-  /** From now on somebody else takes care of them. */
+  /** Removes the signal handlers, so that other code can handle these signals. */
   handOver(): void {
     for (const signal of ENDING) process.removeAllListeners(signal);
   }

@@ -4,7 +4,7 @@ import { invalidVariable } from "../node/environment.ts";
 import type { Environment, LeaseKind } from "./environment.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 
-/** Where leases are kept, for somebody who needs strict names; undefined: by the host of the embedded bus. */
+/** Returns the kind of lease store for strict names. Undefined means that the host of the embedded bus keeps the leases. */
 export function leaseKindOf(environment: Environment): LeaseKind | undefined {
   const { leases, nats, redis } = environment;
   if (leases !== undefined) return leases;
@@ -13,10 +13,10 @@ export function leaseKindOf(environment: Environment): LeaseKind | undefined {
 }
 
 /**
- * The store of leases that the environment names.
+ * Opens the lease store that the environment configures.
  *
- * @param need `true`: without one the command makes no sense. `undefined`: if one was set up. Then NATS alone is not enough, for
- *   nobody has said that JetStream is to be used
+ * @param need `true`: the command requires a store. `undefined`: open one only if it is configured explicitly; `NATS_URL` alone
+ *   does not opt in to JetStream
  */
 export async function openLeases(
   environment: Environment,
@@ -34,7 +34,7 @@ export async function openLeases(
 }
 
 async function onRedis({ leaseNamespace, leaseTtlMs, redis }: Environment): Promise<LeaseStore> {
-  // Only here and only now: its package is installed by those who use it, and by nobody else.
+  // Imported lazily, because only Redis users have installed its package.
   const { redisLeases } = await import("../redis.ts");
   return redisLeases(redis ?? [], { ttlMs: leaseTtlMs, namespace: leaseNamespace });
 }
@@ -58,7 +58,7 @@ const OPTIONS = [
   [/ttlMs$|serverStepMs$/, "ROLLCALL_LEASE_TTL_MS"],
 ] as const;
 
-/** What the library says of its options, in the words of whoever set variables. */
+/** Rewrites the library's errors about options to name the corresponding environment variables. */
 function explain(error: unknown, environment: Environment, kind: LeaseKind): unknown {
   if ((error as NodeJS.ErrnoException).code === "ERR_MODULE_NOT_FOUND" && kind === "redis") {
     return new CommandError(EXIT.misused, "REDIS_URLS needs the package ioredis. Run npm install ioredis.", {
@@ -72,10 +72,10 @@ function explain(error: unknown, environment: Environment, kind: LeaseKind): unk
   return invalidVariable(variable, value, error.expected);
 }
 
-/** As the stores have them, where the environment says nothing else. */
+/** The stores' default TTLs, used if the environment sets none. */
 const DEFAULT_TTL_MS: Readonly<Record<LeaseKind, number>> = { redis: 10_000, jetstream: 30_000 };
 
-/** For how long a strict name is held if its holder is not heard of any more. */
+/** Returns the lease TTL: how long a strict name stays held after its holder stops renewing it. */
 export function leaseTtlOf(environment: Environment): number {
   const kind = leaseKindOf(environment);
   return kind === undefined ? EMBEDDED_TTL_MS : (environment.leaseTtlMs ?? DEFAULT_TTL_MS[kind]);

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /*
- * The command `rollcall`. What it consists of is loaded here and not before, because a package that is missing (they are
- * optional dependencies of the library) is to be told in words.
+ * Entry point of the `rollcall` command. The CLI is imported dynamically, because its packages are optional dependencies of the
+ * library, and a missing package should produce a readable message.
  */
 import { realClock } from "../runtime/real-clock.ts";
 
@@ -10,7 +10,7 @@ const LAST_WORDS_MS = 2_000;
 try {
   const { run } = await import("./program.ts");
   process.exitCode = await run(process.argv.slice(2));
-  // A connection to a server that hangs may be left. What was written has gone out by then, unless nobody reads it.
+  // Force an exit in case a connection to a hung server is still open. Output is flushed by then, unless it is not being read.
   realClock.after(LAST_WORDS_MS, () => process.exit());
 } catch (error) {
   if ((error as NodeJS.ErrnoException).code !== "ERR_MODULE_NOT_FOUND") throw error;

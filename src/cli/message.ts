@@ -4,13 +4,13 @@ import { quote } from "../kernel/quote.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import { shownText } from "./shown.ts";
 
-/** Far above what any message may take. */
+/** Maximum size of standard input, far above any message size limit. */
 const LONGEST_INPUT = 64 * 1_024 * 1_024;
 
 /**
- * The MESSAGE of a command: its argument, or what stands on standard input where that was left out.
+ * Returns a command's MESSAGE: the argument, or standard input if the argument is omitted.
  *
- * @throws CommandError when there is none, or it would not arrive as it was given
+ * @throws CommandError if there is no message, or parsing it would lose data
  */
 export async function readMessage(argument: string | undefined): Promise<unknown> {
   if (argument !== undefined) return parseMessage(argument);
@@ -21,14 +21,14 @@ export async function readMessage(argument: string | undefined): Promise<unknown
     );
   const text = toText(await readInput());
   if (text === "") throw new CommandError(EXIT.misused, "The message is missing. Standard input is empty.");
-  // What ends the last line is the shell's, as in `$(…)`.
+  // Strip the final line break, as `$(…)` does in a shell.
   return parseMessage(text.replace(/\r?\n$/, ""));
 }
 
 /**
- * JSON, or text where it is none.
+ * Parses the message as JSON, and falls back to plain text.
  *
- * @throws CommandError for JSON that would not arrive as it was given
+ * @throws CommandError if parsing the JSON would lose data
  */
 function parseMessage(text: string): unknown {
   try {
@@ -43,21 +43,24 @@ function parseMessage(text: string): unknown {
   }
 }
 
-/** `"$(cat file)"` keeps the byte order mark of a file. */
+/** Strips a byte order mark, which `"$(cat file)"` would pass through. */
 function withoutBom(text: string): string {
   return text.replace(/^\ufeff/, "");
 }
 
-/** Only the ends of a long text are looked at. */
+/** Only this many characters at each end of a long text are inspected. */
 const SAMPLE_CHARS = 4_096;
 const COMMENTS = /\/\*.*?\*\/|(?<!\S)\/\/.*?$|^[ \t]*#.*?$/gms;
-/** Also in single quotes, which cmd.exe passes on, or with the comma or semicolon that followed it in code. */
+/**
+ * Text in brackets or braces, optionally in single quotes (cmd.exe passes them on) or with a trailing comma or semicolon from
+ * code.
+ */
 const BRACKETED = /^['`]?(?:\{.*\}|\[.*\])['`]?\s*[,;]?$/s;
-/** How an object or array begins, on any line: titles, code fences and comments may come first, and the end may be missing. */
+/** The start of an object or array on any line: titles, code fences and comments may come first, and the end may be missing. */
 const OPENING = /^[ \t]*['`]?(?:\{\s*(?:["'“„‘\\]|\w+\s*:)|\[\s*(?:["'“„‘\\{[]|-?[\d.]+\s*,))/m;
 const SCALAR = /^(?:".*"|-?\d[\d.]*|true|false|null)$/;
 
-/** Whether a text that `JSON.parse` refuses was probably meant as JSON. */
+/** True if a text that `JSON.parse` rejects was probably meant as JSON. */
 export function looksLikeJson(text: string): boolean {
   const sample =
     text.length > 2 * SAMPLE_CHARS ? `${text.slice(0, SAMPLE_CHARS)}\n${text.slice(-SAMPLE_CHARS)}` : text;
@@ -66,7 +69,11 @@ export function looksLikeJson(text: string): boolean {
   return code !== sample.trim() && SCALAR.test(code);
 }
 
-/** @throws CommandError for what is no JSON, or would not arrive as it was given */
+/**
+ * Parses `--meta`.
+ *
+ * @throws CommandError if it is not valid JSON, or parsing it would lose data
+ */
 export function parseMeta(text: string | undefined): unknown {
   if (text === undefined) return undefined;
   try {

@@ -6,7 +6,7 @@ import type { Environment } from "./environment.ts";
 /** How long a server may take to answer. */
 export const ANSWER_MS = 3_000;
 
-/** What a NATS server says of itself, or why it says nothing. */
+/** Returns a NATS server's INFO greeting, or an error message if it cannot be read. */
 export async function greet({
   host,
   port,

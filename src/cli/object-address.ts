@@ -3,12 +3,14 @@ import { groupOf } from "../objects/host-meta.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import { looksLikeJson } from "./message.ts";
 
-/** What `--object` says of itself, wherever there is one. */
+/** The definition of the `--object` flag, shared by all commands that accept it. */
 export const OBJECT_FLAG = ["--object <type>", "the name is the key of an object of this type"] as const;
 
 /**
- * @param key a text, or a JSON array of several
- * @throws CommandError when no node hosts the type: nobody would answer
+ * Builds the address of an object from command-line arguments.
+ *
+ * @param key a string, or a JSON array of strings
+ * @throws CommandError if no node hosts the type, because the call would never be answered
  */
 export function objectAddress({ groups }: ClusterNode, type: string, key: string): ObjectAddress {
   if (type === "" || groups.count(groupOf(type)) === 0)
@@ -16,7 +18,7 @@ export function objectAddress({ groups }: ClusterNode, type: string, key: string
   return { object: type, key: keyOf(key) };
 }
 
-/** The name of a call, or the whole message: `{ call, args }`. */
+/** Accepts either the name of a call, or a whole `{ call, args }` message. */
 export function objectMessage(message: unknown): unknown {
   return typeof message === "string" ? { call: message } : message;
 }
@@ -26,7 +28,7 @@ function keyOf(text: string): Key {
     const parts: unknown = text.startsWith("[") ? JSON.parse(text) : undefined;
     if (Array.isArray(parts) && parts.every((part) => typeof part === "string")) return parts;
   } catch {
-    // A text that only begins like an array.
+    // Not JSON, although it starts like an array. Use it as a plain string.
   }
   if (text.includes("[") && looksLikeJson(text))
     process.stderr.write("rollcall: The key is not a JSON array of strings and is used as one text.\n");

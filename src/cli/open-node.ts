@@ -5,17 +5,17 @@ import type { Environment, LogLevel } from "./environment.ts";
 import { openLeases } from "./leases.ts";
 
 interface OpenNodeOptions {
-  /** In place of the environment's. */
+  /** Overrides the node name from the environment. */
   readonly name?: string | undefined;
-  /** `true`: strict names will be used. `false`: they will not. Left out: if lease servers are set up. */
+  /** Whether the command uses strict names. If omitted, lease servers are used if they are configured. */
   readonly needsLeases?: boolean | undefined;
-  /** If the environment names none. Default: `warn`. */
+  /** The log level if the environment sets none. Default: `warn`. */
   readonly logLevel?: LogLevel | undefined;
-  /** Aborting it gives up the start, or stops the node. */
+  /** Aborting this signal cancels startup, or stops the running node. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Joins the cluster that the environment names. */
+/** Starts a node and joins the cluster that the environment configures. */
 export async function openNode(
   environment: Environment,
   options: OpenNodeOptions = {},
@@ -33,15 +33,15 @@ export async function openNode(
 }
 
 /**
- * One line of JSON for each thing told, on standard error: standard output belongs to what a command is asked for. Written at
- * once, so that the last words of a program that ends are not lost.
+ * Creates a logger that writes JSON lines to standard error, because standard output is for a command's results. Writes are
+ * synchronous, so that the last lines are not lost when the program exits.
  */
 export function loggerOf(
   environment: Environment,
   level: LogLevel = "warn",
   stream: DestinationStream = destination({ fd: 2, sync: true }),
 ): Logger {
-  // The library says `error`, and pino knows `err`: of an error that it does not know JSON has nothing.
+  // The library logs errors under `error`, but pino only serializes `err` by default. Other errors would be logged as `{}`.
   const serializers = { error: stdSerializers.err };
   return pino({ level: environment.logLevel ?? level, serializers }, stream);
 }

@@ -2,12 +2,12 @@ import { spawn } from "node:child_process";
 import { fstatSync } from "node:fs";
 import { jsonDocument, shownJson, shownText } from "./shown.ts";
 
-/** Where a command writes. Standard output is for what it was asked for, standard error for all else. */
+/** A command's output. Results go to standard output, and everything else to standard error. */
 export class Output {
   readonly #closed = new AbortController();
 
   constructor() {
-    // Whoever reads us has seen enough (`| head`), or the terminal is gone: the end of our work, and no failure.
+    // The reader closed the pipe (`| head`), or the terminal is gone. The command should stop, but has not failed.
     const onError = (error: NodeJS.ErrnoException): void => {
       if (error.code === "EPIPE" || error.code === "EIO") this.#closed.abort();
       else throw error;
@@ -16,14 +16,14 @@ export class Output {
     process.stderr.on("error", onError);
   }
 
-  /** Aborted when nobody reads any more. */
+  /** Aborts when the output's reader is gone. */
   get closed(): AbortSignal {
     return this.#closed.signal;
   }
 
   /**
-   * Notices that nobody reads a pipe any more although nothing is written to it, which Node.js cannot. GNU `tail` can, and ends
-   * then; where there is another, the next line that is written notices it.
+   * Detects that the reader of the stdout pipe is gone even while nothing is written. Node.js cannot do that, but GNU `tail` can,
+   * and then exits. With any other `tail`, the next write detects it.
    */
   watchReader(): void {
     if (!fstatSync(process.stdout.fd).isFIFO()) return;
@@ -40,7 +40,7 @@ export class Output {
     tail.unref();
   }
 
-  /** @param text what is safe to show, or was made so */
+  /** @param text must be safe for a terminal, or already escaped */
   line(text: string): void {
     this.write(`${text}\n`);
   }
@@ -49,7 +49,7 @@ export class Output {
     if (!this.#closed.signal.aborted) process.stdout.write(text);
   }
 
-  /** As fast as whoever reads us takes it: what comes in between waits where it has a limit. */
+  /** Writes, then waits for stdout to drain. With this backpressure, new events wait in the watch's bounded queue. */
   async flowing(write: () => void): Promise<void> {
     write();
     const { stdout } = process;
@@ -65,22 +65,22 @@ export class Output {
     });
   }
 
-  /** One document. */
+  /** Prints a value as one indented JSON document. */
   document(value: unknown): void {
     this.line(jsonDocument(value));
   }
 
-  /** One of a stream of documents, one on each line. */
+  /** Prints a value as one line of JSON, for streams of values. */
   jsonLine(value: unknown): void {
     this.line(shownJson(value));
   }
 
-  /** Columns below each other. */
+  /** Prints rows in aligned columns. */
   table(headings: readonly string[], rows: readonly (readonly string[])[]): void {
     for (const line of tableLines(headings, rows)) this.line(line);
   }
 
-  /** To whoever sits there. */
+  /** Prints a message for the user on standard error. */
   say(text: string): void {
     if (!this.#closed.signal.aborted) process.stderr.write(`${shownText(text)}\n`);
   }

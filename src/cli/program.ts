@@ -22,7 +22,7 @@ import { addWhereis } from "./commands/whereis.ts";
 import { CommandError, EXIT, exitCodeOf } from "./exit-codes.ts";
 import { shownText } from "./shown.ts";
 
-/** Every command, in the order in which the help has them. A new one is added here, and nowhere else. */
+/** All commands, in the order in which the help lists them. This is the only place where a new command must be added. */
 const COMMANDS: readonly AddCommand[] = [
   addServe,
   addNodes,
@@ -54,7 +54,7 @@ export function makeProgram(done: (exitCode: number) => void): Command {
   const program = new Command("rollcall")
     .description("Names, groups and live nodes of a cluster of Node.js processes")
     .version(readVersion(), "-V, --version")
-    // So that flags behind the command are the command's: `sim` has some of the same spelling.
+    // Flags after a command belong to that command, because `sim` has flags with the same names as the global ones.
     .enablePositionalOptions()
     .addHelpText("after", AFTER)
     .exitOverride()
@@ -74,9 +74,9 @@ export async function run(words: readonly string[]): Promise<number> {
     }).parseAsync(words, { from: "user" });
     return code;
   } catch (error) {
-    // Commander has written what is to be said.
+    // Commander has already printed its message.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.misused;
-    // A missing package, which `main` tells in words.
+    // `main` prints a readable message for a missing package.
     if ((error as NodeJS.ErrnoException).code === "ERR_MODULE_NOT_FOUND") throw error;
     process.stderr.write(`rollcall: ${shownText(messageOf(error))}\n`);
     if (readVariable(process.env, "LOG_LEVEL") === "debug" && error instanceof Error)
@@ -85,7 +85,7 @@ export async function run(words: readonly string[]): Promise<number> {
   }
 }
 
-/** Node.js puts this character in place of bytes that are no UTF-8. What stands behind `--` is for another program. */
+/** Rejects arguments that are not valid UTF-8, which Node.js marks with U+FFFD. Arguments after `--` are for another program. */
 function checkWords(words: readonly string[]): void {
   const end = words.indexOf("--");
   const garbled = words.slice(0, end === -1 ? undefined : end).find((word) => word.includes("\ufffd"));

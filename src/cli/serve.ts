@@ -24,14 +24,14 @@ interface ServeFlags extends CommonFlags {
 export async function serve(flags: ServeFlags): Promise<number> {
   const environment = readEnvironment(process.env, flags);
   const interrupts = new Interrupts();
-  // Whoever asks twice means it.
+  // A second signal exits immediately.
   interrupts.again((signal) => process.exit(exitCodeOfSignal(signal)));
   const { signal } = interrupts;
   let started: Started;
   try {
     started = await start(environment, flags, signal);
   } catch (error) {
-    // Whatever it failed of: it was asked to end, and has.
+    // Shutdown was requested during startup, so this is a successful exit whatever the error.
     if (signal.aborted) return EXIT.ok;
     throw error;
   }
@@ -52,7 +52,7 @@ interface Started {
   readonly service: Service;
 }
 
-/** Rejects, with nothing left open, when the signal aborts meanwhile. Later it is for `leave`: the node is not to stop by itself. */
+/** Starts the node and the service. If the signal aborts during startup, cleans up and rejects. A later abort is left to `leave`. */
 async function start(environment: Environment, flags: ServeFlags, signal: AbortSignal): Promise<Started> {
   const tokens = tokensOf(environment);
   const starting = new AbortController();
@@ -84,7 +84,7 @@ async function start(environment: Environment, flags: ServeFlags, signal: AbortS
   }
 }
 
-/** Not ready; after a while no more requests; what the node decides for others handed over; goodbye. */
+/** Shuts down gracefully: reports not ready, keeps serving for a while, closes the service, then drains and stops the node. */
 async function leave(
   service: Service,
   node: ClusterNode,
@@ -93,7 +93,7 @@ async function leave(
 ): Promise<void> {
   const endsAtMs = realClock.now().monotonicMs + flags.deadlineMs;
   const leftMs = (): number => Math.max(1, endsAtMs - realClock.now().monotonicMs);
-  // Ctrl-C is somebody who waits; a service manager has others to tell.
+  // Do not linger on Ctrl-C, where a person is waiting. Under a service manager, load balancers need time to notice.
   const lingerMs = interrupts.caught === "SIGINT" ? 0 : Math.min(flags.lingerMs, flags.deadlineMs / 2);
   service.leave({ deadlineMs: lingerMs });
   await pause(realClock, lingerMs);
@@ -126,7 +126,7 @@ function inWords(error: unknown, { host, port }: ServeFlags): unknown {
   return error;
 }
 
-/** What to try next. */
+/** Prints the startup message, with suggestions for what to try next. */
 function welcome({ port, url }: Service, node: ClusterNode, { nats }: Environment): void {
   const bus = nats === undefined ? "the embedded bus" : "NATS";
   const tries = [

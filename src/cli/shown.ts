@@ -1,31 +1,31 @@
 import { Repeats } from "../kernel/repeats.ts";
 
 /*
- * How values of the cluster are written. Whoever can join can choose names, metadata and messages, so nothing of them reaches a
- * terminal as it is: what could move a cursor, hide a text or begin a new line is escaped.
+ * Formats cluster values for a terminal. Any node can choose names, metadata and messages, so characters that could move the
+ * cursor, hide text or start a new line are escaped.
  */
 
-/** Control characters, separators of lines, and marks that turn the direction of writing. */
+/** Control characters, line and paragraph separators, and bidirectional text controls. */
 const UNSAFE = /[\p{Cc}\p{Zl}\p{Zp}\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff]/gu;
 
-/** On one line, as it is if that is safe. */
+/** Escapes unsafe characters, so that the text prints safely on one line. */
 export function shownText(text: string): string {
   return text.replace(UNSAFE, escaped);
 }
 
-/** A message or metadata: texts as they are, all else as JSON. */
+/** Formats a message or metadata: strings as plain text, everything else as JSON. */
 export function shownValue(value: unknown): string {
   return typeof value === "string" ? shownText(value) : shownJson(value);
 }
 
-/** One line of JSON, whatever is in the value. */
+/** Formats any value as one line of JSON. */
 export function shownJson(value: unknown): string {
   return shownText(JSON.stringify(plain(value, outside())) ?? "null");
 }
 
-/** A document, for people and programs. */
+/** Formats a value as indented JSON, for both humans and programs. */
 export function jsonDocument(value: unknown): string {
-  // Line breaks are between the parts here, never within: JSON escapes those.
+  // Escape line by line: raw line breaks are only indentation, because JSON escapes those inside strings.
   return (JSON.stringify(plain(value, outside()), null, 2) ?? "null").split("\n").map(shownText).join("\n");
 }
 
@@ -35,12 +35,12 @@ function escaped(character: string): string {
 
 interface Around {
   readonly parents: readonly unknown[];
-  /** Whether this is within something that was told before. */
+  /** True inside an object that has already been written once. */
   readonly isAgain: boolean;
   readonly repeats: Repeats;
 }
 
-/** What was told before, and would make the whole too large if it were told again. */
+/** Replaces a repeated reference whose expansion would make the output too large. */
 const LARGE = "(large)";
 
 function outside(): Around {
@@ -48,8 +48,8 @@ function outside(): Around {
 }
 
 /**
- * What of a value JSON can tell. Messages and metadata hold more than JSON has: numbers too large for it become text, maps become
- * lists of pairs where their keys are not texts, bytes become base64.
+ * Converts a value to JSON-compatible data. Bigints become strings, maps with non-string keys become lists of pairs, and bytes
+ * become base64.
  */
 function plain(value: unknown, { parents, repeats, ...around }: Around): unknown {
   if (typeof value === "bigint") return plain(String(value), { parents, repeats, ...around });

@@ -6,7 +6,7 @@ import { Interrupts } from "./interrupts.ts";
 import { openNode } from "./open-node.ts";
 import { Output } from "./output.ts";
 
-/** The flags that every command has which joins a cluster. */
+/** The flags shared by all commands that join a cluster. */
 export interface CommonFlags {
   readonly cluster?: string;
   readonly node?: string;
@@ -15,29 +15,29 @@ export interface CommonFlags {
   readonly scope?: string;
 }
 
-/** What a command is given to work with. */
+/** The context that a command runs in: its node, configuration and output. */
 export interface Visit {
   readonly node: ClusterNode;
-  /** The tables of the scope that was asked for. */
+  /** The tables of the scope selected with `--scope`. */
   readonly scope: Pick<Scope, "groups" | "names" | "strictNames">;
   readonly environment: Environment;
   readonly output: Output;
   readonly json: boolean;
-  /** Aborted when the command is to end: by a signal, because nobody reads it any more, or because the node has closed. */
+  /** Aborts when the command should stop: on a signal, when its output is closed, or when the node has closed. */
   readonly signal: AbortSignal;
 }
 
 export interface VisitOptions {
   readonly needsLeases?: boolean;
-  /** Stays, and may be alone: no hint then that nobody else is there. */
+  /** Suppresses the hint that no other node was found, for long-running commands that may start alone. */
   readonly mayBeAlone?: boolean;
 }
 
 /**
- * Joins the cluster as an ordinary node, does the work, and leaves in good order.
+ * Joins the cluster as an ordinary node, runs `work`, and leaves gracefully.
  *
- * The node is called as `--node` says, and not as `ROLLCALL_NODE` does: that is the name of the service in whose surroundings
- * somebody looks around, and two nodes cannot have it.
+ * The node's name comes from `--node`, not from `ROLLCALL_NODE`. That variable names the service in whose environment the command
+ * runs, and two nodes cannot share a name.
  *
  * @returns the exit code
  */
@@ -69,7 +69,7 @@ export async function visit(
         json: flags.json === true,
         signal,
       });
-      // Closed against our will: the work has seen no more than that it is to end.
+      // The node closed unexpectedly. `work` only saw an abort, so report the cause here.
       if (ended.signal.aborted) throw ended.signal.reason;
       return interrupts.exitCode ?? code;
     } finally {
@@ -82,7 +82,7 @@ export async function visit(
   }
 }
 
-/** Most often it is a variable that somebody forgot. */
+/** Prints a hint if no other node was found. The usual cause is a missing environment variable. */
 function hintIfAlone(node: ClusterNode, environment: Environment, output: Output): void {
   if (node.nodes().length > 1) return;
   const { cluster, nats, secrets } = environment;

@@ -10,17 +10,17 @@ import { type FromWatchdog, readLines, type ToWatchdog, writeLine } from "./sing
 import { systemNow } from "./singleton/system-clock.ts";
 
 /*
- * The watchdog of one command: an OS process of its own, in a session of its own, so that neither the end of its runner nor a
- * Ctrl-C in the terminal keeps it from ending what it has started. Rules are in `Guard`; here is what carries them out.
+ * The watchdog of one command. It is a separate OS process in its own session, so that it can still stop the command after the
+ * runner has died, and is not hit by Ctrl-C in the terminal. `Guard` has the rules; this file executes its effects.
  */
 
-/** The descriptor of the pipe to the runner, and that of the gate in the command's shell. */
+/** The file descriptor of the pipe to the runner, and of the go-ahead pipe in the command's wrapper shell. */
 const PIPE = 3;
 
 /**
- * What the command is started by: a shell that waits for a word, and then becomes the command. Until the runner knows the group,
- * and so could end it without the watchdog, nothing of the command has run; and where the watchdog ends before it has said the
- * word, nothing ever does. Commands that are not there or cannot be run end with 127 and 126, as they do in every shell.
+ * A wrapper shell that waits for a line on descriptor 3, then execs the command. So the command does not start until the runner
+ * knows its process group and can kill it without the watchdog. If the watchdog exits first, the command never starts. A command
+ * that is missing or not executable exits with 127 or 126, as in any shell.
  */
 const GATE = 'read -r _ <&3 || exit 1; exec 3<&-; exec "$@"';
 
@@ -35,7 +35,7 @@ class Watchdog {
     this.#guard = new Guard(setup.times, setup.deadline);
     this.#child = spawn("/bin/sh", ["-c", GATE, "rollcall", ...setup.command], {
       stdio: ["inherit", "inherit", "inherit", "pipe"],
-      // A group of its own, which can be signalled as a whole.
+      // Start a new process group, so that it can be signalled as a whole.
       detached: true,
     });
     this.#child.once("error", (error) => {
@@ -53,7 +53,7 @@ class Watchdog {
     this.#cancel();
     if (this.#guard.isOver) return;
     this.#cancel = realClock.after(this.#guard.nextLookMs(systemNow()), () => {
-      // Timers come before what can be read: after a stall that may be a later deadline.
+      // Timers run before I/O, and after a stall the pipe may hold a later deadline. Read it before the tick.
       realClock.endOfTurn(() => this.feed({ kind: "tick" }));
     });
   }
@@ -68,7 +68,7 @@ class Watchdog {
         return;
       case "report":
         this.#tell({ kind: "ended", ...effect.end });
-        // Ends this process, when that is written.
+        // This process exits once the message is flushed.
         this.#runner.end();
     }
   }
@@ -82,7 +82,7 @@ class Watchdog {
   }
 }
 
-/** Some commands cannot even be handed to a shell: too many words, no memory. */
+/** Creates the watchdog. Spawning the shell can throw, for example with too many arguments or no memory. */
 function begin(setup: Extract<ToWatchdog, { kind: "setup" }>): Watchdog | undefined {
   try {
     return new Watchdog(runner, setup);
@@ -104,7 +104,7 @@ readLines<ToWatchdog>(
   },
   () => watchdog?.feed({ kind: "runnerGone" }),
 );
-// Whoever sends these to the watchdog means the command. It stays until that has ended.
+// Forward termination signals to the command. The watchdog keeps running until the command has exited.
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"] as const) {
   process.on(signal, () => watchdog?.feed({ kind: "pass", signal }));
 }

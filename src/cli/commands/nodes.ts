@@ -7,7 +7,7 @@ export const addNodes: AddCommand = (program, done) => {
     .option("--json", "print one JSON document")
     .action(async () => {
       const work = visit(flagsOf(command), {}, async ({ json, node, output }) => {
-        // Without this one, which is there only to look.
+        // Omit this command's own temporary node.
         const others = node.nodes().filter(({ id }) => id !== node.id);
         if (json) output.document(others);
         else

@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 import type { AddCommand } from "../command.ts";
 import { EXIT, exitCodeOfSignal } from "../exit-codes.ts";
 
-/** Programs of their own, which stand beside this one and read their own arguments. */
+/** Adds the commands that run separate programs, which parse their own arguments. */
 export const addPrograms: AddCommand = (program, done) => {
   program
     .command("sim")
@@ -13,7 +13,7 @@ export const addPrograms: AddCommand = (program, done) => {
     .allowUnknownOption()
     .passThroughOptions()
     .helpOption(false)
-    // Without it, garbage collection takes a third of the time.
+    // Without a larger semi-space, garbage collection takes a third of the simulator's time.
     .action(async (words: readonly string[]) =>
       done(await runTool("sim/cli", words, ["--max-semi-space-size=64"])),
     );
@@ -27,22 +27,23 @@ export const addPrograms: AddCommand = (program, done) => {
     .action(async (words: readonly string[]) => done(await runTool("demo", words)));
 };
 
-/** What is for the program that runs, not for this one. */
+/** Signals that are forwarded to the child process. */
 const HANDED_ON = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGCONT"] as const;
 
 function runTool(folder: string, words: readonly string[], flags: readonly string[] = []): Promise<number> {
-  // The repository has `tools` beside `src`, and the package has it inside `dist`.
+  // In the repository, `tools` is next to `src`. In the published package, it is inside `dist`.
   const isSource = extname(import.meta.url) === ".ts";
   const path = isSource ? `../../../tools/${folder}/main.ts` : `../../tools/${folder}/main.js`;
   const file = fileURLToPath(new URL(path, import.meta.url));
-  // In a session of its own, where no Ctrl-C comes by itself: what a terminal sends to all of a group and what somebody sends to
-  // this process alone look the same here, and who is sent it twice ends as it stands. A console of Windows has no such sessions.
+  // Run the child in its own session, so that it gets Ctrl-C only from this process. A signal to the whole process group cannot
+  // be told apart from one to this process alone, and a second signal makes the child exit abruptly. Windows has no such
+  // sessions.
   const isApart = process.platform !== "win32";
   const child = spawn(process.execPath, [...process.execArgv, ...flags, file, ...words], {
     stdio: "inherit",
     detached: isApart,
   });
-  // That one ends first, and says how.
+  // Forward signals instead of exiting: the child exits first, and its exit code is used.
   for (const signal of HANDED_ON)
     process.on(signal, () => {
       if (isApart || signal !== "SIGINT") child.kill(signal);
@@ -56,7 +57,7 @@ function runTool(folder: string, words: readonly string[], flags: readonly strin
   });
 }
 
-/** Ctrl-Z, which does nothing to who is in a session of its own. */
+/** Handles Ctrl-Z, which does not reach a child in its own session. */
 function stopBoth(child: ChildProcess): void {
   child.kill("SIGSTOP");
   process.kill(process.pid, "SIGSTOP");

@@ -21,7 +21,7 @@ export const addSend: AddCommand = (program, done) => {
       const { object, strict = false } = flags;
       const work = visit(flags, { needsLeases: strict }, async ({ node, output, scope, signal }) => {
         if (object !== undefined) {
-          // An object does not begin what nobody waits for any more, and this node is about to leave.
+          // Wait for the reply: an object skips calls whose caller is gone, and this node is about to leave.
           await node.call(objectAddress(node, object, name), objectMessage(message), { signal });
           return EXIT.ok;
         }

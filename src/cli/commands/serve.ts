@@ -2,12 +2,12 @@ import { type AddCommand, examples, flagsOf, parseWhole, withClusterFlags } from
 
 const PORT = 4_780;
 const LONGEST_MS = 600_000;
-/** As the service has it: AWS and nginx keep theirs for 60 s. */
+/** Same as the service's default. AWS load balancers and nginx keep idle connections for 60 s. */
 const KEEP_ALIVE_MS = 75_000;
 const LONGEST_IDLE_MS = 86_400_000;
-/** How long those who send work may take to see that the node is not ready: some look every few seconds. */
+/** Time for load balancers to notice that the node is not ready. Some check only every few seconds. */
 const LINGER_MS = 5_000;
-/** Service managers kill after 30 s. */
+/** Default time limit for shutdown. Service managers kill the process after 30 s. */
 const DEADLINE_MS = 25_000;
 
 export const addServe: AddCommand = (program, done) => {

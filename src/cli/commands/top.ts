@@ -22,16 +22,16 @@ interface Flags extends CommonFlags {
 
 const INTERVAL_MS = 1_000;
 const LONGEST_MS = 3_600_000;
-/** More than fit on any screen are not kept. */
+/** Only this many events are kept, because no screen shows more. */
 const MOST_EVENTS = 50;
-/** Where there is no terminal that tells. */
+/** Fallback size if there is no terminal, or it reports no size. */
 const SIZE = { columns: 160, rows: 60 };
 
-/** Cursor to the upper left, and everything from the cursor on away. */
+/** ANSI codes: move the cursor to the top left; clear to the end of the line; clear to the end of the screen. */
 const HOME = "\u001b[H";
 const CLEAR_LINE = "\u001b[K";
 const CLEAR_REST = "\u001b[J";
-/** Another page of the terminal, so that what stood there is back afterwards; and no cursor on it. */
+/** ANSI codes to enter and leave the alternate screen with a hidden cursor, so that the terminal's content is restored on exit. */
 const ENTER = "\u001b[?1049h\u001b[?25l";
 const LEAVE = "\u001b[?25h\u001b[?1049l";
 
@@ -65,7 +65,7 @@ async function film(visited: Visit, camera: Camera, intervalMs: number): Promise
   const leave = (): void => output.write(LEAVE);
   if (isLive) {
     output.write(ENTER);
-    // Also when it ends as it stands, by a second Ctrl-C.
+    // Restore the terminal even if a second Ctrl-C forces an immediate exit.
     process.once("exit", leave);
   }
   try {
@@ -89,7 +89,7 @@ function show({ json, output }: Visit, snapshot: Snapshot): void {
 }
 
 function redraw({ output }: Visit, snapshot: Snapshot): void {
-  // Some terminals say that they have none.
+  // Some terminals report a size of 0.
   const columns = process.stdout.columns || SIZE.columns;
   const rows = process.stdout.rows || SIZE.rows;
   const lines = pictureOf(snapshot, { columns, rows: rows - 1 }).map((line) => colored(line) + CLEAR_LINE);
@@ -109,7 +109,10 @@ function colored({ style, text }: Line): string {
   }
 }
 
-/** Keeps what the node does not: when things happened, and how many since the last look. */
+/**
+ * Takes snapshots for `top`, and tracks what the node does not: recent events with their times, and rates since the last
+ * snapshot.
+ */
 class Camera {
   readonly #visit: Visit;
   #events: { readonly atMs: number; readonly text: string }[] = [];
@@ -165,14 +168,14 @@ class Camera {
   ): void {
     void (async () => {
       for await (const event of events) {
-        // What is there is in the picture already.
+        // The current state is already in the snapshot, so only changes are logged.
         if (event.kind === "state" || event.kind === "resync") continue;
         this.#changes += 1;
         const atMs = realClock.now().wallMs;
         this.#events.push(...wordsOf(event).map((text) => ({ atMs, text })));
         this.#events = this.#events.slice(-MOST_EVENTS);
       }
-      // The node has closed, of which the visit hears.
+      // A watch fails when the node closes, which `visit` reports.
     })().catch(() => undefined);
   }
 }

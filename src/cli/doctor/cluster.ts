@@ -11,7 +11,7 @@ import { leaseTtlOf, openLeases } from "../leases.ts";
 import { type Finding, fail, inParts, ok, skipped, warn } from "./finding.ts";
 import { judgeObjects } from "./objects.ts";
 
-/** How long the start of a node may take, that of the leases behind it, and how long to listen to the others. */
+/** Timeouts for joining the cluster and for reaching the lease servers, and how long to listen to other nodes. */
 const JOIN_MS = 10_000;
 const LEASES_MS = 4_000;
 const LISTEN_MS = 1_500;
@@ -20,10 +20,10 @@ const LOOK_EVERY_MS = 20;
 const REPAIR = "Correct this on one of its nodes. They try again within a minute.";
 
 /**
- * Joins the cluster as any node does, and hears what the library itself has to say: which permissions it misses, what it finds
- * wrong with lease servers, and who else is there.
+ * Joins the cluster as an ordinary node, and turns the library's own diagnostics into findings: missing permissions, problems
+ * with lease servers, and the other nodes that it sees.
  *
- * @param withLeases not where nobody has used them yet: the first to come settles for all how they are used
+ * @param withLeases false if no node has used the lease servers yet, because the first node fixes their configuration for all
  */
 export async function checkCluster(
   environment: Environment,
@@ -54,10 +54,10 @@ export async function checkCluster(
     const { leases } = node.stats();
     if (withLeases) {
       await until(() => node.stats().leases.reached === leases.servers, LEASES_MS);
-      // Servers that nobody has used for a while keep out for a ttl: that is health, too.
+      // Servers that were idle for a while sit out a guard period of one TTL. That is not a fault, so wait for it.
       await until(() => node.stats().leases.reached >= leases.needed, leaseTtlOf(environment) + LEASES_MS);
     }
-    // Frames of those who cannot talk to us, if there are any.
+    // Listen for frames from incompatible nodes, such as those with a different secret or version.
     await until(() => false, LISTEN_MS);
     const { cluster, frames, leases: reach } = node.stats();
     const others = node.nodes().filter(({ id }) => id !== node.id);
@@ -101,7 +101,7 @@ function findingOf(details: Readonly<Record<string, unknown>>, message: string):
   );
 }
 
-/** Those that cannot start anywhere. */
+/** Reports singletons that failed to start on every node. */
 function judgeSingletons({ groups }: ClusterNode): readonly Finding[] {
   return groups.list().flatMap((group) => {
     const name = singletonOfGroup(group);

@@ -11,7 +11,11 @@ import { judgeNodeVersion, judgeRedisEncryption } from "./machine.ts";
 import { checkBus, checkJetstream } from "./nats.ts";
 import { checkRedis } from "./redis-servers.ts";
 
-/** @returns the exit code */
+/**
+ * Runs all checks of `rollcall doctor` and prints the findings.
+ *
+ * @returns the exit code
+ */
 export async function examine(flags: CommonFlags): Promise<number> {
   const environment = readEnvironment(process.env, flags);
   const output = new Output();

@@ -1,12 +1,12 @@
-/** How bad it is. `skipped`: it was not looked at, and `what` says why. */
+/** The severity of a finding. `skipped`: the check did not run, and `what` gives the reason. */
 export type Level = "ok" | "warn" | "fail" | "skipped";
 
-/** One thing that was looked at. */
+/** The result of one check. */
 export interface Finding {
   readonly check: string;
   readonly level: Level;
   readonly what: string;
-  /** What to do about it: with everything that is not well. */
+  /** How to fix the problem. Present on every warning and failure. */
   readonly remedy?: string;
 }
 
@@ -27,9 +27,9 @@ export function skipped(check: string, what: string): Finding {
 }
 
 /**
- * What the library says of a lease server: its first sentence is what is wrong, the others are what to do.
+ * Converts a library message about a lease server to a finding. The first sentence is the problem, and the rest is the remedy.
  *
- * @param remedy for a message of one sentence
+ * @param remedy used if the message has only one sentence
  */
 export function inParts(level: "warn" | "fail", message: string, remedy: string): Finding {
   const end = message.search(/\. (?=[A-Z])/) + 1;

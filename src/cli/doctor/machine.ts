@@ -11,7 +11,7 @@ export function judgeNodeVersion(version: string): Finding {
     : fail("node", `Node.js ${version}`, `Use version ${OLDEST_NODE} or later.`);
 }
 
-/** What goes to lease servers in the clear: names, metadata and passwords. Of the bus, its servers tell more. */
+/** Warns if names, metadata and passwords go to Redis unencrypted. NATS is checked separately, using its servers' greetings. */
 export function judgeRedisEncryption({ redis }: Pick<Environment, "redis">): readonly Finding[] {
   const plain = (redis ?? [])
     .map(parseRedisAddress)
@@ -27,7 +27,7 @@ export function judgeRedisEncryption({ redis }: Pick<Environment, "redis">): rea
   ];
 }
 
-/** Only what is so by its spelling: another name may lead anywhere. */
+/** Checks only the literal host, because any other name could resolve anywhere. */
 export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || host === "[::1]" || /^127(?:\.\d{1,3}){3}$/.test(host);
 }

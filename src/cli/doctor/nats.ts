@@ -13,12 +13,12 @@ import { ANSWER_MS, greet, natsAddresses } from "../nats-servers.ts";
 import { type Finding, fail, inParts, ok, skipped, warn } from "./finding.ts";
 import { isLoopback } from "./machine.ts";
 
-/** What a message of `limits.messageBytes`, by default, needs with what is around it. */
+/** The default of `limits.messageBytes`, and the framing overhead that a message needs on top of it. */
 const MESSAGE_BYTES = 512 * 1_024;
 const AROUND_BYTES = 4_096;
 const EMBEDDED_PORT = 4_229;
 
-/** Whoever is to carry frames: each server of `NATS_URL` is greeted by itself. */
+/** Checks the bus by connecting to each server in `NATS_URL` separately. */
 export async function checkBus(environment: Environment): Promise<readonly Finding[]> {
   const { busPort, nats } = environment;
   if (nats === undefined) {
@@ -38,7 +38,7 @@ export async function checkBus(environment: Environment): Promise<readonly Findi
   });
 }
 
-/** By its greeting. A server that offers TLS gets it, also at nats://. */
+/** Checks a server by its INFO greeting. If it offers TLS, the connection is encrypted even with a nats:// URL. */
 export function judgeServer(
   { host, text: address, tls }: Pick<ServerAddress, "host" | "text" | "tls">,
   info: Readonly<Record<string, unknown>>,
@@ -72,7 +72,7 @@ export function judgeServer(
   ];
 }
 
-/** What JetStream is like, where leases are to be kept there. */
+/** Checks JetStream, if leases are to be stored there. */
 export async function checkJetstream(
   environment: Environment,
 ): Promise<{ readonly findings: readonly Finding[]; readonly isUsed: boolean }> {
@@ -114,7 +114,7 @@ export async function checkJetstream(
       environment.leases === undefined
         ? "Enable JetStream, or set REDIS_URLS."
         : "Enable JetStream on the servers and for the account.";
-    // Nobody has asked for strict names so far.
+    // This is a failure only if JetStream was configured explicitly. Otherwise strict names may not be needed.
     return {
       findings: [
         environment.leases === undefined
@@ -124,7 +124,7 @@ export async function checkJetstream(
       isUsed: false,
     };
   } finally {
-    // One that hangs does not answer to that either.
+    // Limit the wait, because a hung server does not respond to closing either.
     await within(realClock, ANSWER_MS, connection.close());
   }
 }

@@ -2,12 +2,16 @@ import { nameOfNode } from "../../kernel/ids.ts";
 import type { ObjectTypeView } from "../../node/overview.ts";
 import { type Finding, fail, warn } from "./finding.ts";
 
-/** An object that could not start so often in a row will not by itself. */
+/** After this many consecutive failed starts, an object is not expected to recover by itself. */
 const TOO_OFTEN = 3;
-/** So long a shard may have to change hands, beside the time in which the lease of a killed node ends. */
+/** Time allowed for a shard handover, in addition to the time for a killed node's lease to expire. */
 const HAND_OVER_MS = 5_000;
 
-/** @param ttlMs of leases */
+/**
+ * Checks the object types of the cluster.
+ *
+ * @param ttlMs the TTL of leases
+ */
 export function judgeObjects(types: readonly ObjectTypeView[], ttlMs: number): readonly Finding[] {
   return types.flatMap((view) => {
     const { hosts, missedBy, strict } = view;

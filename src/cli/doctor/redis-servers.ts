@@ -8,33 +8,33 @@ import { type Finding, fail, inParts, ok, skipped, warn } from "./finding.ts";
 
 /** How long a server may take to answer. */
 const ANSWER_MS = 3_000;
-/** Calendars that differ by more make it worth a look; stamps that are so far ahead are refused by nodes. */
+/** Wall-clock skew that causes a warning, and skew that is a failure because nodes reject timestamps that far ahead. */
 const CLOCK_WARN_MS = 1_000;
 const CLOCK_FAIL_MS = 60_000;
 
-/** What one server said. */
+/** The result of probing one Redis server. */
 export interface RedisSeen {
   readonly address: string;
-  /** Undefined: it does not answer, and `error` says why. */
+  /** The server's INFO output. Undefined if it did not respond; `error` then gives the reason. */
   readonly info: string | undefined;
   readonly error?: string;
-  /** What is wrong with it for leases, and what to do; undefined: nothing. */
+  /** Why the server is unsuitable for leases, and how to fix it. Undefined if it is suitable. */
   readonly refusal?: string | undefined;
-  /** What may harm leases there later on, and what to do. */
+  /** Conditions on the server that may harm leases later, and how to fix them. */
   readonly warnings?: readonly string[] | undefined;
-  /** How far its calendar is ahead of this machine's, and how exactly that is known. */
+  /** How far the server's wall clock is ahead of this machine's, and the measurement's margin of error. */
   readonly clock?: { readonly aheadMs: number; readonly withinMs: number } | undefined;
-  /** What this store has left there. `lost`: it must learn from others how high tokens have been. */
+  /** The state of the lease data on the server. `lost`: the server must learn the highest token from the others. */
   readonly state: "none" | "kept" | "lost";
 }
 
 interface RedisReport {
   readonly findings: readonly Finding[];
-  /** Nodes have kept leases there. To take part changes nothing then; as the first to come it would. */
+  /** True if nodes already keep leases on these servers. Joining is then harmless, whereas the first node would initialize them. */
   readonly isUsed: boolean;
 }
 
-/** Looks at the lease servers, each by itself, and writes nothing. */
+/** Probes each Redis lease server separately, without writing anything. */
 export async function checkRedis(environment: Environment): Promise<RedisReport> {
   if (leaseKindOf(environment) !== "redis" || environment.redis === undefined)
     return { findings: [], isUsed: false };
@@ -124,7 +124,7 @@ function sameProcesses(answering: readonly RedisSeen[]): readonly Finding[] {
   });
 }
 
-/** Who has forgotten which tokens were given can be told by the others, as long as these are enough. */
+/** A server that lost its token history can recover it from the others, as long as enough of them still have it. */
 function judgeStates(seen: readonly RedisSeen[], needed: number): readonly Finding[] {
   const answering = seen.filter(({ info }) => info !== undefined);
   const kept = answering.filter(({ state }) => state === "kept");
@@ -169,7 +169,7 @@ function fieldOf(info: string | undefined, field: string): string | undefined {
 }
 
 async function look(address: RedisAddress, stateKey: string): Promise<RedisSeen> {
-  // Only here and only now: its package is installed by those who use Redis, and by nobody else.
+  // Imported lazily, because only Redis users have installed its package.
   const { RedisConnection } = await import("../../clients/redis/connection.ts");
   const greeting = await import("../../lease/redis/greeting.ts");
   return new Promise<RedisSeen>((resolve) => {
@@ -212,7 +212,7 @@ async function ask(
   );
   const judged = await judge();
   const tookMs = after.monotonicMs - before.monotonicMs;
-  // It has been started again since a node asked it last, with data that may be older.
+  // The server has restarted since a node last used it, so its data may be stale.
   const isOfBefore = run !== undefined && !run.startsWith(`${fieldOf(info, "run_id")}/`);
   return {
     address: text,
@@ -224,7 +224,7 @@ async function ask(
   };
 }
 
-/** Seconds and microseconds. */
+/** Converts the reply of Redis TIME (seconds and microseconds) to milliseconds. */
 function msOf(time: unknown): number {
   const [seconds, micros] = time as readonly unknown[];
   return Number(String(seconds)) * 1_000 + Number(String(micros)) / 1_000;

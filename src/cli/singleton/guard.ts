@@ -7,39 +7,39 @@ export type GuardInput =
   | { readonly kind: "deadline"; readonly deadline: Now }
   | { readonly kind: "lost" }
   | { readonly kind: "pass"; readonly signal: NodeJS.Signals }
-  /** The pipe to the runner has ended, and so has the runner. */
+  /** The pipe to the runner has closed, so the runner has exited. */
   | { readonly kind: "runnerGone" }
-  /** The command has ended. Others of its group may still run. */
+  /** The command has exited. Other processes in its group may still be running. */
   | { readonly kind: "ended"; readonly code: number | null; readonly signal: NodeJS.Signals | null }
   | { readonly kind: "tick" };
 
 export type GuardEffect =
-  /** The command, which waits at the gate, may begin. */
+  /** Start the command, whose wrapper shell is waiting for the go-ahead. */
   | { readonly kind: "open" }
-  /** To the whole group. */
+  /** Send a signal to the command's whole process group. */
   | { readonly kind: "signal"; readonly signal: NodeJS.Signals }
   | { readonly kind: "report"; readonly end: CommandEnd };
 
-/** How often to look at the clocks although nothing is due: the calendar tells of a suspension, and no timer does. */
+/** Maximum interval between clock checks. Only the wall clock reveals that the machine was suspended; timers do not. */
 const LOOK_EVERY_MS = 250;
 
 /**
- * Decides when the watchdog signals the command it watches over, so that the command never outlives the name it runs under.
+ * The watchdog's state machine. It decides when to signal the command, so that the command never outlives the name that it holds.
  *
- * 1. The command ends at `deadline - marginMs` at the latest, unless the runner tells a later deadline. Whatever has befallen the
- *    runner or the pipe, no word is needed for that.
- * 2. It is asked to end when the name was lost, or `warnMs` before the deadline, and made to after `graceMs`. Once asked it is done
- *    with, even if a later deadline is told: it may have ended half of its work already.
- * 3. It is killed at once when the runner is gone: nobody renews anything then.
- * 4. When it has ended by itself, what is left of its group ends too.
+ * 1. The command ends by `deadline - marginMs`, unless the runner sends a later deadline. This needs no message, so it holds
+ *    whatever happens to the runner or the pipe.
+ * 2. It gets SIGTERM when the name is lost, or `warnMs` before the deadline, and SIGKILL after `graceMs`. SIGTERM is final, even
+ *    if a later deadline arrives, because the command may already be halfway through its shutdown.
+ * 3. It is killed immediately if the runner is gone, because nothing renews the name any more.
+ * 4. If it exits by itself, the rest of its process group is killed.
  */
 export class Guard {
   readonly #times: GuardTimes;
   #deadline: Now;
-  /** Before that there is nothing to end but the shell that waits at the gate. */
+  /** True once the runner has sent `go`. Until then, only the waiting wrapper shell is running. */
   #isBegun = false;
   #isAsked = false;
-  /** When SIGKILL follows, once it was asked to end. */
+  /** When to send SIGKILL, once SIGTERM has been sent. */
   #killAtMs = Number.POSITIVE_INFINITY;
   #isKilled = false;
   #isOver = false;
@@ -59,7 +59,7 @@ export class Guard {
           effects.push({ kind: "open" });
         break;
       case "deadline":
-        // Looked at with the next tick: where this process stood still, there may be a later one behind it.
+        // Checked on the next tick, not now: if this process stalled, a later deadline may be queued behind this one.
         this.#deadline = input.deadline;
         break;
       case "lost":
@@ -79,7 +79,7 @@ export class Guard {
     return effects;
   }
 
-  /** In how many milliseconds to send a tick. Before the tick, whatever the runner has told meanwhile. */
+  /** Milliseconds until the next tick is due. The caller must feed any pending messages from the runner before the tick. */
   nextLookMs(now: Now): number {
     const { marginMs, warnMs } = this.#times;
     const leftMs = leftUntil(this.#deadline, now);

@@ -18,13 +18,17 @@ interface HoldFlags extends CommonFlags {
   readonly graceMs: number;
 }
 
-/** How long before an available name's deadline the command is asked to end. */
+/** How long before the deadline of an available (non-strict) name the command gets SIGTERM. */
 const AVAILABLE_WARN_MS = 2_000;
 const AVAILABLE_BEAT_MS = 500;
-/** Timers are late by less than this on a machine that does anything at all. */
+/** Safety margin for late timers. On a responsive machine, they are late by less than this. */
 const MARGIN_MS = 100;
 
-/** @returns the exit code */
+/**
+ * Implements `rollcall register`: runs a command while holding a name.
+ *
+ * @returns the exit code
+ */
 export async function hold(name: string, command: readonly string[], flags: HoldFlags): Promise<number> {
   if (process.platform === "win32") {
     throw new CommandError(
@@ -39,7 +43,7 @@ export async function hold(name: string, command: readonly string[], flags: Hold
   const isStrict = flags.strict === true;
   try {
     const { signal } = interrupts;
-    // Not as ROLLCALL_NODE says: what is run may be a node itself, which is called so.
+    // Ignore ROLLCALL_NODE, because the command may itself start a node with that name.
     const own = { ...environment, node: flags.node };
     await using node = await openNode(own, { needsLeases: isStrict });
     signal.throwIfAborted();
@@ -47,7 +51,7 @@ export async function hold(name: string, command: readonly string[], flags: Hold
     const say = (text: string): void => output.say(`rollcall: ${text}`);
     const options = { node, scope, name, meta, waits: flags.wait, say };
     const line = isStrict ? new StrictLine(options) : new AvailableLine(options);
-    // From here on they are for the command.
+    // From here on, signals are forwarded to the command.
     interrupts.handOver();
     const timing = timingOf(environment, flags);
     const goesBack = flags.again === true;
@@ -61,8 +65,8 @@ export async function hold(name: string, command: readonly string[], flags: Hold
 }
 
 /**
- * A lease that is renewed has half of its time left at the least, three tenths when two renewals have failed. So a quarter says
- * that the third is late as well, and leaves the command that time to end.
+ * Derives the watchdog's timing. A lease that is being renewed has at least half of its TTL left, and three tenths after two
+ * failed renewals. So a quarter means that the third renewal is late too, and leaves the command that long to exit.
  */
 function timingOf(
   environment: Environment,

@@ -2,20 +2,20 @@ import { type ClusterNode, NameTakenError, type Process, type Scope, TimeoutErro
 import { LONGEST_MS } from "../../kernel/clock.ts";
 import { realClock } from "../../runtime/real-clock.ts";
 
-/** A name that a runner was granted. */
+/** A name that the runner currently holds. */
 export interface Holding {
-  /** Of a strict name. */
+  /** The fencing token, if the name is strict. */
   readonly token: bigint | undefined;
-  /** Aborted when it is not held any more, by whatever cause. */
+  /** Aborts when the name is no longer held, for any reason. */
   readonly lost: AbortSignal;
-  /** For how long a command may go on at most if nothing more is heard of this process; 0: not at all. */
+  /** How long the command may keep running if this process stops responding now. 0 means that it must stop immediately. */
   remainingMs(): number;
   release(): Promise<void>;
 }
 
-/** How a runner comes by its name. */
+/** A strategy for acquiring the runner's name, either strict or available. */
 export interface Line {
-  /** Rejects when the name cannot be had, and when the signal aborts. */
+  /** Acquires the name. Rejects if that fails or the signal aborts. */
   stand(process: Process, signal: AbortSignal): Promise<Holding>;
 }
 
@@ -25,15 +25,15 @@ interface LineOptions {
   readonly name: string;
   readonly meta: unknown;
   readonly waits: boolean;
-  /** What it waits for, told once each. */
+  /** Prints what the runner is waiting for. Each reason is printed once. */
   say(text: string): void;
 }
 
-/** How often somebody who stands in line is looked after. */
+/** How often a waiting runner checks what it is waiting for. */
 const LOOK_EVERY_MS = 3_000;
 /**
- * A node that is silent for 8 s is taken for dead, counted from its last heartbeat, which it sends each second: then its names can
- * be had. So a runner that hangs has its command ended after less.
+ * Other nodes declare a node dead and free its names 8 s after its last heartbeat, which it sends every second. So the command of
+ * a hung runner must be stopped sooner than that.
  */
 const ALIVE_MS = 6_000;
 
@@ -46,7 +46,7 @@ export class StrictLine implements Line {
 
   async stand(process: Process, signal: AbortSignal): Promise<Holding> {
     const { meta, name, scope, waits } = this.#options;
-    // Whoever stands in line does so until told otherwise.
+    // Wait without a timeout, until the signal aborts.
     const wait = waits ? { wait: true, timeoutMs: LONGEST_MS } : {};
     const stopTelling = waits ? this.#tellWhy() : () => undefined;
     try {
@@ -62,7 +62,7 @@ export class StrictLine implements Line {
     }
   }
 
-  /** Somebody who waits for servers that are not there would wait for ever, and not know what for. */
+  /** Periodically prints why the runner is waiting. Otherwise it could wait forever for unavailable servers with no explanation. */
   #tellWhy(): () => void {
     const { name, node, say, scope } = this.#options;
     let told = "";
@@ -107,7 +107,7 @@ export class AvailableLine implements Line {
   async #untilFree({ holder }: NameTakenError, signal: AbortSignal): Promise<void> {
     const { name, say, scope } = this.#options;
     say(`Waiting for the name ${JSON.stringify(name)}. It is held by ${holder}.`);
-    // Who was refused because of a registration may not have heard of it yet.
+    // This node may not have received the conflicting registration yet, so wait for it before watching for its removal.
     await scope.names.waitFor(name, { timeoutMs: LOOK_EVERY_MS, signal }).catch(() => undefined);
     for await (const _ of scope.names.watch(name, { signal })) {
       if (scope.names.whereis(name) === undefined) return;
@@ -121,14 +121,14 @@ export class AvailableLine implements Line {
     void process.exited.then(() => lost.abort());
     void (async () => {
       for await (const _ of scope.names.watch(name, { signal: watching.signal })) {
-        // A clash, a takeover, or somebody who has freed it: whatever it was, it is not ours any more.
+        // The name is lost, whether by a clash, a takeover, or another caller unregistering it.
         if (scope.names.whereis(name)?.pid !== process.pid) lost.abort();
       }
     })().catch(() => lost.abort());
     return {
       token: undefined,
       lost: lost.signal,
-      // Also when it was lost: that is said besides, and the command may take its time to end.
+      // Constant even after the name is lost: `lost` signals that separately, and the command keeps its grace period.
       remainingMs: () => ALIVE_MS,
       release: async () => {
         watching.abort();

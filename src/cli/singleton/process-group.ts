@@ -1,28 +1,28 @@
 import { readdirSync, readFileSync } from "node:fs";
 
-/** To every process of the group, if there is any. */
+/** Sends a signal to every process in the group. Does nothing if the group is empty. */
 export function signalGroup(group: number, signal: NodeJS.Signals): void {
   try {
     process.kill(-group, signal);
   } catch {
-    // Nobody is left in it.
+    // The group is empty.
   }
 }
 
-/** Whether anybody of the group runs. */
+/** True if any process in the group is still running. */
 export function groupRuns(group: number): boolean {
   try {
     process.kill(-group, 0);
   } catch (error) {
-    // Somebody is there, who may not be asked.
+    // EPERM means that a process exists, but this process may not signal it.
     return (error as NodeJS.ErrnoException).code === "EPERM";
   }
   return !isAllEnded(group);
 }
 
 /**
- * Who has ended keeps its number until its parent has taken note, which in many containers nobody does for orphans. Linux tells
- * them from the living; elsewhere nobody is taken for ended who can still be signalled.
+ * True if the group has only zombies. A zombie keeps its pid until it is reaped, which many containers never do for orphans. Only
+ * Linux's /proc reveals zombies; elsewhere, any process that can be signalled counts as running.
  */
 function isAllEnded(group: number): boolean {
   try {
@@ -39,11 +39,11 @@ function isAllEnded(group: number): boolean {
 function readStat(pid: string): { readonly state: string; readonly group: number } | undefined {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
-    // Behind the name of the program, which may have blanks and brackets of its own.
+    // Parse after the program name, which may itself contain spaces and parentheses.
     const [state = "", , group] = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
     return { state, group: Number(group) };
   } catch {
-    // It has gone meanwhile.
+    // The process has exited in the meantime.
     return undefined;
   }
 }

@@ -2,17 +2,17 @@ import type { Socket } from "node:net";
 import type { Now } from "../../kernel/clock.ts";
 
 /*
- * What a runner and its watchdog tell each other, as lines of JSON over a pipe that ends with either of them. Deadlines are
- * absolute, on the clocks that both share: however late one is read, it says the same.
+ * Messages between a runner and its watchdog: JSON lines over a pipe that closes when either exits. Deadlines are absolute times
+ * on clocks that both processes share, so a deadline stays correct however late it is read.
  */
 
-/** When to signal whom. */
+/** The timing of the signals that the watchdog sends to the command. */
 export interface GuardTimes {
-  /** SIGTERM is sent when so much is left of the deadline, and no later one was told. */
+  /** SIGTERM is sent this long before the deadline, unless a later deadline has arrived. */
   readonly warnMs: number;
-  /** How long after SIGTERM comes SIGKILL, if the deadline allows so much. */
+  /** Delay from SIGTERM to SIGKILL, if the deadline allows it. */
   readonly graceMs: number;
-  /** SIGKILL is sent so long before the deadline: signals and timers take their time. */
+  /** SIGKILL is sent this long before the deadline, to allow for late timers and signal delivery. */
   readonly marginMs: number;
 }
 
@@ -23,13 +23,13 @@ export type ToWatchdog =
       readonly times: GuardTimes;
       readonly deadline: Now;
     }
-  /** The runner knows the group now, and would end it: the command may begin. */
+  /** The command may start: the runner now knows its process group, and can kill it. */
   | { readonly kind: "go" }
   | { readonly kind: "deadline"; readonly deadline: Now }
   | { readonly kind: "lost" }
   | { readonly kind: "pass"; readonly signal: NodeJS.Signals };
 
-/** How a command ended. `isLost`: it was made to, because the name was lost or about to be. */
+/** How the command exited. `isLost` is true if it was stopped because the name was lost or about to be lost. */
 export interface CommandEnd {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
@@ -40,7 +40,7 @@ export type FromWatchdog =
   | { readonly kind: "started"; readonly group: number }
   | ({ readonly kind: "ended" } & CommandEnd);
 
-/** Reads lines until the other end is gone, by whatever cause: then `onGone`, once, when all lines were told. */
+/** Reads JSON lines from the socket. Calls `onGone` once, after the last line, when the socket closes for any reason. */
 export function readLines<M>(socket: Socket, onLine: (message: M) => void, onGone: () => void): void {
   let rest = "";
   socket.setEncoding("utf8");
@@ -49,7 +49,7 @@ export function readLines<M>(socket: Socket, onLine: (message: M) => void, onGon
     rest = lines.pop() ?? "";
     for (const line of lines) onLine(JSON.parse(line) as M);
   });
-  // It is told by the end.
+  // Ignore errors, because `close` follows.
   socket.on("error", () => undefined);
   socket.once("close", onGone);
 }

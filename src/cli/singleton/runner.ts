@@ -4,11 +4,11 @@ import type { CommandEnd, GuardTimes, ToWatchdog } from "./protocol.ts";
 import { leftUntil } from "./system-clock.ts";
 
 export type RunnerInput =
-  /** It has the name, until the deadline if it hears nothing more. */
+  /** The name was acquired. It is held until the deadline, unless that is extended. */
   | { readonly kind: "granted"; readonly deadline: Now }
-  /** The name cannot be had. */
+  /** The name could not be acquired. */
   | { readonly kind: "refused"; readonly exitCode: number }
-  /** It has left the line, and has nothing. */
+  /** The runner stopped waiting for the name, without acquiring it. */
   | { readonly kind: "withdrawn" }
   | { readonly kind: "deadline"; readonly deadline: Now }
   | { readonly kind: "lost" }
@@ -16,7 +16,7 @@ export type RunnerInput =
   | { readonly kind: "started"; readonly group: number }
   | ({ readonly kind: "ended" } & CommandEnd)
   | { readonly kind: "watchdogGone" }
-  /** Whether the group that was killed has been seen to be gone. */
+  /** The result of checking whether the killed process group is gone. */
   | { readonly kind: "groupLookedFor"; readonly isGone: boolean }
   | { readonly kind: "released" }
   | { readonly kind: "tick" };
@@ -26,37 +26,37 @@ export type RunnerEffect =
   | { readonly kind: "withdraw" }
   | { readonly kind: "launch"; readonly deadline: Now }
   | { readonly kind: "tell"; readonly message: ToWatchdog }
-  /** To whoever sits there, once. */
+  /** Tell the user, once, that the name was lost. */
   | { readonly kind: "sayLost" }
-  /** Past the watchdog. */
+  /** Kill the process group directly, bypassing the watchdog. */
   | { readonly kind: "killGroup"; readonly group: number }
   | { readonly kind: "killWatchdog" }
   | { readonly kind: "lookForGroup"; readonly group: number }
   | { readonly kind: "release" }
-  /** `isAbrupt`: without giving the name back, which is free when nobody can count on it any more. */
+  /** `isAbrupt`: exit without releasing the name, which becomes free only when it expires. */
   | { readonly kind: "exit"; readonly exitCode: number; readonly isAbrupt: boolean };
 
 type Phase =
   | { readonly kind: "waiting" }
   | { readonly kind: "leaving"; readonly exitCode: number }
   | { readonly kind: "running" }
-  /** The watchdog is gone, and the group was killed. */
+  /** The watchdog is gone, and the runner has killed the process group. */
   | { readonly kind: "orphaned" }
   | { readonly kind: "releasing"; readonly exitCode: number; readonly again: boolean }
   | { readonly kind: "over" };
 
-/** How much later than the watchdog the runner acts, in case that one does not. */
+/** How long after the watchdog the runner acts, as a fallback if the watchdog does not. */
 const AFTER_WATCHDOG_MS = 500;
 
 /**
- * One program at a time over the whole cluster: decides what a runner does as it is granted and loses the name, as signals come,
- * and as its command and its watchdog end.
+ * The state machine of `rollcall register`, which runs a command on only one node of the cluster at a time. It reacts to
+ * acquiring and losing the name, to signals, and to the exit of the command and the watchdog.
  *
- * 1. A command runs only while the name is held, and the name is given back only when the command has ended.
- * 2. Whoever asks the runner to end asks the command. The runner ends when that has.
- * 3. The watchdog is the one who ends commands. If it ends itself, or has not done so in time (it may be stopped), the runner kills
- *    the group.
- * 4. What cannot be seen to have ended keeps the name until the lease has run out.
+ * 1. The command runs only while the name is held, and the name is released only after the command has exited.
+ * 2. A termination signal to the runner is forwarded to the command. The runner exits after the command does.
+ * 3. The watchdog stops the command. If the watchdog dies or does not act in time (it may be suspended), the runner kills the
+ *    process group.
+ * 4. If the command's exit cannot be confirmed, the name stays held until the lease expires.
  */
 export class Runner {
   readonly #times: GuardTimes;
@@ -65,13 +65,13 @@ export class Runner {
   #deadline: Now | undefined;
   #group: number | undefined;
   #isLost = false;
-  /** Somebody wants this runner to end. */
+  /** True once the runner has received a termination signal. */
   #isAsked = false;
-  /** When to kill the group, if nothing else has ended it by then; then the watchdog, if that does not tell. */
+  /** When to kill the process group if it is still running. After that, when to kill the watchdog if it has not reported. */
   #killAtMs = Number.POSITIVE_INFINITY;
   #isKilled = false;
 
-  /** @param goesBack whether it goes back in line when it has lost the name */
+  /** @param goesBack whether to wait for the name again after losing it */
   constructor(times: GuardTimes, goesBack: boolean) {
     this.#times = times;
     this.#goesBack = goesBack;
@@ -87,7 +87,7 @@ export class Runner {
     return [{ kind: "stand" }];
   }
 
-  /** In how many milliseconds to send a tick; it may come later if nothing has begun. */
+  /** Milliseconds until the next tick is due. The tick may be late if no command has started. */
   nextLookMs(now: Now): number {
     return Math.max(0, this.#lookInMs(now));
   }
@@ -125,7 +125,7 @@ export class Runner {
     }
   }
 
-  /** The grant may have been on its way. */
+  /** The name may still be granted after withdrawing, if the grant was already in flight. */
   #leaving(input: RunnerInput, exitCode: number): readonly RunnerEffect[] {
     if (input.kind === "granted") {
       this.#phase = { kind: "releasing", exitCode, again: false };
@@ -182,7 +182,7 @@ export class Runner {
   #watchdogGone(): readonly RunnerEffect[] {
     const group = this.#group;
     if (group === undefined) {
-      // Nothing of the command has run: it was never told to go.
+      // The command never started, because `go` was never sent.
       this.#phase = { kind: "releasing", exitCode: EXIT.failed, again: false };
       return [{ kind: "release" }];
     }
@@ -196,7 +196,7 @@ export class Runner {
   #overdue(now: Now): readonly RunnerEffect[] {
     const group = this.#group;
     if (group === undefined || this.#lookInMs(now) > 0) return [];
-    // From the end of its pipe all goes on.
+    // Killing the watchdog closes its pipe, and `watchdogGone` continues from there.
     if (this.#isKilled) return [{ kind: "killWatchdog" }];
     const isNews = !this.#isLost;
     this.#isKilled = true;
@@ -208,7 +208,7 @@ export class Runner {
   #lookInMs(now: Now): number {
     const untilKillMs = this.#killAtMs - now.monotonicMs;
     if (this.#deadline === undefined || this.#isKilled) return untilKillMs;
-    // When the watchdog should have acted, and while it is not too late.
+    // Check after the watchdog should have acted, but before the deadline.
     return Math.min(leftUntil(this.#deadline, now) - this.#times.marginMs / 2, untilKillMs);
   }
 

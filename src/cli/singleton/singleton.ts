@@ -19,7 +19,7 @@ interface SingletonOptions {
   readonly name: string;
   readonly command: readonly string[];
   readonly times: GuardTimes;
-  /** How often the watchdog is told the deadline. */
+  /** How often the current deadline is sent to the watchdog. */
   readonly beatMs: number;
   readonly goesBack: boolean;
   say(text: string): void;
@@ -27,19 +27,19 @@ interface SingletonOptions {
 
 interface SingletonEnd {
   readonly exitCode: number;
-  /** End at once, without a word to the cluster. */
+  /** True to exit immediately, without notifying the cluster. */
   readonly isAbrupt: boolean;
 }
 
 const WATCHDOG = fileURLToPath(new URL(`../watchdog${extname(import.meta.url)}`, import.meta.url));
-/** The descriptor of the pipe, in the watchdog. */
+/** The pipe's file descriptor in the watchdog process. */
 const PIPE = 3;
-/** How long a group that was killed may take to be gone, and how often to look. */
+/** How long to wait for a killed process group to disappear, and how often to check. */
 const GONE_MS = 1_000;
 const LOOK_EVERY_MS = 10;
 const PASSED_ON = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"] as const;
 
-/** Carries out what `Runner` decides. */
+/** Executes the effects of the `Runner` state machine. */
 export class Singleton {
   readonly #options: SingletonOptions;
   readonly #runner: Runner;
@@ -55,7 +55,7 @@ export class Singleton {
     this.#runner = new Runner(options.times, options.goesBack);
   }
 
-  /** Until the command has ended, or the name was lost for good. */
+  /** Resolves when the command has exited, or the name is permanently lost. */
   run(): Promise<SingletonEnd> {
     const onSignal = (signal: NodeJS.Signals): void => this.#feed({ kind: "signal", signal });
     for (const signal of PASSED_ON) process.on(signal, onSignal);
@@ -116,7 +116,7 @@ export class Singleton {
       const holding = await line.stand(holder, signal);
       this.#holding = holding;
       this.#feed({ kind: "granted", deadline: deadlineOf(holding) });
-      // Not before: only who has something can lose it.
+      // Listen only now, so that `lost` is never fed before `granted`.
       if (holding.lost.aborted) this.#lost(holding);
       else holding.lost.addEventListener("abort", () => this.#lost(holding), { once: true });
     } catch (error) {
@@ -128,7 +128,7 @@ export class Singleton {
   }
 
   #lost(holding: Holding): void {
-    // Given back by us.
+    // The runner released the name itself.
     if (this.#holding !== holding) return;
     this.#feed({ kind: "deadline", deadline: deadlineOf(holding) });
     this.#feed({ kind: "lost" });
@@ -141,13 +141,14 @@ export class Singleton {
     try {
       const watchdog = this.#spawnWatchdog();
       this.#watchdog = watchdog;
-      // With `--again` the pipe to the last one may be seen to end when the next command runs, whose name would be given back.
+      // Ignore earlier watchdogs: with `--again`, an old pipe may close while the next command runs, which would release its
+      // name.
       const hear = (input: RunnerInput): void => {
         if (this.#watchdog === watchdog) this.#feed(input);
       };
       watchdog.once("error", (error) => say(`Cannot start the watchdog: ${error.message}`));
       const pipe = watchdog.stdio[PIPE] as Socket;
-      // By the end of the pipe, not by that of the process: what was said before is heard first.
+      // Detect the exit by the pipe closing, not by the process's `exit` event, so that all earlier messages are read first.
       readLines<FromWatchdog>(
         pipe,
         (message) => hear(message),
@@ -163,11 +164,11 @@ export class Singleton {
   #spawnWatchdog(): ChildProcess {
     const { ROLLCALL_FENCING_TOKEN: _, ...environment } = process.env;
     const token = this.#holding?.token;
-    // Nobody can debug two processes at one port.
+    // Drop `--inspect`, because two processes cannot share a debugger port.
     const flags = process.execArgv.filter((flag) => !flag.startsWith("--inspect"));
     return spawn(process.execPath, [...flags, WATCHDOG], {
       stdio: ["inherit", "inherit", "inherit", "pipe"],
-      // In a session of its own, where no Ctrl-C comes by itself.
+      // Start a new session, so that Ctrl-C in the terminal does not reach the watchdog directly.
       detached: true,
       env: {
         ...environment,
@@ -182,11 +183,11 @@ export class Singleton {
     if (pipe != null) writeLine(pipe as Socket, message);
   }
 
-  /** Tells how long the name is held, again and again, and sees to it that the watchdog did its work. */
+  /** Periodically sends the current deadline to the watchdog, and checks that the watchdog acted in time. */
   #beat(): void {
     if (this.#holding !== undefined) this.#feed({ kind: "deadline", deadline: deadlineOf(this.#holding) });
-    // After a stall this comes before what was read meanwhile, which may be that the command has ended long ago; its group may be
-    // somebody else's by now. So the look is taken when all that has been read.
+    // After a stall, this timer fires before pending input is read. That input may say that the command exited long ago, and its
+    // group id may have been reused since. So defer the tick until all input has been read.
     realClock.endOfTurn(() => realClock.endOfTurn(() => this.#feed({ kind: "tick" })));
     const waitMs = Math.min(this.#options.beatMs, Math.max(1, this.#runner.nextLookMs(systemNow())));
     this.#cancelBeat();
@@ -214,7 +215,7 @@ function wordsOf(error: unknown, name: string): string {
   return messageOf(error);
 }
 
-/** The clocks are read before the remaining time is asked for: what passes in between is on the safe side. */
+/** Reads the clocks before the remaining time, so that any delay in between makes the deadline earlier, which is safe. */
 function deadlineOf(holding: Holding): Now {
   const now = systemNow();
   return later(now, holding.remainingMs());

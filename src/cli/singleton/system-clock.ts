@@ -3,7 +3,7 @@ import { realClock } from "../../runtime/real-clock.ts";
 
 const NS_PER_MS = 1e6;
 
-/** Both clocks of this machine. Unlike those of `realClock`, what is read in one process means the same in another. */
+/** Reads both clocks of this machine. Unlike `realClock`, the readings are comparable between OS processes. */
 export function systemNow(): Now {
   return {
     monotonicMs: Number(process.hrtime.bigint()) / NS_PER_MS,
@@ -11,14 +11,14 @@ export function systemNow(): Now {
   };
 }
 
-/** So much later. */
+/** Adds `ms` milliseconds to both clock readings. */
 export function later(now: Now, ms: number): Now {
   return { monotonicMs: now.monotonicMs + ms, wallMs: now.wallMs + ms };
 }
 
 /**
- * How long it is until then, at most, in milliseconds. The monotonic clock stands still while a machine is suspended, and the
- * calendar may be set: whichever says that it is later counts, as with leases themselves.
+ * Returns the milliseconds until the deadline. The monotonic clock stops while the machine is suspended, and the wall clock can
+ * be changed, so the smaller remainder is used, as for leases.
  */
 export function leftUntil(deadline: Now, now: Now): number {
   return Math.min(deadline.monotonicMs - now.monotonicMs, deadline.wallMs - now.wallMs);

@@ -7,20 +7,20 @@ export interface Snapshot {
   readonly atMs: number;
   readonly nodes: readonly (Pick<NodeView, "id" | "name" | "state"> & {
     readonly names: number;
-    /** The one that looks. */
+    /** True for this command's own node. */
     readonly isSelf: boolean;
   })[];
   readonly names: number;
   readonly groups: number;
   readonly members: number;
-  /** Since the snapshot before; undefined in the first one. */
+  /** Rates since the previous snapshot. Undefined in the first snapshot. */
   readonly perSecond: Rates | undefined;
-  /** The latest last. */
+  /** Recent events, oldest first. */
   readonly events: readonly { readonly atMs: number; readonly text: string }[];
 }
 
 export interface Rates {
-  /** Of names, groups and nodes. */
+  /** Changes to names, groups and nodes. */
   readonly changes: number;
   readonly framesIn: number;
   readonly framesOut: number;
@@ -31,12 +31,12 @@ export interface Line {
   readonly style: "plain" | "heading" | "warning";
 }
 
-/** How much of a tall list is given to nodes if there are many events too. */
+/** Maximum rows for events. The remaining rows are used for nodes. */
 const EVENT_ROWS = 10;
-/** Title, counts, and the headings of nodes and events with a blank line above each. */
+/** Rows taken by the title, the counts, and the two headings with a blank line above each. */
 const OTHER_ROWS = 6;
 
-/** As many lines, and as long ones, as the terminal has room for. */
+/** Renders a snapshot as lines that fit the terminal's width and height. */
 export function pictureOf(snapshot: Snapshot, size: { columns: number; rows: number }): readonly Line[] {
   const events = snapshot.events.slice(-Math.max(1, Math.min(EVENT_ROWS, size.rows - OTHER_ROWS - 3)));
   const nodeRows = Math.max(1, size.rows - OTHER_ROWS - events.length);

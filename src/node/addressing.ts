@@ -14,9 +14,9 @@ const AN_ADDRESS = "a pid, a process, { name, scope? } or { strictName, scope? }
 const GROUP_HINT = ". To reach a group, use multicall() or publish()";
 
 /**
- * The holder of a name as this node knows it, or the pid that was given. Undefined: a name that nobody holds.
+ * Resolves an address to a pid, using this node's name table. Undefined if the address is a name without a holder.
  *
- * @param path how messages of errors call it
+ * @param path the argument's name in error messages
  */
 export function resolveAddress(
   machine: NodeMachinePort,
@@ -32,14 +32,14 @@ export function resolveAddress(
   throw new InvalidArgumentError(path, to, AN_ADDRESS + hint);
 }
 
-/** Undefined: nobody holds it. */
+/** Returns the holder of a name, or undefined if it has none. */
 export function holderOf(machine: NodeMachinePort, address: NameAddress, path: string): Pid | undefined {
   const { name, scope } = checkName(machine, address, "name", path);
   return machine.names(scope)?.whereis(name)?.pid;
 }
 
 /**
- * The name in an address, and the scope that it is in.
+ * Validates an address, and returns its name and scope.
  *
  * @throws InvalidArgumentError
  */
@@ -76,7 +76,7 @@ export function membersOf(machine: NodeMachinePort, to: GroupAddress): readonly 
   return reader.members(checkText(to.group, "to.group")).map((member) => member.pid);
 }
 
-/** Whom a message says that it is from. Receivers take no node's word for what the processes of others say. */
+/** Validates the `from` option. It must be a local process, because receivers reject a sender that is on a different node. */
 export function checkFrom(self: NodeId, from: PidLike | undefined): Pid | undefined {
   if (from === undefined) return undefined;
   const pid = toPid(from, "from");
@@ -84,7 +84,7 @@ export function checkFrom(self: NodeId, from: PidLike | undefined): Pid | undefi
   return pid;
 }
 
-/** The name in an address, for an error message. */
+/** Returns the name in an address, for an error message. */
 export function nameIn(to: Address): string {
   return typeof to === "object" && "name" in to ? to.name : "";
 }
@@ -93,7 +93,7 @@ function notOpen(scope: string, path: string): InvalidArgumentError {
   return new InvalidArgumentError(`${path}.scope`, scope, "a scope that this node has opened with scope()");
 }
 
-/** What an error about a missing name adds while this node knows no other: then mostly a setting differs. */
+/** Returns a hint for errors about a missing name if this node has no peers, which usually means that a setting differs. */
 export function hintIfAlone({ cluster, machine }: Pick<NodeCore, "cluster" | "machine">): string {
   if (machine.nodes().length > 1) return "";
   return ` This node is alone in cluster ${quote(cluster)}. Nodes meet only if they have the same cluster, secret and bus.`;

@@ -16,7 +16,7 @@ import type {
   UnregisterOptions,
 } from "./types.ts";
 
-/** The pid of a process, or a pid itself. */
+/** Returns the pid of a process. A pid is validated and returned as it is. */
 export function toPid(value: PidLike | unknown, path = "pid"): Pid {
   if (value instanceof LocalProcess) return value.pid;
   if (typeof value === "object" && value !== null && "pid" in value) return checkPid(value.pid, path);
@@ -52,7 +52,7 @@ const STRICT_REGISTERING = keysOf<StrictRegisterOptions>({
 });
 const WATCHING = keysOf<WatchOptions>({ signal: true });
 
-/** What each method takes, by its name. */
+/** The known option keys of each method. */
 const KNOWN = {
   call: CALLING,
   count: keysOf<{ readonly node: unknown }>({ node: true }),
@@ -77,7 +77,7 @@ const KNOWN = {
   watchNodes: WATCHING,
 } as const;
 
-/** An options object of one of these methods, or none. */
+/** Rejects options that the method does not know. The options object may be undefined. */
 export function checkOptions<O extends object>(
   options: O | undefined,
   method: keyof typeof KNOWN,

@@ -24,7 +24,7 @@ import type { Subjects } from "../wire/subjects.ts";
 import type { Limits } from "./options.ts";
 import type { SendFailures } from "./unsent.ts";
 
-/** What the parts of one node share. */
+/** The state and services that all components of one node share. */
 export interface NodeCore {
   readonly self: NodeId;
   readonly cluster: string;
@@ -43,19 +43,19 @@ export interface NodeCore {
   readonly calls: Calls;
   readonly callbacks: Callbacks;
   readonly runQueue: RunQueue;
-  /** The memory of all messages that wait or are being handled. */
+  /** Counts the memory of all messages that are queued or being handled. */
   readonly inbound: ByteBudget;
   readonly drainDeadline: DrainDeadline;
   readonly requests: MachineRequests;
-  /** Everyone who waits for anything but a call. */
+  /** All pending operations except calls. */
   readonly waits: Waits;
   readonly refusals: Refusals;
   readonly resolvers: ResolverTable;
   readonly watchQuota: WatchQuota;
   readonly sendFailures: SendFailures;
-  /** @throws BusClosedError after the stop */
+  /** @throws BusClosedError if the node has stopped */
   checkOpen(): void;
-  /** @throws BusClosedError after the stop, and from when the node began to drain, unless `pid` is one of Rollcall's own */
+  /** @throws BusClosedError if the node has stopped, or if it is draining and `pid` is not an internal process */
   checkTakesWork(pid?: Pid): void;
 }
 

@@ -28,7 +28,7 @@ interface EffectsOptions {
   onDown(node: NodeId): void;
 }
 
-/** Does what the machine says. Code of users is put off until the machine is at rest. */
+/** Executes the effects that the state machine returns. User code is deferred until the machine is idle. */
 export class Effects {
   readonly #options: EffectsOptions;
 
@@ -95,7 +95,7 @@ export class Effects {
         this.#options.onReady();
         return;
       case "fatal":
-        // The stop feeds the machine once more, so it has to wait for the end of this step.
+        // Stopping feeds another input to the machine, so it must wait until this step has ended.
         pump.afterwards(() => this.#options.onFatal(effect.error));
         return;
       case "log":
@@ -132,7 +132,7 @@ export class Effects {
   }
 }
 
-/** Failure detection needs these in time. They say nothing about logs or processes, so they may overtake anything. */
+/** True for messages that failure detection needs promptly. They do not concern logs or processes, so they may skip the queues. */
 function isUrgent({ kind }: ClusterMessage): boolean {
   return kind === "pulse" || kind === "rumour";
 }

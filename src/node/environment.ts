@@ -19,10 +19,11 @@ export interface EnvironmentOptions {
 }
 
 /**
- * The `cluster`, `bus` and `secret` that the command line would use: from `ROLLCALL_CLUSTER` (default `default`), `NATS_URL`,
- * `NATS_CREDS`, `ROLLCALL_BUS_PORT` and `ROLLCALL_SECRET`. Pass the result to `startNode`, or spread it among other options.
+ * Returns the `cluster`, `bus` and `secret` that the command line would use, from `ROLLCALL_CLUSTER` (default `default`),
+ * `NATS_URL`, `NATS_CREDS`, `ROLLCALL_BUS_PORT` and `ROLLCALL_SECRET`. Pass the result to `startNode`, or spread it into other
+ * options.
  *
- * @throws InvalidArgumentError whose `path` is the variable that is wrong. It shows no secret or password
+ * @throws InvalidArgumentError whose `path` is the invalid variable. The error contains no secret or password
  */
 export function optionsFromEnvironment(environment: Variables = process.env): EnvironmentOptions {
   const variables = readClusterVariables((name) => readVariable(environment, name));
@@ -30,15 +31,15 @@ export function optionsFromEnvironment(environment: Variables = process.env): En
   return { cluster, bus: busOf(variables, defaultBus), ...(secrets.length === 0 ? {} : { secret: secrets }) };
 }
 
-/** The checked values of the variables that say how to join a cluster. */
+/** The validated environment variables that configure how to join a cluster. */
 export interface ClusterVariables {
   readonly cluster: string;
-  /** The current secret, then earlier ones that are still accepted. Empty: frames are not signed. */
+  /** The current secret, then earlier ones that are still accepted. If empty, frames are not signed. */
   readonly secrets: readonly string[];
-  /** Undefined: the embedded bus. */
+  /** The NATS server addresses. If undefined, the embedded bus is used. */
   readonly nats: readonly string[] | undefined;
   readonly natsCredentials: string | undefined;
-  /** Of the embedded bus; undefined: its default. */
+  /** The port of the embedded bus. If undefined, its default port is used. */
   readonly busPort: number | undefined;
 }
 
@@ -76,7 +77,7 @@ const schema = z.object({
   NATS_CREDS: z.string().optional(),
 } satisfies Record<keyof typeof TAKES, z.ZodType>);
 
-/** Gives the value of a variable, or of the flag that replaces it. */
+/** Returns the value of an environment variable, or of the command-line flag that overrides it. */
 type ReadValue = (name: string) => string | undefined;
 
 /** @throws InvalidArgumentError */
@@ -92,8 +93,8 @@ export function readClusterVariables(read: ReadValue): ClusterVariables {
 }
 
 /**
- * @param takes what each variable must be
- * @throws InvalidArgumentError for the first variable that is wrong
+ * @param takes describes the valid values of each variable, for error messages
+ * @throws InvalidArgumentError for the first invalid variable
  */
 export function parseVariables<T>(
   variables: z.ZodType<T>,
@@ -108,16 +109,16 @@ export function parseVariables<T>(
   throw invalidVariable(name, read(name), takes[name] ?? "");
 }
 
-/** The error for a variable, without its value if that may be secret. */
+/** Creates the error for an invalid variable. The value is hidden if it may be secret. */
 export function invalidVariable(name: string, value: unknown, takes: string): InvalidArgumentError {
-  // Some clients take a password as an option of the URL.
+  // Some clients accept a password as a query parameter of the URL.
   const isHidden = /_(?:SECRET|TOKEN)$/.test(name) || (/_URLS?$/.test(name) && /[@?]/.test(String(value)));
   if (isHidden) return new InvalidArgumentError(name, "(hidden)", takes, `${name} must be ${takes}.`);
   return new InvalidArgumentError(name, value, takes, `${name} is ${quote(value)}. It must be ${takes}.`);
 }
 
 /**
- * @param otherwise the bus if no variable names one
+ * @param otherwise creates the bus if no variable selects one
  * @throws InvalidArgumentError if `NATS_CREDS` cannot be used
  */
 export function busOf(variables: ClusterVariables, otherwise: () => Bus = embeddedBus): Bus {

@@ -14,22 +14,22 @@ import type { NodeCore } from "./core.ts";
 import type { PublishOptions } from "./types.ts";
 
 /**
- * Up to this many nodes a group message rather joins frames that are open to them than have those closed, which a broadcast
- * does: traffic that mixes both would otherwise share no frames at all.
+ * Up to this many target nodes, a group message is appended to open per-node frames instead of being broadcast. A broadcast
+ * closes those frames, so traffic that mixes direct and group messages would otherwise never be batched.
  */
 const FEW_NODES = 8;
 
-/** In place of the mailbox of a member that stands for others. */
+/** Receives group messages instead of the mailbox of a proxy member, which forwards them to other processes. */
 type Tap = (group: string, message: Payload, from: Pid | undefined, except: Pid | undefined) => void;
 
-/** What the processes of this node say to the groups of one scope, and what those here are told. */
+/** Publishes messages to the groups of one scope, and delivers group messages to local members. */
 export class GroupMessaging {
   readonly #core: NodeCore;
   readonly #scope: string;
   readonly #reader: GroupReader;
   readonly #routes: GroupRoutes;
   readonly #taps = new Map<Pid, Tap>();
-  /** How many other nodes have the scope open. Undefined: to be counted again. */
+  /** The cached number of other nodes that have the scope open. Undefined if it must be recounted. */
   #peers: number | undefined;
 
   constructor(core: NodeCore, scope: string, reader: GroupReader) {
@@ -40,8 +40,8 @@ export class GroupMessaging {
   }
 
   /**
-   * @returns how many members it is meant for
-   * @throws LimitExceededError, and then nobody gets it
+   * @returns the number of recipients
+   * @throws LimitExceededError; in that case no member receives the message
    */
   publish(group: string, message: unknown, options: PublishOptions | undefined): number {
     if (options !== undefined) return this.#publishWith(group, message, options);
@@ -66,7 +66,7 @@ export class GroupMessaging {
     this.#taps.delete(member);
   }
 
-  /** Nodes came, went, or opened a scope. */
+  /** Called when a node came up, went down, or opened a scope. */
   membershipChanged(): void {
     this.#peers = undefined;
   }
@@ -124,7 +124,7 @@ export class GroupMessaging {
     this.#core.outbox.publish(nodes, scope, stream, payload, isForUs);
   }
 
-  /** One broadcast in place of many messages, when more than half of those who would get it want it. */
+  /** True if one broadcast is cheaper than a message per node: more than half of the scope's other nodes are targets. */
   #isCheaperWide(nodes: number): boolean {
     if (nodes === 1 || (this.#core.outbox.hasOpenDirect && nodes <= FEW_NODES)) return false;
     this.#peers ??= this.#countPeers();
@@ -142,15 +142,15 @@ function checkOnly(only: "local" | NodeId | undefined, self: NodeId): NodeId | u
   return only === "local" ? self : checkNodeId(only, "only");
 }
 
-/** Groups whose routes are remembered, in one scope. */
+/** The maximum number of cached routes per scope. */
 const REMEMBERED = 10_000;
 
-/** Where the messages of one group go, as long as no table changes. */
+/** The recipients of a group's messages. Valid until a table changes. */
 interface GroupRoute {
   readonly members: number;
   readonly locals: readonly LocalProcess[];
   readonly remotes: readonly NodeId[];
-  /** What they travel in when they come from nobody in particular. */
+  /** The outbox stream for messages without `from` or `except`. */
   readonly stream: Stream;
 }
 
@@ -158,7 +158,7 @@ interface RememberedRoute extends GroupRoute {
   readonly step: number;
 }
 
-/** The routes of the groups of one scope. Looking a group up in the tables costs more than sending a message to it. */
+/** Caches the routes of one scope's groups, because looking a group up in the tables costs more than sending a message to it. */
 class GroupRoutes {
   readonly #self: NodeId;
   readonly #scope: string;
@@ -183,7 +183,7 @@ class GroupRoutes {
 
   of(group: string): GroupRoute {
     const known = this.#routes.get(group);
-    // Tables change in steps of the machine only.
+    // Tables change only in a step of the state machine, so the route is valid while the step count is the same.
     return known !== undefined && known.step === this.#pump.steps ? known : this.#look(group, known);
   }
 

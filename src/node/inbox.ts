@@ -34,33 +34,33 @@ interface InboxOptions {
   readonly replies: ReplyChannel;
 }
 
-/** What may tell of a scope that a node has opened, or closed; a piece, when it is the last of such a message. */
+/** Message kinds that can announce that a node opened or closed a scope. A `piece` can be the last part of such a message. */
 const OF_SCOPES: ReadonlySet<ClusterMessage["kind"]> = new Set(["hello", "scopesChanged", "piece"]);
 
-/** A call this late may have been taken back in a message right behind it. Less is what a busy machine does to any message. */
+/** If a call arrives this late, its cancellation may be right behind it. Shorter delays are normal on a busy machine. */
 const LATE_MS = 100;
 
-/** After so many entries of snapshots, some milliseconds of work, the event loop goes round: all other nodes send theirs at once. */
+/** Reading yields to the event loop after this many snapshot entries (a few ms of work), since all peers send snapshots at once. */
 const ENTRIES_PER_TURN = 2_000;
 
-/** What arrives, once the gate has let it in: what machines say goes to the machine, what processes say into mailboxes. */
+/** Dispatches frames that passed the frame gate: cluster messages go to the state machine, and user messages go to mailboxes. */
 export class Inbox {
   readonly #options: InboxOptions;
   readonly #clocks = new PeerClocks();
-  /** Calls that have no answer, by the node that made them and the number that it gave them. */
+  /** Incoming calls that have no reply yet, by calling node and call id. */
   readonly #waiting = new Map<NodeId, HashTable<number, RemoteReply>>();
-  /** Since the last pause. Full at first: code that has not been compiled yet takes as long for one part. */
+  /** Snapshot entries since the last yield. Starts at the limit, because before JIT compilation a single part takes that long. */
   #snapshotEntries = ENTRIES_PER_TURN;
 
   constructor(options: InboxOptions) {
     this.#options = options;
   }
 
-  /** Everything in a frame, in the order in which it was sent. Never throws. */
+  /** Handles all messages of a frame, in the order in which they were sent. Never throws. */
   take(frame: AdmittedFrame): void {
     const { from, stamp } = frame;
     const { pump } = this.#options.core;
-    // Any frame is a sign of life, which has to reach the machine before what the frame carries has effects.
+    // Any frame proves that its sender is alive. The machine must learn that before the frame's content has effects.
     if (frame.segments[0]?.family !== STATE_FAMILY) pump.feed({ kind: "frame", from, stamp, messages: [] });
     for (const segment of frame.segments) {
       if (segment.family === STATE_FAMILY) this.#takeState(frame, segment);
@@ -69,19 +69,19 @@ export class Inbox {
     }
   }
 
-  /** What machines say in a frame, for one that is not to reach the machine. */
+  /** Decodes the cluster messages of a frame without passing them to the state machine. */
   stateOf(frame: AdmittedFrame): readonly ClusterMessage[] {
     return frame.segments.flatMap((segment) =>
       segment.family === STATE_FAMILY ? this.#decode(this.#options.clusterMessages, segment.content) : [],
     );
   }
 
-  /** A node has come up: what it said before can be heard. */
+  /** Delivers the messages that a node sent before it came up. */
   nodeUp(node: NodeId): void {
     for (const segment of this.#options.early.take(node)) this.#takeFromProcesses(node, segment);
   }
 
-  /** What it said without ever coming up is void. */
+  /** Drops the state kept for a node, including messages that were buffered because it never came up. */
   nodeDown(node: NodeId): void {
     this.#clocks.forget(node);
     this.#waiting.delete(node);
@@ -162,7 +162,7 @@ export class Inbox {
     }
   }
 
-  /** What takes each message of a repeated segment. */
+  /** Returns the function that delivers each message of a repeated segment. */
   #receiverOf(prelude: Prelude): (message: Payload) => void {
     const { counts, processes } = this.#options.core;
     const { from } = prelude;
@@ -244,7 +244,7 @@ export class Inbox {
     }
   }
 
-  /** Empty, and counted, when it cannot be read. */
+  /** Decodes messages. If the bytes are malformed, counts that and returns an empty list. */
   #decode<M>(table: Messages<M>, bytes: Uint8Array): readonly M[] {
     const counts = this.#options.core.counts.messages;
     try {
@@ -273,27 +273,27 @@ function keyOfHolding(holding: ScopedName | undefined): string | undefined {
   return holding === undefined ? undefined : keyOf(holding.scope, holding.name);
 }
 
-/** A node speaks for its own processes only. */
+/** True if a message claims a sender that is not a process of the sending node. */
 function isImpostor(node: NodeId, from: Pid | undefined): boolean {
   return from !== undefined && !livesOn(from, node);
 }
 
-/** What is kept for all strangers together. */
+/** The maximum total size of messages buffered for nodes that are not up yet. */
 const EARLY_BYTES = 8 * 1024 * 1024;
 
-/** What a segment takes in memory besides its bytes. Without it, empty ones could be kept without end. */
+/** The memory overhead per segment. Without it, an unlimited number of empty segments could be buffered. */
 const SEGMENT_MEMORY_BYTES = 256;
 
-/** A node that greets is up within a few round trips; whoever is not by then is not coming. */
+/** How long messages are buffered. A handshake takes a few round trips, so a node that is not up by then will not come up. */
 const EARLY_MS = 2_000;
 
 interface EarlyMessagesOptions {
   readonly deadlines: Deadlines;
-  /** Segments that were not kept, or not long enough. */
+  /** Reports segments that were dropped because the buffer was full or they expired. */
   onDropped(segments: number): void;
 }
 
-/** The segments of one node, in order, until it is up or its time is over. */
+/** The buffered segments of one node, in order, until the node is up or the deadline passes. */
 interface Early {
   readonly segments: RawSegment[];
   bytes: number;
@@ -301,14 +301,13 @@ interface Early {
 }
 
 /**
- * Messages from nodes that are not up here yet. It happens without any fault:
+ * Buffers messages from nodes that this node does not consider up yet. This happens in normal operation:
  *
- * 1. A node loses its connection for a while, and what its processes send meanwhile waits.
+ * 1. A node loses its connection for a while, and queues the messages that its processes send.
  * 2. Its peers declare it down.
- * 3. It connects again, and sends what waited; the greeting that brings it up again takes a round trip more.
+ * 3. It reconnects and sends the queued messages. The handshake that brings it up again takes one more round trip.
  *
- * So such messages are kept for a moment, and handed out when their sender is up; messages of a sender that does not come up
- * are dropped.
+ * So such messages are buffered briefly and delivered when their sender is up. They are dropped if it does not come up.
  */
 export class EarlyMessages {
   readonly #options: EarlyMessagesOptions;
@@ -319,7 +318,7 @@ export class EarlyMessages {
     this.#options = options;
   }
 
-  /** @param segment a view; it is copied */
+  /** @param segment a view into a frame's buffer; it is copied */
   keep(node: NodeId, segment: RawSegment): void {
     const bytes = segment.content.length + SEGMENT_MEMORY_BYTES;
     if (this.#bytes + bytes > EARLY_BYTES) {
@@ -332,7 +331,7 @@ export class EarlyMessages {
     this.#bytes += bytes;
   }
 
-  /** Everything kept of a node, which is up now or will never be; it is kept no longer. */
+  /** Removes and returns the buffered segments of a node, once it is up or has failed to come up. */
   take(node: NodeId): readonly RawSegment[] {
     const early = this.#byNode.get(node);
     if (early === undefined) return [];

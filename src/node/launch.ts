@@ -20,11 +20,11 @@ import { RunningNode } from "./running-node.ts";
 import { Shell } from "./shell.ts";
 import type { ClusterNode } from "./types.ts";
 
-/** What a node finds outside: the real thing in production, a simulated one in tests. */
+/** A node's external dependencies: real in production, simulated in tests. */
 export interface Environment {
   readonly clock: Clock;
   readonly random: Random;
-  /** The name of the machine. */
+  /** The host name. */
   readonly host: string;
   readonly bus: Bus;
 }
@@ -32,7 +32,7 @@ export interface Environment {
 const SUFFIX_CHARS = 6;
 const LONGEST_HOST = 100;
 
-/** Starts a node in a given environment. `startNode` is this in the real one. */
+/** Starts a node in the given environment. `startNode` calls this with the real environment. */
 export async function launch(settings: NodeSettings, environment: Environment): Promise<ClusterNode> {
   const shell = await launchShell(settings, environment);
   const scope = shell.parts.scopes.get(DEFAULT_SCOPE);
@@ -46,7 +46,7 @@ export async function launch(settings: NodeSettings, environment: Environment): 
   return node;
 }
 
-/** A started node, as it is inside. */
+/** Starts a node and returns its internal `Shell`, without the public wrapper. */
 export async function launchShell(settings: NodeSettings, environment: Environment): Promise<Shell> {
   const { clock, random } = environment;
   const { signal } = settings;
@@ -100,10 +100,10 @@ async function connect(
 
 type Callbacks = Pick<BusConnectOptions, "onMessage" | "onNoResponders" | "onStatus">;
 
-/** A connection wants its callbacks before there can be anybody to take them. */
+/** Forwards bus callbacks to a target that is attached later: the connection needs its callbacks before the shell exists. */
 class LateCallbacks {
   #target: Callbacks | undefined;
-  /** What happened to the connection before somebody took it over. Nothing is subscribed to by then, so nothing else did. */
+  /** Status events from before `attach`. There are no subscriptions until then, so no other events can occur. */
   readonly #early: BusStatus[] = [];
 
   attach(target: Callbacks): void {
@@ -121,7 +121,7 @@ class LateCallbacks {
   };
 }
 
-/** The machine's name, as far as it can be one of a node, and something to tell several nodes on it apart. */
+/** Builds a default node name from the sanitized host name and a random suffix, which separates nodes on the same host. */
 function makeName(host: string, random: Random): string {
   const clean =
     host
@@ -132,15 +132,15 @@ function makeName(host: string, random: Random): string {
 }
 
 /**
- * Starts a node, and joins it to its cluster: when it resolves, the node knows everyone's names and groups, and everyone knows
- * it. A node that hears nobody waits `failureDetection.discoveryMs` first.
+ * Starts a node and joins its cluster. When the promise resolves, the node knows the names and groups of all other nodes, and
+ * they know the node. A node that finds no peers first waits for `failureDetection.discoveryMs`.
  *
- * @throws InvalidArgumentError naming the option that is wrong
- * @throws DuplicateNodeError when a live node of this name is in the cluster
- * @throws IncompatibleVersionError when the others speak no protocol version that this one speaks
- * @throws UnauthorizedError when the bus refuses the credentials, or forbids a subject that the node needs
- * @throws BusClosedError when the bus cannot be reached, refuses what the node subscribes to, or takes too little in one message
- * @throws TimeoutError after `limits.startMs`, and the signal's reason when it aborts first. Nothing is left open then.
+ * @throws InvalidArgumentError naming the invalid option
+ * @throws DuplicateNodeError if a live node in the cluster has the same name
+ * @throws IncompatibleVersionError if the node has no protocol version in common with its peers
+ * @throws UnauthorizedError if the bus rejects the credentials, or forbids a subject that the node needs
+ * @throws BusClosedError if the bus is unreachable, rejects a subscription, or has too small a maximum message size
+ * @throws TimeoutError after `limits.startMs`, or the signal's reason if it aborts first. No resources are left open.
  */
 export async function startNode(options: NodeOptions): Promise<ClusterNode> {
   const settings = parseOptions(options);
@@ -163,23 +163,23 @@ function warningOfSecret(environment: Variables, { secrets }: NodeSettings): str
   return "ROLLCALL_SECRET is set, but startNode was given no secret. This node does not sign its messages, and cannot meet nodes that do. Use startNode(optionsFromEnvironment()), or pass secret.";
 }
 
-/** The name cannot be trimmed, because running nodes may already use it. */
+/** Warns of a padded cluster name. The name cannot be trimmed, because running nodes may already use it. */
 function warningOfCluster({ cluster }: NodeSettings): string | undefined {
   if (!isPadded(cluster)) return undefined;
   return `The cluster name ${quote(cluster)} has blanks, a line break or quotation marks around it. This node meets only nodes with exactly this name. If that is not intended, correct ROLLCALL_CLUSTER or the option cluster.`;
 }
 
-/** What Docker and Podman put into each container. */
+/** Marker files that Docker and Podman create in each container. */
 const CONTAINER_FILES = ["/.dockerenv", "/run/.containerenv"];
 
 const ALONE = "Nodes on other machines cannot find this node";
 const REMEDY = "If all nodes of the cluster run on this machine, pass bus: embeddedBus().";
 
 /**
- * A cluster that is parted by machine works on, with a holder of each name on every machine. So whoever has not chosen a bus is
- * told where that is probably a slip.
+ * Returns a warning if the default embedded bus is probably used by mistake. The mistake is otherwise silent: each machine forms
+ * its own working cluster, with its own holder of each name.
  *
- * @param isGiven whether the node was given a bus: one that the environment was to name
+ * @param isGiven true if the node was given a bus that was meant to be configured by environment variables
  */
 export function warningOfBus(
   environment: Variables,

@@ -19,14 +19,14 @@ import type { Leases } from "./strict/leases.ts";
 import { type Caller, isStrict, StrictMessaging } from "./strict/strict-messaging.ts";
 import type { Address, CallOptions, GroupAddress, MulticallResult, SendOptions } from "./types.ts";
 
-/** The process that an address stands for, or a strict name that is to be looked up. Undefined: a name that nobody holds. */
+/** A resolved address: a pid, a strict name that still needs a lookup, or undefined for a name without a holder. */
 type Target = Pid | ScopedName | undefined;
 
-/** What the processes of this node say to single others: where it goes, and in which form. */
+/** Implements `send`, `call` and `multicall`: resolves the recipient, encodes the message and routes it. */
 export class Messaging {
   readonly #core: NodeCore;
   readonly #strict: StrictMessaging;
-  /** Of the latest send to another node: the next is often to the same process. */
+  /** Caches the stream of the last remote send, because the next send often goes to the same process. */
   #latest: { readonly to: Pid; readonly from: Pid | undefined; readonly stream: Stream } | undefined;
 
   constructor(core: NodeCore, leases: Leases | undefined) {
@@ -47,7 +47,7 @@ export class Messaging {
     else if (pid === undefined || !this.#deliver(pid, value, from)) counts.messages.undelivered += 1;
   }
 
-  /** Not `async`: it throws what is wrong at once, and saves a promise for each call. */
+  /** Not `async`, so that it throws synchronously on invalid input and saves one promise per call. */
   call(to: Address, message: unknown, options: CallOptions | undefined): Promise<unknown> {
     const { limits, message: limit } = this.#core;
     const target = this.#resolve(to, "to");
@@ -89,7 +89,7 @@ export class Messaging {
     return isStrict(to) ? this.#strict.check(to, path) : resolveAddress(this.#core.machine, to, path);
   }
 
-  /** With the pid that answered, which for a strict name is known only then. */
+  /** Calls the target. Also returns the pid that replied, which for a strict name is not known in advance. */
   async #callTarget(
     target: Target,
     to: Address,
@@ -102,7 +102,7 @@ export class Messaging {
     return { pid: target, value: await this.#call(target, value, caller, wait, undefined) };
   }
 
-  /** False: it is known that nobody will get it. */
+  /** Returns false if the message is known to be undeliverable. */
   #deliver(to: Pid, value: Value, from: Pid | undefined, holding?: ScopedName): boolean {
     const { machine, outbox, processes, self } = this.#core;
     const node = nodeOfPid(to);
@@ -165,7 +165,7 @@ export class Messaging {
     holding: ScopedName | undefined,
   ): void {
     const { chain, from } = caller;
-    // Written out: spreading two records into one costs more than all the rest.
+    // The fields are listed explicitly, because spreading two objects costs more than the rest of this function.
     const encoded = userMessages.encode({
       kind: "call",
       to: serialOfPid(call.callee),
@@ -188,7 +188,7 @@ function callerOf({ processes, self }: NodeCore, option: PidLike | undefined): C
   return { from, chain: from === undefined ? undefined : processes.find(from)?.callChain() };
 }
 
-/** Well-formed, but with a serial that no node ever gets to, and that the wire does not carry. */
+/** True for a well-formed pid whose serial is too large for any node to reach, and for the wire format. */
 function isMadeUp(pid: Pid): boolean {
   return !Number.isSafeInteger(serialOfPid(pid));
 }

@@ -8,13 +8,13 @@ import type { NodeCore } from "./core.ts";
 import { tablesFull } from "./table-room.ts";
 import type { Monitor } from "./types.ts";
 
-/** What a monitor counts against `limits.tableBytes`, with its state in the machine. */
+/** The memory that one monitor counts against `limits.tableBytes`, including its state in the state machine. */
 const MONITOR_BYTES = 448;
 
-/** So many monitors are possible however full the tables are: objects and singletons need some. */
+/** This many monitors are allowed even if the tables are full, because objects and singletons need some. */
 const RESERVED_MONITORS = 10_000;
 
-/** The watches of this node on processes and nodes, here or elsewhere. */
+/** The monitors that this node holds on local or remote processes and on nodes. */
 export class MonitorHandles {
   readonly #pump: Pump<NodeInput, NodeEffect>;
   readonly #core: NodeCore;
@@ -41,10 +41,10 @@ export class MonitorHandles {
   }
 
   /**
-   * Of a process that has to be found first.
+   * Monitors a process that must be looked up first.
    *
-   * @param find gives undefined if there is none. Its signal aborts when nobody wants to know any more
-   * @param none what is told then
+   * @param find resolves with the pid, or undefined if there is none. Its signal aborts when the monitor is cancelled
+   * @param none the result to report if no process is found
    * @throws LimitExceededError
    */
   ofFound(find: (signal: AbortSignal) => Promise<Pid | undefined>, none: Down): Monitor {
@@ -64,7 +64,7 @@ export class MonitorHandles {
     };
   }
 
-  /** A monitor on what is dead already. */
+  /** Returns a monitor that has already fired, for a target that is already dead. */
   static fired(down: Down): Monitor {
     return { down: Promise.resolve(down), cancel: () => false };
   }
@@ -75,7 +75,7 @@ export class MonitorHandles {
     waiting?.resolve(down);
   }
 
-  /** From here on none fires. */
+  /** Drops all monitors. None fires after this. */
   close(): void {
     this.#open.clear();
   }

@@ -12,12 +12,12 @@ const A_MESSAGE = '{ call, args?, id? }, such as { call: "add", args: ["milk"] }
 const ADDRESS = keysOf<ObjectAddress>({ object: true, key: true });
 const MESSAGE = keysOf<ObjectMessage>({ call: true, args: true, id: true });
 
-/** As `objectNamed` has it. */
+/** The maximum length of a type name. Same as in `objectNamed`. */
 const TYPE_BYTES = 200;
 
 const FAILED = "A message to an object failed. Nobody waits for its answer.";
 
-/** Whether it is the address of an object, right or wrong. */
+/** True if the value has the shape of an object address. It does not validate the address. */
 export function isObject(to: unknown): to is ObjectAddress {
   return (
     typeof to === "object" &&
@@ -27,7 +27,7 @@ export function isObject(to: unknown): to is ObjectAddress {
   );
 }
 
-/** What is said to objects by address, and not by `node.object`. */
+/** Implements `send`, `call` and `monitor` for `{ object, key }` addresses, as opposed to `node.object` proxies. */
 export class ObjectMessaging {
   readonly #parts: NodeParts;
   readonly #objects: Objects;
@@ -59,7 +59,7 @@ export class ObjectMessaging {
     return this.#parts.monitors.ofFound((signal) => this.#objects.find(object, key, signal), none);
   }
 
-  /** Rejects with what became of the call. @throws what is wrong with its arguments */
+  /** Rejects if the call fails. @throws synchronously if an argument is invalid */
   #call(to: ObjectAddress, message: unknown, options: CallOptions | undefined): Promise<unknown> {
     const { limits, message: limit, self } = this.#parts.core;
     const { key, object: type } = checkAddress(to, "to");

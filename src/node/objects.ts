@@ -11,7 +11,7 @@ import { spawnProcess } from "./core.ts";
 import type { NodeParts } from "./parts.ts";
 import type { ClusterNode } from "./types.ts";
 
-/** How long a host that leaves waits for each time that all others have taken note. */
+/** The timeout of each `settled()` call with which a leaving host waits for the other nodes to apply its changes. */
 const SETTLED_MS = 2_000;
 
 const SHED =
@@ -25,7 +25,7 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
     name: node.name,
     clock,
     random,
-    // A store that is away would have a line for each object and try.
+    // Rate-limited, because an unreachable store would otherwise log a line for each object and attempt.
     logger: log,
     counts,
     memory: new ObjectMemory(limits.objectBytes, clock, counts),
@@ -50,7 +50,7 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
     update: (group, process, meta) => node.groups.update(group, process, () => meta),
     leave: (group, process) => void node.groups.leave(group, process),
     hosts: (group) =>
-      // Also when the node has stopped: timers may ask then.
+      // Reads the machine directly, because timers may call this after the node has stopped.
       (machine.groups(DEFAULT_SCOPE)?.members(group) ?? []).map(({ meta, node: at, pid }) => ({
         meta,
         node: at,

@@ -24,43 +24,46 @@ import type { Resolver } from "../resolve/types.ts";
 import { type Logger, warningsToStderr } from "../runtime/logger.ts";
 import { isAbortSignal } from "../runtime/option-checks.ts";
 
-/** Why a message was not sent, though nothing is wrong with the arguments. */
+/** The reason why a valid message could not be sent. */
 export type Refusal = LimitExceededError | BusClosedError;
 
-/** What `startNode` takes. Everything but the cluster has a default. */
+/** The options of `startNode`. Only `cluster` is required. */
 export interface NodeOptions {
-  /** Nodes meet if, and only if, cluster and secret agree. Any text of at most 512 bytes. */
+  /** The cluster name: any string of at most 512 bytes. Nodes meet if and only if they have the same cluster and secret. */
   readonly cluster: string;
-  /** Unique in the cluster. It stands in NATS subjects, where permissions can bind it. Default: the host's name and a random suffix. */
+  /**
+   * Must be unique in the cluster. It appears in NATS subjects, so permissions can refer to it. Default: the host name plus a
+   * random suffix.
+   */
   readonly name?: string | undefined;
   /** Default: the embedded bus, for nodes on one machine. */
   readonly bus?: Bus | undefined;
   /**
-   * The servers that grant the leases of strict names, such as `redisLeases(…)`. `startNode` does not wait for them, and they can
-   * come and go later. Default: none, and every use of `strictNames` is a `NoLeasesError`.
+   * The servers that grant leases for strict names, such as `redisLeases(…)`. `startNode` does not wait for them, and they may
+   * connect and disconnect later. Default: none, and every use of `strictNames` throws `NoLeasesError`.
    */
   readonly leases?: LeaseStore | undefined;
   /**
-   * Signs every frame. An array holds the present secret and earlier ones that are still accepted: to change it, first add the
-   * new one behind the old on every node, then put it in front, then drop the old.
+   * Signs every frame. An array holds the current secret, then earlier ones that are still accepted. To rotate the secret, first
+   * append the new one on every node, then move it to the front, then remove the old one.
    */
   readonly secret?: string | readonly string[] | undefined;
-  /** Decides name clashes, in scopes that have no resolver of their own. Default: `keepOldest`. */
+  /** Resolves name clashes in scopes that have no resolver of their own. Default: `keepOldest`. */
   readonly resolve?: Resolver | undefined;
   readonly failureDetection?: { readonly [K in keyof FailureDetection]?: number | undefined } | undefined;
   readonly limits?: { readonly [K in keyof Limits]?: number | undefined } | undefined;
-  /** Shaped like pino's. Default: warnings and errors, one line each, on standard error. */
+  /** A pino-compatible logger. Default: writes warnings and errors to standard error, one line each. */
   readonly logger?: Logger | undefined;
   /**
-   * Told of each message that cannot be sent now, because it is too large, too much waits for the bus, or the node has stopped.
-   * `send`, `publish` and the broadcasts of topics then do not throw for that: the message is dropped, and counted as `refused`.
+   * Called for each message that cannot be sent because it is too large, the outbound queue is full, or the node has stopped. If
+   * set, `send`, `publish` and topic broadcasts do not throw in these cases: the message is dropped and counted as `refused`.
    */
   readonly onRefused?: ((error: Refusal) => void) | undefined;
-  /** Aborting it stops the node. */
+  /** Aborting this signal stops the node. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Shorter ones are guessed from a captured frame within hours. */
+/** A shorter secret can be brute-forced from a captured frame within hours. */
 export const LEAST_SECRET_CHARS = 8;
 const DEFAULT_ARBITER_TIMEOUT_MS = 3_000;
 const DAY_MS = 86_400_000;
@@ -166,7 +169,7 @@ const options = strictObject({
   signal: like<AbortSignal>(isAbortSignal, "an AbortSignal").optional(),
 });
 
-/** @throws InvalidArgumentError naming the option by its path, with the value and what it takes */
+/** @throws InvalidArgumentError with the option's path, its value, and the values that are valid */
 export function parseOptions(input: unknown): NodeSettings {
   if (!isRecord(input))
     throw new InvalidArgumentError(
@@ -177,7 +180,7 @@ export function parseOptions(input: unknown): NodeSettings {
   const result = options.safeParse(input);
   if (!result.success) {
     const { issues } = result.error;
-    // First: what is missing is mostly there, under a name with a typo.
+    // Report unknown keys first: a missing option is usually present under a misspelled name.
     throw asInvalidArgument(input, issues.find(({ code }) => code === "unrecognized_keys") ?? issues[0]);
   }
   const parsed = withoutCommon(result.data);
@@ -196,7 +199,7 @@ export function parseOptions(input: unknown): NodeSettings {
   };
 }
 
-/** Defaults that follow from each other, and the orders that must hold between them. */
+/** Fills in the timeouts whose defaults depend on other timeouts, and checks their required order. */
 function completeTimes(given: z.infer<typeof failureDetection>): FailureDetection {
   const { heartbeatMs } = given;
   const suspectAfterMs = given.suspectAfterMs ?? Math.max(DEFAULT_TIMES.suspectAfterMs, 3 * heartbeatMs);
@@ -221,7 +224,7 @@ function isLeaseStore(value: unknown): boolean {
   return Array.isArray(servers) && servers.length >= 1 && servers.length <= MAX_SERVERS;
 }
 
-/** Here, and not when the first name is asked for. */
+/** Validates the lease settings at startup, rather than when the first strict name is requested. */
 function checkLeases(store: LeaseStore | undefined): LeaseStore | undefined {
   if (store !== undefined) leaseTimes(store.settings);
   return store;
@@ -251,84 +254,98 @@ function schemaAt(path: readonly string[]): { readonly out: { readonly shape: ob
   return path[0] === "failureDetection" ? failureDetection : options;
 }
 
-/** The bounds of every queue, table and wait. Reaching one is an error, or a counted event: never silent loss. */
+/** The limits of every queue, table and wait. Reaching a limit causes an error or is counted; nothing is lost silently. */
 export interface Limits {
-  /** A name's or member's metadata, encoded. */
+  /** The maximum encoded size of the metadata of a name or group member. */
   readonly metadataBytes: number;
-  /** A message, encoded. The bus's own limit holds too, if it is lower. */
+  /** The maximum encoded size of a message. The bus's own limit also applies, if it is lower. */
   readonly messageBytes: number;
-  /** Registrations of the processes of one node, in all scopes. */
+  /** The maximum number of names held by the processes of one node, in all scopes. */
   readonly namesPerNode: number;
   /**
-   * Memory of the names and group members of all nodes, in the scopes that this node has open, and of its own strict names,
-   * subscriptions and monitors. Over it, the node adds no more of its own. Default: 1/3 of the heap limit.
+   * Memory for the names and group members of all nodes in the scopes that this node has open, and for its own strict names,
+   * subscriptions and monitors. Above this limit, the node adds no more entries of its own. Default: 1/3 of the heap limit.
    */
   readonly tableBytes: number;
-  /** Memory of the latest changes that are kept for nodes that missed them. A node that misses more gets a snapshot. Default: 32 MiB. */
+  /** Memory for recent changes, kept for nodes that missed them. A node that misses more gets a snapshot. Default: 32 MiB. */
   readonly logBytes: number;
-  /** Strict names that the processes of one node hold or ask for, in all scopes. */
+  /** The maximum number of strict names that the processes of one node hold or request, in all scopes. */
   readonly leases: number;
-  /** Those of them that stand in line for a name. */
+  /** The maximum number of requests for strict names that wait for the name to become free. */
   readonly leaseWaiters: number;
-  /** Messages that wait for one process. */
+  /** The maximum number of messages queued for one process. */
   readonly mailbox: number;
-  /** Memory of the messages that wait for one process or object. Default: 1/8 of the heap limit. */
+  /** Memory for the messages queued for one process or object. Default: 1/8 of the heap limit. */
   readonly mailboxBytes: number;
-  /** Memory of the messages that wait or are being handled, in all processes and objects of the node. Default: 1/4 of the heap limit. */
+  /**
+   * Memory for the messages that are queued or being handled in all processes and objects of the node. Default: 1/4 of the heap
+   * limit.
+   */
   readonly inboundBytes: number;
-  /** Memory of the calls and requests that this node has made and still waits for. Default: 1/4 of the heap limit. */
+  /** Memory for this node's pending calls and requests. Default: 1/4 of the heap limit. */
   readonly pendingBytes: number;
-  /** Memory of all objects that run on the node. Idle ones with a store are evicted to stay below it. Default: 1/3 of the heap limit. */
+  /**
+   * Memory for all objects that run on the node. Idle objects with a store are evicted to stay below it. Default: 1/3 of the heap
+   * limit.
+   */
   readonly objectBytes: number;
-  /** Answers that one object remembers for repeats of calls with an `id`. The newest is kept whatever its size. */
+  /** Memory for the replies that one object caches for retries of calls with an `id`. The newest reply is always kept. */
   readonly answerBytes: number;
-  /** Loads, and saves, that one object store gets at once. It gets fewer if more would only make it slower. */
+  /**
+   * The maximum number of concurrent loads, and of concurrent saves, per object store. Fewer are sent if more would only slow it
+   * down.
+   */
   readonly storeRequests: number;
-  /** The states in those loads, and in those saves. Default: 1/16 of the heap limit. */
+  /** The maximum total size of the states in concurrent loads, and in concurrent saves. Default: 1/16 of the heap limit. */
   readonly storeBytes: number;
-  /** Bytes that the bus has not taken yet. When slow nodes have used them up, messages to other nodes may take as many again. */
+  /**
+   * The maximum bytes queued for the bus. If slow nodes have used them up, messages to other nodes may use the same amount again.
+   */
   readonly outboundBytes: number;
-  /** Events that wait for one reader of a watch, before it gets a `resync` in their place. */
+  /** The maximum number of events queued for one reader of a watch. Beyond it, a `resync` event replaces them. */
   readonly watchQueue: number;
-  /** Memory of the events that wait for all readers of watches. Over it, the slowest get a `resync`. Default: 1/16 of the heap limit. */
+  /**
+   * Memory for the events queued for all watch readers. Above it, the slowest readers get a `resync`. Default: 1/16 of the heap
+   * limit.
+   */
   readonly watchBytes: number;
-  /** How long `call`, `multicall` and `flushed` wait, unless told otherwise. */
+  /** The default timeout of `call`, `multicall` and `flushed`. */
   readonly callMs: number;
-  /** How long `register` and the other waits for names wait, unless told otherwise; `settled` too. */
+  /** The default timeout of `register`, the other operations on names, and `settled`. */
   readonly registerMs: number;
-  /** How long a resolver may take before the default verdict holds. */
+  /** How long a resolver may run before the default verdict applies. */
   readonly resolverMs: number;
   /** How long `startNode` and `scope` wait for the cluster. */
   readonly startMs: number;
-  /** How long `drain` waits for mailboxes and peers, unless told otherwise. */
+  /** How long `drain` waits for mailboxes and peers by default. */
   readonly drainMs: number;
   /** An async callback that has not finished after this long is reported in a warning. Default: 10,000. */
   readonly slowCallbackMs: number;
   /** How long `start` or `stop` of a singleton without `strict` may take before another node takes over. `Infinity`: never. Default: 30,000. */
   readonly singletonMs: number;
-  /** Calls of one node under way at once. */
+  /** The maximum number of pending calls of one node. */
   readonly pendingCalls: number;
-  /** Registrations, `waitFor`, `settled` and whatever else waits for the cluster, but for calls: of one node, at once. */
+  /** The maximum number of pending requests of one node: registrations, `waitFor`, `settled` and all other waits except calls. */
   readonly pendingRequests: number;
   readonly processes: number;
   readonly scopes: number;
   readonly monitors: number;
-  /** Iterables from `watch` and `watchNodes` that are open at once. */
+  /** The maximum number of open iterators from `watch` and `watchNodes`. */
   readonly watches: number;
-  /** Subscriptions to topics, of one node. */
+  /** The maximum number of topic subscriptions of one node. */
   readonly subscriptions: number;
 }
 
-/** What `startNode` was asked for, checked and complete. */
+/** The options of `startNode` after validation, with defaults filled in. */
 export interface NodeSettings {
   readonly cluster: string;
-  /** Undefined: made of the host's name and chance. */
+  /** If undefined, a name is generated from the host name and a random suffix. */
   readonly name: string | undefined;
-  /** Undefined: the embedded bus. */
+  /** If undefined, the embedded bus is used. */
   readonly bus: Bus | undefined;
-  /** Undefined: strict names are not to be had. */
+  /** If undefined, strict names are not available. */
   readonly leases: LeaseStore | undefined;
-  /** The first signs, all verify; none: frames are not signed. */
+  /** The first secret signs frames, and all are accepted for verification. If empty, frames are not signed. */
   readonly secrets: readonly string[];
   readonly resolve: Resolver;
   readonly failureDetection: FailureDetection;

@@ -8,10 +8,11 @@ import { type Standing, singletonOfGroup } from "./singleton.ts";
 import type { ClusterNode } from "./types.ts";
 
 /*
- * What operators are shown of objects and singletons, by whatever way: the command line, HTTP and the doctor. Any node can tell it.
+ * Reports on objects and singletons for operators, used by the command line, the HTTP service and the doctor. Any node can build
+ * them.
  */
 
-/** How long the hosts have to answer. */
+/** How long to wait for the hosts' reports. */
 const REPORT_MS = 2_000;
 
 export interface ObjectTypeView {
@@ -19,21 +20,21 @@ export interface ObjectTypeView {
   readonly strict: boolean;
   /** Whether states are kept in a store. */
   readonly stored: boolean;
-  /** Shards that no node owns: nobody has called an object of theirs. */
+  /** The number of shards without an owner, because none of their objects has been called. */
   readonly free: number;
-  /** Empty: nodes have called objects of this type, and none hosts it. */
+  /** Empty if nodes have called objects of this type but no node hosts it. */
   readonly hosts: readonly ObjectHostView[];
-  /** Nodes that have called its objects in vain lately, because no node hosts it. */
+  /** Nodes whose recent calls to this type failed because no node hosts it. */
   readonly missedBy: readonly NodeId[];
 }
 
 export interface ObjectHostView {
   readonly node: NodeId;
   readonly deployment: number;
-  /** False while it leaves, and for strict objects while it cannot reach a majority of the lease servers. */
+  /** False while the host is leaving or, for strict objects, while it cannot reach a majority of the lease servers. */
   readonly ready: boolean;
   readonly shards: number;
-  /** Null: it did not answer. */
+  /** The number of active objects. Null if the host did not reply. */
   readonly active: number | null;
   readonly awaited: HostReport["awaited"];
   readonly failing: readonly FailingObject[];
@@ -42,14 +43,14 @@ export interface ObjectHostView {
 export interface SingletonView {
   readonly name: string;
   readonly strict: boolean;
-  /** One node; after a network split perhaps several. */
+  /** The nodes that run the singleton: normally one, possibly several after a network split. */
   readonly running: readonly NodeId[];
   readonly standingBy: readonly NodeId[];
-  /** Why it could not start or stop on a node, until it can. */
+  /** The nodes on which `start` or `stop` failed, with the reason. An entry stays until a start succeeds there. */
   readonly failures: readonly { readonly node: NodeId; readonly reason: string }[];
 }
 
-/** All object types, in order. */
+/** Returns all object types, sorted by name. */
 export async function objectTypesOf(node: ClusterNode): Promise<readonly ObjectTypeView[]> {
   const missed = missedTypes(node);
   const groups = node.groups.list().flatMap((group) => {
@@ -92,7 +93,7 @@ export async function objectTypesOf(node: ClusterNode): Promise<readonly ObjectT
   return [...hosted, ...unhosted].sort((one, other) => compareText(one.type, other.type));
 }
 
-/** All singletons, in order. */
+/** Returns all singletons, sorted by name. */
 export function singletonsOf({ groups }: Pick<ClusterNode, "groups">): readonly SingletonView[] {
   const views = groups.list().flatMap((group) => {
     const name = singletonOfGroup(group);

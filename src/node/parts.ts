@@ -46,10 +46,10 @@ import { Leases, type LeasesOptions } from "./strict/leases.ts";
 import { ScopeStrictNames } from "./strict/scope-strict-names.ts";
 import { failUnsent, SendFailures } from "./unsent.ts";
 
-/** Senders whose place in the order of frames is remembered. Those that are up always are. */
+/** The maximum number of senders whose frame sequence numbers are tracked. Live nodes are always tracked. */
 const MAX_SENDERS = 8_192;
 
-/** The stages of a turn. */
+/** The stages that run at the end of an event-loop turn. */
 const RUN = 0;
 const FLUSH = 1;
 
@@ -61,7 +61,7 @@ const STATE_TOO_LARGE = `Other nodes do not receive changes of this node, becaus
 const STATE_TOO_LARGE_FOR_OLD = `A node of an earlier version does not receive changes of this node, because they are too large for the bus. Upgrade that node. ${RAISE_MAX_PAYLOAD}`;
 const MESSAGES_TOO_LARGE = `Messages were dropped, because the bus accepts only smaller messages since the reconnect. ${RAISE_MAX_PAYLOAD}`;
 
-/** What one node is made with. */
+/** The inputs needed to construct a node. */
 export interface NodeMakings {
   readonly id: NodeId;
   readonly settings: NodeSettings;
@@ -70,17 +70,17 @@ export interface NodeMakings {
   readonly connection: BusConnection;
 }
 
-/** What the parts tell whoever owns them. */
+/** Callbacks from a node's components to the shell that owns them. */
 interface NodeHooks {
   checkOpen(): void;
   checkTakesWork(pid?: Pid): void;
-  /** Joined and synced. */
+  /** Called when the node has joined the cluster and synced its tables. */
   onReady(): void;
   onFatal(error: RollcallError): void;
   onDown(node: NodeId): void;
 }
 
-/** The parts of one node, connected to each other. */
+/** The components of one node, wired together. */
 export interface NodeParts {
   readonly core: NodeCore;
   readonly deadlines: Deadlines;
@@ -90,7 +90,7 @@ export interface NodeParts {
   readonly messaging: Messaging;
   readonly monitors: MonitorHandles;
   readonly scopes: Scopes;
-  /** Undefined: there are no lease servers. */
+  /** Undefined if no lease servers are configured. */
   readonly leases: Leases | undefined;
   readonly nodes: EventStreams<NodeEvent>;
   readonly inbox: Inbox;
@@ -138,7 +138,7 @@ export function assembleNode(makings: NodeMakings, hooks: NodeHooks): NodeParts 
   return { core, deadlines, turn, runQueue, log, messaging, monitors, scopes, leases, nodes, inbox, gate };
 }
 
-/** What others need that needs these itself comes last: so it is with the pump and its effects, or with what leaves and what comes in. */
+/** Components that are bound late to break circular dependencies: pump and effects, and outgoing and incoming frames. */
 interface Late {
   readonly effects: Effects;
   readonly gate: FrameGate;
@@ -347,7 +347,7 @@ function makeGate(core: NodeCore, scopes: Scopes, seal: Seal | undefined, log: L
     isUp: (node) => machine.isUp(node),
     onDrop: (cause, subject) => {
       counts.dropped[cause] += 1;
-      // Copies of what was sent around a reconnect come again by design.
+      // Duplicates are expected here, because unconfirmed frames are resent after a reconnect.
       if (cause === "replayed" || cause === "stale")
         logger.debug({ cause, subject }, "A repeated frame was dropped.");
       else log.warn({ cause, subject, sender: subject.split(".").at(-1) }, DROPPED[cause]);

@@ -26,11 +26,11 @@ interface NodeProcessHostOptions {
   readonly pump: Pump<NodeInput, NodeEffect>;
   readonly runQueue: RunQueue;
   processes(): ProcessTable;
-  /** Undefined: without lease servers there are none. */
+  /** Returns undefined if no lease servers are configured. */
   leases(): Leases | undefined;
 }
 
-/** What a node does for its processes. */
+/** The services that a node provides to its processes. */
 export class NodeProcessHost implements ProcessHost<LocalProcess> {
   readonly callbacks: Callbacks;
   readonly runQueue: RunQueue;
@@ -56,7 +56,7 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     const { pump } = this.#options;
     this.#options.processes().remove(process);
     process.end(reason);
-    // When this returns its names and memberships are gone here; only then does its own code hear of it.
+    // Remove the process's names and memberships locally first. Only then is its own code notified of the exit.
     pump.feed({ kind: "exited", pid: process.pid, reason });
     this.#options.leases()?.processExited(process.pid);
     pump.afterwards(() => process.announceEnd());
@@ -107,7 +107,7 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
 const EXPECTED =
   'a reason, such as { kind: "normal" }, { kind: "shutdown" }, { kind: "killed" } or { kind: "error", error }';
 
-/** Checks the reason that a user ends a process with. An error in it stays as it is; on the wire it becomes a copy. */
+/** Validates a user-supplied exit reason. An error in it is kept by reference, and is copied only when sent to other nodes. */
 export function checkReason(reason: unknown): ExitReason {
   if (typeof reason !== "object" || reason === null || !("kind" in reason)) {
     throw new InvalidArgumentError("reason", reason, EXPECTED);

@@ -8,7 +8,7 @@ const CHECK_EVERY_BYTES = 32 * 1024;
 /** How long frames are read in one turn of the event loop. One turn can otherwise bring 2 MB, which may be seconds of work. */
 const READ_MS = 300;
 
-/** A ping that takes longer while data keeps arriving waits behind that data. */
+/** If a ping takes longer than this while data keeps arriving, it is queued behind that data. */
 const BACKLOG_MS = 300;
 
 /** Keeps a flood of incoming frames from looking like a failure, of this node or of its peers. */
@@ -16,7 +16,7 @@ export class ReadWatch {
   readonly #core: Pick<NodeCore, "clock" | "outbox" | "pump">;
   readonly #connection: BusConnection;
   #bytes = 0;
-  /** The first check in this turn. */
+  /** The time of the first check in this turn of the event loop. */
   #beganAtMs: number | undefined;
 
   constructor(core: Pick<NodeCore, "clock" | "outbox" | "pump">, connection: BusConnection) {
@@ -24,7 +24,7 @@ export class ReadWatch {
     this.#connection = connection;
   }
 
-  /** A frame of this size was handled. */
+  /** Records that a frame of this size was handled. */
   took(bytes: number): void {
     this.#bytes += bytes;
     if (this.#bytes < CHECK_EVERY_BYTES) return;
@@ -39,7 +39,7 @@ export class ReadWatch {
     clock.endOfTurn(() => {
       this.#beganAtMs = undefined;
     });
-    // Windows prevent most backlogs, but nodes of earlier versions send without one, and many windows add up.
+    // Flow control prevents most backlogs, but nodes of earlier versions have none, and the windows of many senders add up.
     const { lagMs } = outbox.flow;
     if (lagMs > BACKLOG_MS) pump.feed({ kind: "busLagging", lagMs });
   }

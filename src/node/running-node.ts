@@ -56,19 +56,22 @@ const A_TARGET = "a pid, a process, { node }, or { name, scope? }";
 
 const partsOfNodes = new WeakMap<object, NodeParts>();
 
-/** For code that keeps a copy of the node's tables. Undefined for a node of another copy of this package. */
+/**
+ * Returns the table memory budget, for code that copies the node's tables. Undefined for a node from another copy of this
+ * package.
+ */
 export function tableBudgetOf(node: ClusterNode): ByteBudget | undefined {
   return partsOfNodes.get(node)?.core.machine.budgets.tables;
 }
 
-/** @throws InvalidArgumentError for what no `startNode` gave */
+/** @throws InvalidArgumentError if `node` was not returned by `startNode` */
 export function partsOf(node: ClusterNode): NodeParts {
   const parts = typeof node === "object" && node !== null ? partsOfNodes.get(node) : undefined;
   if (parts === undefined) throw new InvalidArgumentError("node", node, "a node that startNode() returned");
   return parts;
 }
 
-/** A node that has started, for users. */
+/** The public `ClusterNode` that `startNode` returns. */
 export class RunningNode implements ClusterNode {
   readonly id: NodeId;
   readonly name: string;
@@ -180,7 +183,7 @@ export class RunningNode implements ClusterNode {
     const answer = isObject(to)
       ? this.#objectMessaging.call(to, message, given)
       : this.#parts.messaging.call(to, message, given);
-    // What an answer is, caller and callee agree between themselves.
+    // The reply type is a contract between caller and callee, and is not checked.
     return (await answer) as T;
   }
 
@@ -237,7 +240,7 @@ export class RunningNode implements ClusterNode {
   }
 }
 
-/** Waits until the bus has taken everything sent so far, however often the connection drops meanwhile. */
+/** Waits until the bus has accepted everything sent so far, across any number of reconnects. */
 class FlushedWait extends Wait<void> {
   readonly #shell: Shell;
   #withdraw: (() => void) | undefined;
@@ -259,7 +262,7 @@ class FlushedWait extends Wait<void> {
       () => this.resolve(),
       () => {
         if (this.settled) return;
-        // It may be back already, on a later connection.
+        // The bus may have reconnected already.
         if (outbox.isFlowing && this.#shell.connection.epoch !== epoch) this.#attempt();
         else this.#withdraw = this.#shell.onceFlowing(this.#attempt);
       },

@@ -17,15 +17,15 @@ import { GroupMessaging } from "./group-messaging.ts";
 import { checkRoomInGroup, encodeMeta } from "./table-room.ts";
 import type { Groups, PickStrategy, PublishOptions } from "./types.ts";
 
-/** The groups of one scope, for users: it checks what they give, and tells the machine. */
+/** The public `Groups` of one scope. It validates arguments and passes changes to the state machine. */
 export class ScopeGroups implements Groups {
   readonly #core: NodeCore;
   readonly #scope: string;
   readonly #reader: GroupReader;
   readonly #picker: MemberPicker;
-  /** What is published, here and elsewhere. */
+  /** Sends and delivers the messages published to these groups. */
   readonly messaging: GroupMessaging;
-  /** Those who watch: the effects of the machine go here. */
+  /** The open watches, which receive the state machine's group events. */
   readonly streams: EventStreams<GroupEvent>;
 
   constructor(core: NodeCore, scope: string, reader: GroupReader, onInterest: (watched: boolean) => void) {
@@ -46,9 +46,9 @@ export class ScopeGroups implements Groups {
     this.#core.checkTakesWork();
     checkText(group, "group");
     const pids = toPids(pid);
-    // Before the processes are looked at: a getter in it may end one of them.
+    // Encode before checking the processes, because a getter in the metadata may end one of them.
     const meta = this.#metaOf(checkOptions(options, "join"));
-    // All of them live processes of this node, or none is taken.
+    // All or nothing: every pid must be a live process of this node.
     for (const each of pids) this.#core.processes.checkLocal(each, "join");
     if (pids.length === 0) return;
     checkRoomInGroup(this.#core, this.#scope, group, pids, meta);
@@ -88,7 +88,7 @@ export class ScopeGroups implements Groups {
   members<Meta>(group: string): readonly Member<Meta>[] {
     this.#core.checkOpen();
     const members = this.#reader.members(group);
-    // What has members is a group: that need not be checked.
+    // A group with members has a valid name, so validate only on a miss.
     if (members.length === 0) checkText(group, "group");
     return members as readonly Member<Meta>[];
   }
@@ -151,14 +151,14 @@ export class ScopeGroups implements Groups {
   }
 }
 
-/** Groups whose turn is remembered; past that the turns begin anew. */
+/** The maximum number of groups with a round-robin position. Beyond it, all positions are reset. */
 const TURNS = 10_000;
 
 /** Chooses one member of a group. */
 class MemberPicker {
   readonly #reader: GroupReader;
   readonly #random: Random;
-  /** Group → whose turn it is next. */
+  /** The next round-robin position of each group. */
   readonly #turns = new Map<string, number>();
 
   constructor(reader: GroupReader, random: Random) {
@@ -193,7 +193,7 @@ class MemberPicker {
     return members[turn % members.length];
   }
 
-  /** By rendezvous hashing: when a member comes or goes, only its own keys move; and every node picks the same. */
+  /** Picks by rendezvous hashing: every node picks the same member, and a join or leave moves only that member's keys. */
   #drawnBy(key: string, members: readonly Member[]): Member | undefined {
     const keyHash = hashText(key);
     let best: Member | undefined;

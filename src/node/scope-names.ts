@@ -24,12 +24,12 @@ import type { NodeCore } from "./core.ts";
 import { encodeMeta } from "./table-room.ts";
 import type { NameRegisterOptions, Names, ResolvedRegisterOptions, UnregisterOptions } from "./types.ts";
 
-/** The names of one scope, for users: it checks what they give, asks the machine, and waits. */
+/** The public `Names` of one scope. It validates arguments, sends requests to the state machine, and awaits the answers. */
 export class ScopeNames implements Names {
   readonly #core: NodeCore;
   readonly #scope: string;
   readonly #reader: NameReader;
-  /** Those who watch: the effects of the machine go here. */
+  /** The open watches, which receive the state machine's name events. */
   readonly streams: EventStreams<NameEvent>;
 
   constructor(core: NodeCore, scope: string, reader: NameReader, onInterest: (watched: boolean) => void) {
@@ -70,7 +70,7 @@ export class ScopeNames implements Names {
     const wait = this.#waiting("update", name, checkOptions(options, "update"));
     const endsAtMs = monotonicNow(clock) + wait.timeoutMs;
     let current = this.#reader.whereis(name);
-    // It ends: each conflict means that somebody else has written, and the time is bounded.
+    // This loop terminates: each conflict means that another writer made progress, and there is a timeout.
     for (;;) {
       if (current === undefined) throw new NoSuchNameError(name, hintIfAlone(this.#core));
       const refusal = requests.refusal(wait);
@@ -127,7 +127,7 @@ export class ScopeNames implements Names {
   whereis<Meta>(name: string): Registration<Meta> | undefined {
     this.#core.checkOpen();
     const found = typeof name === "string" ? this.#reader.whereis(name) : undefined;
-    // What has a holder is a name: that need not be checked.
+    // A name with a holder is valid, so validate only on a miss.
     if (found === undefined) checkText(name, "name");
     return found as Registration<Meta> | undefined;
   }
@@ -200,7 +200,7 @@ export class ScopeNames implements Names {
       }));
       return expectRegistration(answer);
     } catch (error) {
-      // If the machine should know it still, the default decides in its place.
+      // If the machine still refers to this resolver, the default resolver is used instead.
       pump.afterwards(() => resolvers.forget(resolver));
       throw error;
     }
@@ -220,12 +220,12 @@ export class ScopeNames implements Names {
     const meta = encodeMeta(this.#core, options.meta);
     const endsAtMs = monotonicNow(clock) + wait.timeoutMs;
     const leftMs = (): number => {
-      // Rounding may make the difference longer than what was asked for, which may be the longest there is.
+      // Rounding could make the remaining time exceed the requested timeout, which may already be the maximum.
       const left = Math.min(wait.timeoutMs, endsAtMs - monotonicNow(clock));
       if (left > 0) return left;
       throw new TimeoutError(wordsFor(wait), wait.timeoutMs);
     };
-    // For this suspended function. The request or wait that it is in counts by itself.
+    // Counts the memory of this suspended function. The request or wait that it awaits is counted separately.
     const bytes = memoryOfRequest(name);
     waits.budget.take(bytes);
     try {
@@ -243,7 +243,7 @@ export class ScopeNames implements Names {
   }
 
   async #untilFree(name: string, target: PidLike, meta: Value, wait: WaitOptions): Promise<void> {
-    // Where the holder is not known here yet its end may have been told already.
+    // If this node knows no holder, the release event may already have been emitted, so retry soon.
     const lookAgainMs = this.#reader.whereis(name) === undefined ? SOON_MS : LOOK_AGAIN_MS;
     const free = { ...wait, timeoutMs: Math.min(wait.timeoutMs, lookAgainMs) };
     const until = this.streams.add(name, () => new FreeWait(this.#core, this.streams, name, free));
@@ -261,7 +261,7 @@ export class ScopeNames implements Names {
     const resolve = options?.resolve;
     if (resolve === undefined) return 0;
     checkFunction(resolve, "resolve", "a resolver: a function that takes a clash and returns a verdict");
-    // A function cannot travel to the node that would have to run it.
+    // A resolver function cannot be sent to the remote node that would have to run it.
     if (nodeOfPid(pid) !== this.#core.self) throw new NotLocalError(pid, `${wordsFor(wait)} with a resolver`);
     return this.#core.resolvers.add(resolve);
   }
@@ -277,11 +277,11 @@ export class ScopeNames implements Names {
   }
 }
 
-/** How soon a name is asked for again, in milliseconds, should its end not have been told. */
+/** Delays before retrying a taken name, in milliseconds, in case its release event was missed. */
 const LOOK_AGAIN_MS = 5_000;
 const SOON_MS = 50;
 
-/** Waits until a name may be free: its holder has changed, who waits has ended, or it is time to look again. */
+/** Waits until a name may be free: it was unregistered, the waiting process exited, or the retry delay has passed. */
 class FreeWait extends Wait<void> implements Watcher<NameEvent> {
   readonly #streams: EventStreams<NameEvent>;
   readonly #name: string;
@@ -302,7 +302,7 @@ class FreeWait extends Wait<void> implements Watcher<NameEvent> {
     this.over();
   }
 
-  /** The stop of the node ends it as a wait. */
+  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */
   end(): void {}
 
   protected override forget(): void {
@@ -332,7 +332,7 @@ class NameWait extends Wait<Registration> implements Watcher<NameEvent> {
     if (event.kind === "registered" || event.kind === "updated") this.resolve(event.registration);
   }
 
-  /** The stop of the node ends it as a wait. */
+  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */
   end(): void {}
 
   protected override forget(): void {

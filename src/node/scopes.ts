@@ -16,7 +16,7 @@ class OpenScope implements Scope {
   readonly names: ScopeNames;
   readonly strictNames: ScopeStrictNames;
   readonly groups: ScopeGroups;
-  /** What the machine knows its resolver by. */
+  /** The id by which the state machine refers to this scope's resolver. */
   readonly resolver: ResolverRef;
   readonly #core: NodeCore;
   #namesWatched = false;
@@ -60,9 +60,9 @@ export class Scopes {
   readonly #defaultResolver: Resolver;
   readonly #makeStrictNames: (scope: string) => ScopeStrictNames;
   readonly #open = new Map<string, OpenScope>();
-  /** Of the scopes that this node listens to, also where the opening was given up on the way: they count for `limits.scopes`. */
+  /** Hashes of all subscribed scopes, including those whose opening was abandoned. They all count against `limits.scopes`. */
   readonly #hashes = new Set<string>();
-  /** Scopes of which the bus has not said yet whether this node may listen to them. */
+  /** Scopes whose subscription the bus has not confirmed yet. */
   readonly #asking = new Map<string, Promise<void>>();
 
   constructor(
@@ -81,25 +81,25 @@ export class Scopes {
     return this.#open.get(scope);
   }
 
-  /** How many wait until a name is free, or has a holder. */
+  /** The number of requests that wait for a name to become free or to get a holder. */
   get awaitingNames(): number {
     return [...this.#open.values()].reduce((sum, { names }) => sum + names.streams.added, 0);
   }
 
-  /** Whether this node listens to a scope, as the scope stands in subjects. */
+  /** True if this node subscribes to the scope with this hash, as it appears in subjects. */
   hasHash(hash: string): boolean {
     return this.#hashes.has(hash);
   }
 
   /**
-   * Opens a scope, or waits until it is open, and takes the resolver.
+   * Opens a scope, or waits until it is open, and sets its resolver.
    *
-   * @throws LimitExceededError over `limits.scopes`; what the bus has against it; and what a wait throws
+   * @throws LimitExceededError over `limits.scopes`; the bus's error if it rejects the subscription; the errors of a `Wait`
    */
   async open(scope: string, resolve: Resolver | undefined, wait: WaitOptions): Promise<OpenScope> {
     const { limits, requests, resolvers, subjects, waits } = this.#core;
     const hash = subjects.scopeHash(scope);
-    // Before anything is set up: a request that is refused would leave it behind, and `limits.scopes` would not count it.
+    // Check before any setup: a rejected request would leave state behind that `limits.scopes` does not count.
     waits.checkRoom(wait);
     if (!this.#hashes.has(hash) && this.#hashes.size >= limits.scopes) {
       throw new LimitExceededError("scopes", limits.scopes, "This node has too many open scopes");
@@ -120,7 +120,7 @@ export class Scopes {
     await requests.ask(
       wait,
       (request) => ({ kind: "openScope", request, scope, resolver }),
-      // At once, for the effects that follow already concern it.
+      // Create the scope synchronously, because the effects that follow already refer to it.
       () => {
         opened ??= new OpenScope(this.#core, scope, resolver, this.#makeStrictNames(scope));
         this.#open.set(scope, opened);
@@ -130,7 +130,7 @@ export class Scopes {
     return opened;
   }
 
-  /** Undefined when there is nothing to wait for. */
+  /** Subscribes to a scope. Returns a promise for the bus's confirmation, or undefined if there is nothing to wait for. */
   #listen(scope: string, hash: string): Promise<void> | undefined {
     const asked = this.#asking.get(scope);
     if (asked !== undefined) return asked;
@@ -148,7 +148,7 @@ export class Scopes {
     return asking;
   }
 
-  /** Nodes came, went, or opened a scope. */
+  /** Called when a node came up, went down, or opened a scope. */
   membershipChanged(): void {
     for (const scope of this.#open.values()) scope.groups.messaging.membershipChanged();
   }

@@ -28,12 +28,12 @@ type Phase = "claiming" | "joining" | "running" | "draining" | "stopping" | "sto
 const SHUTDOWN: ExitReason = { kind: "shutdown" };
 
 /**
- * How long `stop()` waits until the others can do without this node as an arbiter, in milliseconds. A few round trips do; who
- * has not answered by then hangs, and finds the node gone.
+ * How long `stop()` waits for the peers to take over this node's work as an arbiter, in milliseconds. A few round trips are
+ * enough. A peer that has not replied by then is stalled, and will find this node gone.
  */
 const HAND_OVER_MS = 1_000;
 
-/** Processes whose end is told in one turn: some 30 ms of work. More would let heartbeats wait where a million are ended. */
+/** Process exits reported per event-loop turn: about 30 ms of work. More would delay heartbeats when a million processes exit. */
 const EXITS_AT_ONCE = 4_096;
 
 const CUT_OFF =
@@ -41,18 +41,18 @@ const CUT_OFF =
 
 const DRAINING = "This node is draining and accepts no new work.";
 
-/** The life of one node, between its bus and its parts: how it starts, what reaches it, and how it ends. */
+/** Owns the lifecycle of one node: starts it, passes bus events to its components, and stops it. */
 export class Shell {
   readonly parts: NodeParts;
   readonly #makings: NodeMakings;
   readonly connection: BusConnection;
   readonly #ready: Deferred<void> = deferred();
   readonly #closed: Deferred<NodeClosed> = deferred();
-  /** Those who wait until messages flow again. */
+  /** Callbacks to run when sending resumes after a reconnect. */
   readonly #onFlowing = new Set<() => void>();
   readonly #reconnectWait: ReconnectWait;
   readonly #readWatch: ReadWatch;
-  /** Tells, once for each outage, that the bus stays away. */
+  /** Logs one warning per outage if the bus stays disconnected. */
   readonly #outageWarning: Deadline;
   #claim: NodeNameClaimer | undefined;
   #phase: Phase = "claiming";
@@ -75,7 +75,7 @@ export class Shell {
     this.#outageWarning = new Deadline(this.parts.deadlines, () =>
       this.parts.core.logger.warn({ afterMs: suspectAfterMs }, CUT_OFF),
     );
-    // Nobody waits for it when the start fails before it comes to that.
+    // Avoid an unhandled rejection if the start fails before anything awaits this promise.
     this.#ready.promise.catch(() => {});
   }
 
@@ -87,13 +87,13 @@ export class Shell {
     return this.#phase;
   }
 
-  /** @throws BusClosedError after the stop */
+  /** @throws BusClosedError if the node has stopped */
   readonly checkOpen = (): void => {
     if (this.#phase === "stopping" || this.#phase === "stopped") throw this.#closedError;
   };
 
   /**
-   * Claims the name, joins the cluster, and opens the default scope. When it rejects, the node is closed.
+   * Claims the node's name, joins the cluster, and opens the default scope. If it rejects, the node is closed.
    *
    * @throws DuplicateNodeError, IncompatibleVersionError, UnauthorizedError, BusClosedError, TimeoutError, the signal's reason
    */
@@ -112,30 +112,30 @@ export class Shell {
     this.#phase = "running";
   }
 
-  /** From now on the node takes no registrations and joins. */
+  /** Makes the node refuse new registrations and joins. */
   beginDrain(): void {
     this.#phase = "draining";
     this.parts.leases?.refuseAll(new BusClosedError(DRAINING));
   }
 
-  /** Calls back once, when the connection is back and messages flow again. Returns what withdraws it. */
+  /** Calls `run` once, when the bus has reconnected and sending resumes. Returns a function that cancels the callback. */
   onceFlowing(run: () => void): () => void {
     this.#onFlowing.add(run);
     return () => this.#onFlowing.delete(run);
   }
 
   /**
-   * Ends the processes, hands over what this node decides for others, says goodbye, if anybody knows of this node, and ends
-   * everything. Idempotent. Never rejects.
+   * Ends all processes, hands over this node's work as an arbiter, sends a goodbye if the node has joined, and releases all
+   * resources. Idempotent. Never rejects.
    */
   close(kind: NodeClosed["kind"], error?: RollcallError): Promise<void> {
     this.#closing ??= this.#close(kind, error);
     return this.#closing;
   }
 
-  /** A message came from the bus. Never throws. */
+  /** Handles a message from the bus. Never throws. */
   onMessage(subject: string, data: Uint8Array): void {
-    // An empty message is a probe, which the bus itself answers when nobody gets it.
+    // An empty message is a probe. It needs no reply: the bus itself replies if there is no subscriber.
     if (data.length === 0 || this.#phase === "stopped") return;
     const { core, gate, inbox, runQueue } = this.parts;
     core.counts.framesReceived += 1;
@@ -148,7 +148,7 @@ export class Shell {
     }
     inbox.take(frame);
     this.#reconnectWait.found(frame.from);
-    // At once, and not at the end of the turn: before that a socket is read 32 times, which can fill any mailbox.
+    // Run handlers now, not at the end of the turn: a socket is read up to 32 times per turn, which can fill any mailbox.
     runQueue.run();
     this.#readWatch.took(data.length);
   }
@@ -173,7 +173,7 @@ export class Shell {
       case "disconnected":
         core.outbox.suspend();
         this.#reconnectWait.interrupt();
-        // One that is over sooner than peers are suspected is not worth a word.
+        // An outage that ends before peers are suspected does not need a warning.
         if (!this.#outageWarning.isSet)
           this.#outageWarning.set(this.#makings.settings.failureDetection.suspectAfterMs);
         if (this.#isJoined) core.pump.feed({ kind: "busDisconnected" });
@@ -250,7 +250,7 @@ export class Shell {
   #connected(epoch: number, serverId: string): void {
     const { core } = this.parts;
     core.counts.reconnects += 1;
-    // Even if the drop was not reported: what was not confirmed before it may be lost.
+    // Suspend even if no disconnect was reported, because frames that were unconfirmed before it may be lost.
     core.outbox.suspend();
     this.#outageWarning.withdraw();
     const flaw = flawOfPayload(this.connection.maxPayload);
@@ -267,7 +267,7 @@ export class Shell {
     for (const run of waiting) run();
   }
 
-  /** The node cannot go on. */
+  /** Handles a fatal error: fails the start, or stops the running node. */
   #fail(error: RollcallError): void {
     if (this.#phase === "claiming" || this.#phase === "joining") {
       this.#claim?.abandon(error);
@@ -284,7 +284,7 @@ export class Shell {
     void this.close(kind, error);
   }
 
-  /** A name that this node has just granted must be known to whoever decides about it next. */
+  /** Hands over this node's work as an arbiter. The next arbiter must know every name that this node has just granted. */
   async #handOver(): Promise<void> {
     const wait = { operation: "stop", timeoutMs: HAND_OVER_MS };
     await this.parts.core.requests.ask(wait, (request) => ({ kind: "retire", request })).catch(() => {});
@@ -300,7 +300,7 @@ export class Shell {
     return ended;
   }
 
-  /** As of any exit, and ahead of the hand-over: what a process held must not outlive it until the goodbye. */
+  /** Reports the exits as usual, before the handover, so that names and memberships are released without waiting for the goodbye. */
   async #tellExits(processes: readonly LocalProcess[]): Promise<void> {
     const { clock, pump } = this.parts.core;
     for (const [index, { pid }] of processes.entries()) {
@@ -319,7 +319,7 @@ export class Shell {
     }
     const handsOver = this.#phase === "running" && error === undefined && this.connection.connected;
     this.#phase = "stopping";
-    // First: that its own processes end is no news to this node.
+    // Close watches and monitors first, so that they do not report the exits of this node's own processes.
     const abrupt = error === undefined ? undefined : this.#closedError;
     scopes.close(abrupt);
     nodes.close(abrupt);
@@ -329,7 +329,7 @@ export class Shell {
     core.calls.close(this.#closedError);
     await this.#tellExits(processes);
     if (handsOver) await this.#handOver();
-    // Whoever waits for one of them is told over the bus.
+    // Wait for the lease releases now, because nodes that wait for those names are notified over the bus.
     await released;
     this.#phase = "stopped";
     if (isKnown) core.pump.feed({ kind: "goodbye" });
@@ -358,10 +358,10 @@ function closedBy(status: Extract<BusStatus, { kind: "closed" }>): RollcallError
     : new BusClosedError("The connection to the bus was closed.", cause);
 }
 
-/** How often it is looked whether the work is done, in milliseconds. */
+/** How often a drain polls whether the work is done, in milliseconds. */
 const LOOK_EVERY_MS = 20;
 
-/** Looks again and again, until the work is done or the time is over. */
+/** Polls until `isDone` returns true or `withinMs` has passed. */
 function untilDone({ core, deadlines }: NodeParts, isDone: () => boolean, withinMs: number): Promise<void> {
   const endsAtMs = monotonicNow(core.clock) + withinMs;
   return new Promise((resolve) => {
@@ -370,17 +370,17 @@ function untilDone({ core, deadlines }: NodeParts, isDone: () => boolean, within
       if (remainingMs <= 0 || isDone()) resolve();
       else look.set(Math.min(remainingMs, LOOK_EVERY_MS));
     });
-    // Not at once: what is about to be sent in this turn shall still be handled.
+    // Do not check synchronously: messages that are still sent in this turn must be handled too.
     look.set(0);
   });
 }
 
 /**
- * Lets a node finish what it has been given, and stops it: after `deadlineMs` at the latest, or when somebody stops it
- * meanwhile. Its processes are told first, so that they can leave their groups and give their names away; where that takes a
- * promise, it is waited for.
+ * Lets a node finish its pending work, then stops it. Ends after `deadlineMs` at the latest, or when the node is stopped in the
+ * meantime. Processes are notified first, so that they can leave their groups and transfer their names. Promises that `onNotice`
+ * returns are awaited.
  *
- * @param untilLastNames resolves when Rollcall's own processes need no more names
+ * @param untilLastNames resolves when Rollcall's internal processes need to register no more names
  */
 export async function drain(
   shell: Shell,
@@ -405,7 +405,7 @@ export async function drain(
     const wait = { operation: "drain", timeoutMs: Math.max(1, endsAtMs - monotonicNow(core.clock)) };
     await core.requests.ask(wait, (request) => ({ kind: "retire", request }));
   };
-  // Whoever has not let this node go by then will find it gone.
+  // A peer that has not acknowledged the handover by the deadline will find this node gone.
   const retired = retire().catch(() => {});
   const worked = untilDone(shell.parts, () => telling === 0 && core.processes.idle, deadlineMs);
   await Promise.race([Promise.all([retired, worked]), shell.closed]);

@@ -10,7 +10,7 @@ import type { Role, Running, Started } from "./types.ts";
 const BAD_RESULT =
   "The start of a singleton returned something that cannot stop it. Return a function, { stop, handle }, or nothing and listen to signal.";
 
-/** The users' code of one run of a singleton: from its `start` to its `stop`, with the messages in between. */
+/** Runs the user's code for one run of a singleton: `start`, the message handler, and `stop`. */
 export class SingletonRole<T> {
   readonly #core: NodeCore;
   readonly #name: string;
@@ -19,7 +19,7 @@ export class SingletonRole<T> {
   #running: Running<T> | undefined;
   #isCleanup = false;
   #waitsFor: "start" | "handle" | "stop" = "start";
-  /** Settles when the message that is being handled is done with. */
+  /** Resolves when the handler has finished with the current message. */
   idle: Promise<unknown> = Promise.resolve();
 
   constructor(core: NodeCore, name: string, over: AbortSignal) {
@@ -28,12 +28,12 @@ export class SingletonRole<T> {
     this.#over = over;
   }
 
-  /** `start` returned a function. Nothing else ends such a job, so that is also called when the name is lost. */
+  /** True if `start` returned a function. That is the only way to end such a job, so it is also called when the name is lost. */
   get hasCleanup(): boolean {
     return this.#isCleanup;
   }
 
-  /** Names what a message to the singleton waits for. */
+  /** Names the callback that a message to the singleton is currently waiting for. */
   describe(): CallbackName {
     return this.#nameOf(this.#waitsFor);
   }
@@ -51,7 +51,7 @@ export class SingletonRole<T> {
     return this.#run("stop", () => this.#running?.stop?.());
   }
 
-  /** What to hand over of the result of `stop`. @throws InvalidArgumentError, LimitExceededError */
+  /** Encodes the result of `stop` for the handover. @throws InvalidArgumentError, LimitExceededError */
   encodeResult(result: T): Value | undefined {
     try {
       return Value.encode(result, this.#core.message, "what stop() returned");
@@ -64,7 +64,8 @@ export class SingletonRole<T> {
 
   async handle(message: unknown, context: HandlerContext): Promise<unknown> {
     await this.#started.promise;
-    // It is not begun, and its caller is told so when the process ends.
+    // The singleton is stopping, so never start the handler. When the process exits, the caller learns that the call did not
+    // start.
     if (this.#over.aborted) return new Promise(() => undefined);
     if (this.#running?.handle === undefined && context.isCall)
       throw new Error(`The singleton "${this.#name}" has no function "handle".`);
@@ -73,7 +74,10 @@ export class SingletonRole<T> {
     return answer;
   }
 
-  /** The job has started, whatever it returned. So a wrong result is a warning, and what is usable of it is used. */
+  /**
+   * Validates the result of `start`. The job is already running, so an invalid result only logs a warning, and its valid parts
+   * are used.
+   */
   #checked(result: unknown): Running<T> {
     if (result === undefined || result === null) return {};
     const { handle, stop } = result as Record<keyof Running<T>, unknown>;

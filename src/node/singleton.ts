@@ -26,53 +26,53 @@ import type { ClusterNode, Role, Singleton, SingletonOptions, Started } from "./
 
 const OPTIONS = keysOf<SingletonOptions>({ strict: true });
 
-/** So much later asks each further node at the start: then the first by rank has the name, and not who started first. */
+/** At startup, each node delays its request by this much per rank, so that the top-ranked node gets the name, not the earliest. */
 const PLACE_MS = 50;
-/** How long a node stays out whose `start` has thrown, in milliseconds: so long at first, and longer each time. */
+/** The initial and maximum backoff of a node whose `start` threw, in milliseconds. */
 const STAY_OUT_MS = { first: 1_000, last: 60_000 } as const;
-/** How long a message that is being handled when it has to stop may take. */
+/** How long a message handler may keep running after the singleton has to stop. */
 const FINISH_MS = 10_000;
-/** How long who leaves waits until all know that there is something to be had, and then until somebody has it. */
+/** How long a leaving holder waits for all nodes to learn that it has state to hand over, and then for a successor to fetch it. */
 const TELL_MS = 2_000;
 const GIVE_MS = 5_000;
-/** How long who begins waits for that. Of one that ends meanwhile it is told sooner. */
+/** How long a new holder waits for the handover. It stops waiting if the sender exits. */
 const TAKE_MS = 5_000;
 
 const FAILED =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";
 const LATE_STOP = "A singleton that started too late could not be stopped.";
-/** As much of an error as the others are told: metadata have a limit. */
+/** Error messages are cut to this length before they are shared with other nodes, because metadata is limited in size. */
 const TOLD_CHARS = 500;
 
-/** Rollcall gave `start` up, as opposed to a `TimeoutError` that `start` throws. */
+/** Thrown when Rollcall times out `start`, as opposed to a `TimeoutError` that `start` itself throws. */
 class StartTimeoutError extends TimeoutError {}
 
-/** What the members of a singleton's group say. */
+/** The status that each candidate publishes as its metadata in the singleton's group. */
 export interface Standing {
   readonly strict: boolean;
-  /** It has the name, and what it started runs. */
+  /** True if the candidate holds the name and its job is running. */
   readonly runs: boolean;
-  /** It has something for the next. */
+  /** True if the candidate has state to hand over to the next holder. */
   readonly hands: boolean;
-  /** Why its last start failed. */
+  /** The reason why the candidate's last start failed. */
   readonly failed: string | undefined;
 }
 
-/** The name, while it is held. */
+/** A handle to the singleton's name while this node holds it. */
 interface Hold {
-  /** With `strict`. */
+  /** Set only for a `strict` singleton. */
   readonly lease: Lease | undefined;
   readonly lost: AbortSignal;
   release(): Promise<void>;
 }
 
-/** Those who take part in a singleton are the members of a group: this, and then its name. */
+/** The candidates for a singleton are members of a group, named with this prefix and the singleton's name. */
 const GROUP = "singleton:";
 
-/** So many characters of four bytes fit into a group's name together with the prefix and a hash. */
+/** This many four-byte characters fit into a group name together with the prefix and a hash. */
 const KEPT_CHARS = 100;
 
-/** A name that leaves no room for the prefix is shortened. */
+/** Returns the singleton's group name. A name that leaves no room for the prefix is shortened. */
 function groupOf(name: string): string {
   const group: unknown = GROUP + name;
   if (isText(group)) return group;
@@ -80,12 +80,12 @@ function groupOf(name: string): string {
   return `${GROUP}${[...name].slice(0, KEPT_CHARS).join("")}…${hash}`;
 }
 
-/** Undefined: the group is another. */
+/** Returns the singleton name in a group name, or undefined if the group does not belong to a singleton. */
 export function singletonOfGroup(group: string): string | undefined {
   return group.startsWith(GROUP) ? group.slice(GROUP.length) : undefined;
 }
 
-/** @throws InvalidArgumentError, also if another node takes part with another `strict`; BusClosedError */
+/** @throws InvalidArgumentError, also if another node uses a different `strict` option; BusClosedError */
 export function openSingleton<T>(
   node: ClusterNode,
   core: NodeCore,
@@ -98,13 +98,13 @@ export function openSingleton<T>(
   checkFunction(start, "start", "a function that starts it");
   const strict = checkKeys(options, "singleton", OPTIONS)?.strict ?? false;
   if (typeof strict !== "boolean") throw new InvalidArgumentError("strict", strict, "true or false");
-  // Throws where there are no lease servers: it would wait for ever.
+  // This throws if no lease servers are configured. The candidate would otherwise wait forever.
   if (strict) node.strictNames.whereis(name);
   checkLikeOthers(node, name, strict);
   return new Candidate(node, core, name, start, strict);
 }
 
-/** Else there would be two names, and one would run for each. */
+/** Throws if another candidate uses a different `strict` option. There would be two names, and one instance would run for each. */
 function checkLikeOthers(node: ClusterNode, name: string, strict: boolean): void {
   for (const other of node.groups.members<Partial<Standing> | undefined>(groupOf(name))) {
     const theirs = other.meta?.strict;
@@ -124,7 +124,7 @@ class Candidate<T> implements Singleton {
   readonly #name: string;
   readonly #start: (role: Role<T>) => Started<T>;
   readonly #strict: boolean;
-  /** Stands by for this node, and gives the next one what this one leaves. */
+  /** The process that represents this node in the singleton's group, and serves the handover state to the next holder. */
   readonly #deputy: Process;
   readonly #leaving = new AbortController();
   readonly #left: Promise<void>;
@@ -173,7 +173,7 @@ class Candidate<T> implements Singleton {
     return this.#left;
   }
 
-  /** Never rejects. */
+  /** The candidate's main loop, which runs until this node leaves. Never rejects. */
   async #live(): Promise<void> {
     const { clock, counts, logger } = this.#core;
     const { signal } = this.#leaving;
@@ -184,13 +184,13 @@ class Candidate<T> implements Singleton {
         await this.#stand();
         failures = 0;
       } catch (error) {
-        // That is how a wait for the name ends when this node leaves.
+        // These errors are how a wait for the name ends when this node leaves.
         if (signal.aborted && (error === signal.reason || error instanceof BusClosedError)) break;
         logger.warn({ singleton: this.#name, error }, FAILED);
         this.#say({ failed: messageOf(error).slice(0, TOLD_CHARS).toWellFormed() });
         await pause(clock, doubled(STAY_OUT_MS, failures), signal);
         failures += 1;
-        // A slow `start` is left to finish only on the last node that tries, so the others must get their turn first.
+        // A slow `start` may finish only on the last node that tries, so let the other nodes try first.
         const isToTry = (meta?: Standing): boolean =>
           meta?.failed === undefined && meta?.runs !== true && meta?.hands !== true;
         while (
@@ -205,9 +205,9 @@ class Candidate<T> implements Singleton {
     this.#deputy.exit();
   }
 
-  /** Waits for the name, and runs for as long as it is held. @throws what `start` or `stop` throws */
+  /** Waits for the name, and runs the job while the name is held. @throws the error of `start` or `stop` */
   async #stand(): Promise<void> {
-    // Somebody else has begun since: what this node could not begin with is out of date.
+    // Another node holds the name now, so any handover state that this node still has is stale. Discard it.
     if (this.holder !== undefined) this.#give();
     const over = new AbortController();
     const end = (): void => abortInEmptyContext(over);
@@ -218,7 +218,7 @@ class Candidate<T> implements Singleton {
       this.#core.limits.mailbox,
     );
     const process = spawnProcess(this.#core, { ...settings, describe: () => role.describe() });
-    // At once, and not when the node has told everybody else.
+    // Abort as soon as the process exits, without waiting until the other nodes have been notified.
     process.onEnd(end);
     try {
       const hold = await this.#hold(process, over.signal);
@@ -231,7 +231,7 @@ class Candidate<T> implements Singleton {
       } finally {
         await hold.release();
       }
-      // There was no room for a watch, and there would be none if it began again at once.
+      // The watch limit was reached. Fail and back off, because an immediate retry would reach it again.
       if (hold.lost.reason instanceof LimitExceededError) throw hold.lost.reason;
       await this.#awaitSuccessor();
     } finally {
@@ -249,9 +249,9 @@ class Candidate<T> implements Singleton {
     counts.singletonsRunning += 1;
     try {
       await untilAborted(over.signal);
-      // Else an answer could tell of what is not in the state that is handed on.
+      // Wait for the handler first. Otherwise a reply could reflect changes that are missing from the handover state.
       await drainDeadline.wait("abortedCalls", FINISH_MS, role.idle);
-      // Who has lost the name has nothing to hand on: the next one may have begun.
+      // Do not hand over after losing the name: the next holder may have started already.
       const handsOn = (): boolean => !hold.lost.aborted && !this.#deputy.signal.aborted;
       if (!handsOn() && !role.hasCleanup) return;
       const state = await this.#limited("stop", role.stop(), hold, () => true);
@@ -263,7 +263,7 @@ class Candidate<T> implements Singleton {
     }
   }
 
-  /** @returns false: the name was lost while the state was on its way. @throws what `start` throws */
+  /** @returns false if the name was lost while fetching the handover state. @throws the error of `start` */
   async #begin(hold: Hold, over: AbortController, role: SingletonRole<T>): Promise<boolean> {
     const { signal } = over;
     const { lease, lost } = hold;
@@ -278,7 +278,7 @@ class Candidate<T> implements Singleton {
         started = role.start(this.#start, { handed, token: lease?.token, signal, isHeld });
       });
       if (started === undefined) return false;
-      // Where `start` is slow on every node, the last one that tries is left to finish.
+      // If `start` is slow on every node, the last node that tries is allowed to finish.
       const mayGiveUp = (): boolean =>
         signal.aborted || this.#others().some(({ meta }) => meta?.failed === undefined);
       await this.#limited("start", started, hold, mayGiveUp);
@@ -287,24 +287,25 @@ class Candidate<T> implements Singleton {
     } finally {
       if (!hasStarted) {
         abortInEmptyContext(over);
-        // A `start` that was given up may still succeed.
+        // A `start` that timed out may still succeed, and must then be stopped.
         started
           ?.then(
             () => role.stop(),
             () => undefined,
           )
           .catch((error: unknown) => this.#core.logger.warn({ singleton: this.#name, error }, LATE_STOP));
-        // What was taken over and not begun with is for the next one.
+        // Pass the unused handover state on to the next holder.
         if (!lost.aborted) await this.#offer(state);
       }
     }
   }
 
   /**
-   * Waits for `start` or `stop`. A strict singleton waits for as long as it has its lease: the callback may still be doing the job.
+   * Waits for `start` or `stop`, with a timeout. A strict singleton keeps waiting while it has its lease, because the callback
+   * may still be doing the job.
    *
-   * @param mayGiveUp is asked each time that `limits.singletonMs` has passed
-   * @throws what the callback throws; TimeoutError
+   * @param mayGiveUp called each time `limits.singletonMs` has passed
+   * @throws the callback's error; TimeoutError
    */
   async #limited<R>(
     callback: string,
@@ -314,7 +315,7 @@ class Candidate<T> implements Singleton {
   ): Promise<R> {
     const { drainDeadline, limits } = this.#core;
     const endOfWait = Promise.race([work, this.#deputy.exited]);
-    // In a drain, a `start` that hangs must leave time to pass on what it was handed.
+    // In a drain, a `start` that hangs must leave time to pass on the handover state that it received.
     const stage = callback === "start" ? "stopCallbacks" : "handover";
     while (!(await drainDeadline.wait(stage, limits.singletonMs, endOfWait))) {
       const hasLimit = limits.singletonMs < LONGEST_MS || drainDeadline.hasPassed(stage);
@@ -347,25 +348,28 @@ class Candidate<T> implements Singleton {
       (error: unknown) => lost.abort(error),
     );
     this.#watchOthers(over).catch((error: unknown) => lost.abort(error));
-    // With the process the name is free.
+    // Ending the process releases the name.
     return { lease: undefined, lost: lost.signal, release: async () => process.exit() };
   }
 
-  /** Resolves when the name is somebody else's, or nobody's: whoever frees it tells the holder nothing. */
+  /** Resolves when `pid` no longer holds the name. A watch is needed because `unregister` does not notify the holder. */
   async #watchName(pid: Pid, signal: AbortSignal): Promise<void> {
     for await (const _event of this.#node.names.watch(this.#name, { signal }))
       if (this.#node.names.whereis(this.#name)?.pid !== pid) return;
-    // It is over for another reason, and the name is still held.
+    // The run ended for another reason and the name is still held, so never resolve.
     await new Promise(() => undefined);
   }
 
-  /** Nodes that began at once did not know of each other's `strict`. Rejects when it meets a strict one, to which this one gives way. */
+  /**
+   * Rejects if a strict candidate appears, to which this node yields. Nodes that start together cannot see each other's `strict`
+   * option.
+   */
   async #watchOthers(signal: AbortSignal): Promise<void> {
     for await (const _event of this.#node.groups.watch(groupOf(this.#name), { signal }))
       checkLikeOthers(this.#node, this.#name, false);
   }
 
-  /** Before the name is free, so that whoever has it next knows that there is something to be had. */
+  /** Announces the handover state. Call it before releasing the name, so that the next holder knows that there is state to fetch. */
   async #offer(state: Value | undefined): Promise<void> {
     if (state === undefined) return;
     this.#leftOver = { state, given: deferred() };
@@ -385,7 +389,7 @@ class Candidate<T> implements Singleton {
     if (leftOver === undefined) return undefined;
     this.#leftOver = undefined;
     leftOver.given.resolve();
-    // Else the one after the next would ask here, and not where there is something.
+    // Otherwise a later holder would ask this node instead of the node that has the state.
     this.#say({ hands: false });
     return leftOver.state;
   }
@@ -393,7 +397,7 @@ class Candidate<T> implements Singleton {
   async #take(): Promise<Value | undefined> {
     const own = this.#give();
     if (own !== undefined) return own;
-    // One that has given it away already may not have been heard to say so.
+    // Try every candidate that offers state, because an offer may be stale: the state may have been fetched already.
     for (const { pid, meta } of this.#others()) {
       if (meta?.hands !== true) continue;
       try {
@@ -422,7 +426,7 @@ class Candidate<T> implements Singleton {
     return members.filter(({ pid }) => pid !== this.#deputy.pid);
   }
 
-  /** How many nodes come before this one for this name: each name has another order, so that not all run on one node. */
+  /** Returns how many nodes rank ahead of this one. The ranking differs per name, which spreads singletons over the nodes. */
   #place(): number {
     const weightOf = (pid: Pid): number => rendezvousWeight(hashText(this.#name), hashText(nodeOfPid(pid)));
     const own = weightOf(this.#deputy.pid);

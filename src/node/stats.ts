@@ -2,14 +2,14 @@ import type { ObjectStats } from "../objects/counts.ts";
 import type { MessageCounts } from "../runtime/counts.ts";
 import type { DropCause } from "../wire/frame-gate.ts";
 
-/** Counts since the start of a node, and sizes now. Plain data: it can be sent, printed and compared. */
+/** A node's counters (since its start) and current sizes. It is plain data that can be sent, printed and compared. */
 export interface NodeStats {
   readonly frames: {
     readonly sent: number;
     readonly received: number;
     readonly bytesSent: number;
     readonly bytesReceived: number;
-    /** Frames that were not let in, by cause. */
+    /** Incoming frames that were rejected, by cause. */
     readonly dropped: Readonly<Record<DropCause, number>>;
   };
   readonly messages: Readonly<MessageCounts>;
@@ -17,66 +17,66 @@ export interface NodeStats {
     /** Bytes that the bus has not confirmed. */
     readonly queuedBytes: number;
   };
-  /** The strict names of this node's processes, and the lease servers. Zeros without `leases`. */
+  /** Stats on this node's strict names and the lease servers. All zero without the `leases` option. */
   readonly leases: LeaseStats;
   readonly processes: number;
   /** Messages waiting in mailboxes. */
   readonly mailboxes: number;
-  /** What counts against the limits of these names. */
+  /** This and the next five fields are the current usage of the limits with the same names. */
   readonly inboundBytes: number;
   readonly pendingBytes: number;
   readonly tableBytes: number;
   readonly logBytes: number;
   readonly pendingCalls: number;
   readonly pendingRequests: number;
-  /** Those of them that wait until a name is free, strict or not, or has a holder. */
+  /** The pending requests that wait for a name (strict or not) to become free or to get a holder. */
   readonly awaitingNames: number;
   readonly monitors: number;
   readonly watches: number;
-  /** To topics. */
+  /** Topic subscriptions. */
   readonly subscriptions: number;
-  /** Those that this node takes part in, and those of them that run here. */
+  /** How many singletons this node is a candidate for (`standing`), and how many of them run here. */
   readonly singletons: { readonly standing: number; readonly running: number };
   readonly objects: ObjectStats;
   /** How often the reader of a watch fell behind. */
   readonly resyncs: number;
   /** Reconnects of the bus. */
   readonly reconnects: number;
-  /** Resolvers that threw, or gave no verdict. */
+  /** How often a resolver threw or returned no verdict. */
   readonly resolverErrors: number;
-  /** Broken rules of this library: please report it. */
+  /** Internal errors of Rollcall. Please report it if this is not zero. */
   readonly bugs: number;
-  /** The longest that the event loop has stood still, in milliseconds, as its timers saw it. */
+  /** The longest stall of the event loop, in milliseconds, measured by how late timers fired. */
   readonly worstStallMs: number;
-  /** The machine's own counts and sizes: membership, names, groups, repairs, clashes. */
+  /** The state machine's counters and sizes: membership, names, groups, repairs, clashes. */
   readonly cluster: Readonly<Record<string, number>>;
 }
 
-/** The leases of one node, in `NodeStats`: sizes now, and counts since the start. */
+/** The lease section of `NodeStats`: current sizes, and counters since the node's start. */
 export interface LeaseStats {
-  /** How many lease servers there are: 0 without `leases`. */
+  /** The number of lease servers. 0 without the `leases` option. */
   readonly servers: number;
-  /** How many of them can be asked for votes now. Under `needed`: strict names are not to be had. */
+  /** The number of servers that can vote now. While it is below `needed`, strict names are not available. */
   readonly reached: number;
-  /** How many are a majority. */
+  /** The number of servers that form a majority. */
   readonly needed: number;
   /** Strict names that processes of this node hold. */
   readonly held: number;
-  /** `register` under way, and how many of these stand in line. */
+  /** Pending `register` calls. `waiting` counts those of them that were made with `wait`. */
   readonly registering: number;
   readonly waiting: number;
-  /** `lookup` under way. */
+  /** Pending `lookup` calls. */
   readonly lookups: number;
   /** Requests sent to lease servers. */
   readonly requests: number;
   readonly granted: number;
-  /** Leases that could not be proven any more. */
+  /** Leases that were lost because a majority no longer confirmed them. */
   readonly lost: number;
-  /** Leases given back, by `release()`, the end of the process or the stop of the node. */
+  /** Leases released by `release()`, by the exit of their process, or by stopping the node. */
   readonly released: number;
-  /** `register` and `lookup` that did not reach a majority. */
+  /** `register` and `lookup` calls that did not reach a majority. */
   readonly noQuorum: number;
-  /** What an operator should have seen in the log. */
+  /** Warnings about lease servers that were written to the log. */
   readonly warnings: number;
 }
 

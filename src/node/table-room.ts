@@ -5,17 +5,17 @@ import type { NodeCore } from "./core.ts";
 
 const TABLES_FULL = "Names, group members, subscriptions and monitors take too much memory";
 
-/** No join takes more, besides its metadata. While that fits, nothing has to be looked up. */
+/** An upper bound on the memory of one join, excluding metadata. While that much is free, the exact size is not computed. */
 const MOST_JOIN_BYTES = 2_048;
 
-/** Metadata for a table, with bytes of its own: those of the encoder are a view that keeps a whole buffer alive. */
+/** Encodes metadata for a table, into its own buffer. The encoder returns a view, which would keep a larger buffer alive. */
 export function encodeMeta(core: NodeCore, meta: unknown): Value {
   return meta === undefined ? Value.undefined : Value.encode(meta, core.metadata, "meta").kept();
 }
 
 /**
- * Before processes of this node join a group or change their metadata. Rollcall's own processes are never refused: objects must
- * be able to move while the tables are full.
+ * Checks the table memory limit before local processes join a group or change their metadata. Internal processes are never
+ * refused, because objects must be able to move while the tables are full.
  *
  * @throws LimitExceededError over `limits.tableBytes`
  */

@@ -20,23 +20,23 @@ import type {
 import type { NodeStats } from "./stats.ts";
 import type { StrictNames } from "./strict/types.ts";
 
-/** The holder of a name. */
+/** Addresses the holder of a name. */
 export interface NameAddress {
   readonly name: string;
-  /** One that this node has opened. Default: `default`. */
+  /** A scope that this node has opened. Default: `default`. */
   readonly scope?: string | undefined;
 }
 
-/** The holder of a strict name. */
+/** Addresses the holder of a strict name. */
 export interface StrictNameAddress {
   readonly strictName: string;
-  /** One that this node has opened. Default: `default`. */
+  /** A scope that this node has opened. Default: `default`. */
   readonly scope?: string | undefined;
 }
 
 /**
- * An object, by the name of its type and its key. Messages to it are `{ call, args }`, with the name of a call or read: what
- * `node.object` does, for programs that do not know the type.
+ * Addresses an object by its type name and key. Messages to it have the form `{ call, args }`, where `call` names a call or read.
+ * This is the equivalent of `node.object` for programs that do not have the type definition.
  */
 export interface ObjectAddress {
   readonly object: string;
@@ -45,39 +45,43 @@ export interface ObjectAddress {
 
 /** A message to an object. */
 export interface ObjectMessage {
-  /** The name of a call or read of its type. */
+  /** The name of a call or read that the object's type defines. */
   readonly call: string;
-  /** Default: none. */
+  /** The arguments of the call. Default: none. */
   readonly args?: readonly unknown[] | undefined;
-  /** As the option of `node.object`: the call is repeated until the time is up, and changes the state once. */
+  /** Idempotency id, as in the options of `node.object`: the call is retried until its timeout, and changes the state only once. */
   readonly id?: string | undefined;
 }
 
 /**
- * Whom a message is for. A name stands for its holder at the time of sending, as this node knows it.
+ * The recipient of a message. A name resolves to its holder at the time of sending, as known to this node.
  *
- * A strict name is looked up, unless this node has heard of its holder lately; and whether that one still holds it is judged on
- * its node right before the handler runs. If not, a call looks it up anew, and a send is counted as undelivered.
+ * A strict name is looked up, unless this node has recently learned its holder. Just before the handler runs, the recipient's
+ * node checks that the process still holds the name. If it does not, a call repeats the lookup, and a send is counted as
+ * undelivered.
  */
 export type Address = Pid | Process | NameAddress | StrictNameAddress;
 
-/** Every member of a group. */
+/** Addresses every member of a group. */
 export interface GroupAddress {
   readonly group: string;
   readonly scope?: string | undefined;
 }
 
-/** What can be monitored. A name stands for its holder now, and an object for what runs now: it is not started. */
+/**
+ * The target of a monitor. A name resolves to its current holder. An object resolves to its current activation, and is not
+ * started.
+ */
 export type MonitorTarget = Pid | Process | { readonly node: NodeId } | NameAddress | ObjectAddress;
 
 /**
  * One running member of a cluster.
  *
- * After `stop()` every method throws, or rejects with, `BusClosedError`; only `stop()` itself can be called again. Arguments of
- * the wrong form throw `InvalidArgumentError` before anything happens; so does an option that the method does not know.
+ * After `stop()`, every method throws or rejects with `BusClosedError`; only `stop()` itself can be called again. A malformed
+ * argument or an unknown option throws `InvalidArgumentError` before anything happens.
  */
 export interface ClusterNode extends AsyncDisposable {
-  /** `name@incarnation`: fresh at each start. */
+  /** The node's id, `name@incarnation`. The incarnation is new at each start. */
   readonly id: NodeId;
   readonly name: string;
   readonly cluster: string;
@@ -89,25 +93,25 @@ export interface ClusterNode extends AsyncDisposable {
   readonly groups: Groups;
 
   /**
-   * Opens a sub-cluster with tables of its own, which only the nodes that opened it hold. Opening a scope again gives the same
-   * one; a `resolve` given then replaces the earlier.
+   * Opens a scope: a sub-cluster with its own tables, replicated only to the nodes that opened it. Opening a scope again returns
+   * the same scope, and a `resolve` option then replaces the earlier resolver.
    *
-   * @throws TimeoutError after `limits.startMs`, unless `timeoutMs` says otherwise
+   * @throws TimeoutError after `limits.startMs`, unless `timeoutMs` is set
    * @throws LimitExceededError over `limits.scopes`
    */
   scope(scope: string, options?: ScopeOptions): Promise<Scope>;
 
-  /** The live nodes as this one sees them, itself included. */
+  /** Returns the live nodes as seen by this node, including itself. */
   nodes(): readonly NodeView[];
 
-  /** The live nodes first, as a `state` event, then each change. A reader that falls behind gets a `resync`. */
+  /** Yields the live nodes as a `state` event, then each change. A reader that falls behind gets a `resync` event. */
   watchNodes(options?: WatchOptions): WatchIterator<NodeEvent>;
 
   /**
-   * Starts a process. Without a handler it is there to hold names and memberships: a call to it fails.
+   * Starts a process. A process without a handler can only hold names and group memberships; calls to it fail.
    *
-   * If the handler's message has a type, `call` to the process has that of the answer. It is taken at its word: nobody looks at what
-   * is sent.
+   * If the handler's message parameter is typed, `call` to the process infers the type of the reply. These types are not checked
+   * at run time.
    *
    * @throws LimitExceededError over `limits.processes`
    */
@@ -115,54 +119,56 @@ export interface ClusterNode extends AsyncDisposable {
   spawn<Message, Answer>(handler: Handler<Message, Answer>, options?: SpawnOptions): Process<Message, Answer>;
 
   /**
-   * Takes part in something that runs once in the cluster. Every node calls this; one of them has the name, and runs `start`. When
-   * that node leaves, crashes, or `start` throws there, another does. Reached by its name: `{ name }`, or `{ strictName }`.
+   * Makes this node a candidate for a singleton: a job that runs on one node of the cluster. Every node calls this; one of them
+   * gets the name and runs `start`. If that node leaves or crashes, or its `start` throws, another node takes over. Address the
+   * singleton as `{ name }` or `{ strictName }`.
    *
-   * @throws InvalidArgumentError, also if another node takes part with another `strict`
+   * @throws InvalidArgumentError, also if another node uses a different `strict` option for this singleton
    */
   singleton<T>(name: string, start: (role: Role<T>) => Started<T>, options?: SingletonOptions): Singleton;
 
   /**
-   * Takes part in running the objects of a type. They are spread over all nodes that host it, and each runs on one of them.
+   * Makes this node a host for the objects of a type. The objects are spread over all hosts, and each object runs on one host.
    *
-   * @throws InvalidArgumentError also when another node hosts the type with other settings
-   * @throws BusClosedError when the node drains
+   * @throws InvalidArgumentError also if another node hosts the type with different settings
+   * @throws BusClosedError if the node is draining
    */
   host(type: AnyObjectType, options?: HostOptions): ObjectHost;
 
   /**
-   * An object, wherever it runs. Getting it does nothing: its first call starts it. Calls of one node to one object begin in order.
-   * Calls fail with what the object threw as the `cause` of a `CallFailedError`. `outcome` of an error says what became of the
-   * state.
+   * Returns a proxy for an object, wherever it runs. This has no effect by itself: the first call starts the object. Calls from
+   * one node to one object start in order. If the object throws, the call fails with a `CallFailedError` whose `cause` is the
+   * thrown error. An error's `outcome` says whether the state changed.
    */
   object<D extends AnyObjectType>(type: D, key: Key, options?: ObjectCallOptions): Remote<D>;
 
   /**
-   * Tells, once, when the target dies; at once if it is dead already, the name has no holder, or the object does not run. Like `erlang:monitor/2`, except
-   * that what a node was told of an unreachable process is `nodeDown`: the process may live.
+   * Reports once when the target dies. It reports immediately if the target is already dead, the name has no holder, or the
+   * object is not running. Like `erlang:monitor/2`, except that an unreachable process is reported as `nodeDown`, and may still
+   * be alive.
    *
    * @throws LimitExceededError over `limits.monitors`
    */
   monitor(target: MonitorTarget): Monitor;
 
   /**
-   * Fire and forget: at most once, in order between one sender and one receiver. A dead or unknown addressee is counted, and not
-   * an error.
+   * Sends a message without waiting for a reply. Delivery is at most once, and in order between one sender and one receiver. A
+   * dead or unknown recipient is counted in the stats, and is not an error.
    *
-   * @throws LimitExceededError when the message is over `limits.messageBytes`, or the outbound queue is full (`outboundBytes`):
-   *   `flushed()` waits until it is not
+   * @throws LimitExceededError if the message exceeds `limits.messageBytes`, or the outbound queue is full (`outboundBytes`).
+   *   `flushed()` waits until the queue has room
    */
   send(to: Address | ObjectAddress, message: unknown, options?: SendOptions): void;
 
   /**
-   * Sends a message and waits for what the handler returns: a copy of it. Like `GenServer.call`.
+   * Sends a message and resolves with a copy of the handler's return value. Like `GenServer.call`.
    *
-   * @throws CallFailedError when the handler threw; its `cause` tells name, message, code, stack and causes of what it threw. Or
-   *   when its answer cannot be sent: `cause` says why
-   * @throws CallCircleError when the callee would wait for itself, as far as `from` told who calls
-   * @throws NoSuchNameError, NoSuchProcessError, NodeDownError at once when the addressee is known to be gone
-   * @throws LimitExceededError when the callee's mailbox, the outbound queue or the table of calls (`pendingCalls`) is full
-   * @throws TimeoutError after `limits.callMs`, unless `timeoutMs` says otherwise
+   * @throws CallFailedError if the handler threw: `cause` has the name, message, code, stack and causes of the thrown error.
+   *   Also if the reply cannot be sent: `cause` says why
+   * @throws CallCircleError if the callee would wait for itself. Such cycles are detected only through the `from` option
+   * @throws NoSuchNameError, NoSuchProcessError, NodeDownError immediately if the recipient is known to be gone
+   * @throws LimitExceededError if the callee's mailbox, the outbound queue or the table of calls (`pendingCalls`) is full
+   * @throws TimeoutError after `limits.callMs`, unless `timeoutMs` is set
    */
   call<Message, Answer, T = Awaited<Answer>>(
     to: Process<Message, Answer>,
@@ -172,9 +178,9 @@ export interface ClusterNode extends AsyncDisposable {
   call<T = unknown>(to: Address | ObjectAddress, message: unknown, options?: CallOptions): Promise<T>;
 
   /**
-   * Calls many at once, and waits for all of them. Like `GenServer.multi_call`.
+   * Calls several processes in parallel, and waits for all of them. Like `GenServer.multi_call`.
    *
-   * @returns what each one answered, and why each of the others did not
+   * @returns the replies, and an error for each recipient that did not reply
    */
   multicall<T = unknown>(
     to: GroupAddress | readonly Address[],
@@ -183,37 +189,38 @@ export interface ClusterNode extends AsyncDisposable {
   ): Promise<MulticallResult<T>>;
 
   /**
-   * Resolves when every node that is up has applied what this one has written so far.
+   * Resolves when every live node has applied all changes that this node has written so far.
    *
-   * @throws TimeoutError after `limits.registerMs`; its `lagging` lists the nodes that have not
+   * @throws TimeoutError after `limits.registerMs`; its `lagging` lists the nodes that are behind
    */
   settled(options?: WaitingOptions): Promise<void>;
 
   /**
-   * Resolves when the bus has taken everything sent so far: the way to wait when the outbound queue is full. It does not wait
+   * Resolves when the bus has accepted everything sent so far. Use it to wait when the outbound queue is full. It does not wait
    * for messages to a node that has read nothing for `suspectAfterMs`.
    *
-   * @throws TimeoutError after `limits.callMs`, unless `timeoutMs` says otherwise
+   * @throws TimeoutError after `limits.callMs`, unless `timeoutMs` is set
    */
   flushed(options?: WaitingOptions): Promise<void>;
 
-  /** Counts since the start, and sizes now: plain data. */
+  /** Returns this node's counters (since its start) and current sizes, as plain data. */
   stats(): NodeStats;
 
   /**
-   * Leaves in good order: refuses joins and registrations of its processes, also those asked for by other nodes; tells the
-   * processes (`draining`); hands its part in granting names to the others; waits until they have taken note, the mailboxes are
-   * empty, and no handler and no `onNotice` runs; and stops. All else goes on until then: messages and calls, `spawn`, `scope`,
-   * registering processes of other nodes.
+   * Shuts the node down gracefully. It refuses joins and registrations of its processes, even if other nodes request them, sends
+   * the processes a `draining` notice, and hands its work as an arbiter of names to the other nodes. It stops once they have
+   * acknowledged that, the mailboxes are empty, and no handler or `onNotice` is running. Everything else works until then:
+   * messages and calls, `spawn`, `scope`, and registering processes of other nodes.
    *
-   * Names do not move by themselves: give them away when `onNotice` is told `draining`, by `names.transfer` in the promise that
-   * it returns; else they are free when the node has stopped. A handler that awaits `drain()` waits for itself, until the deadline.
+   * Names do not move automatically. To keep a name held, call `names.transfer` in the promise that `onNotice` returns for
+   * `draining`. Otherwise the name is released when the node stops. A handler that awaits `drain()` waits for itself until the
+   * deadline.
    */
   drain(options?: DrainOptions): Promise<void>;
 
   /**
-   * Ends the processes (`shutdown`), of which the others hear in one hop, hands over what this node decides for others (for 1 s
-   * at most), says goodbye, and closes the bus connection. Idempotent.
+   * Stops the node. It ends all processes with reason `shutdown` (other nodes learn of this in one hop), hands over its work as
+   * an arbiter (for at most 1 s), sends a goodbye, and closes the bus connection. Idempotent.
    */
   stop(): Promise<void>;
 
@@ -221,37 +228,40 @@ export interface ClusterNode extends AsyncDisposable {
   readonly closed: Promise<NodeClosed>;
 }
 
-/** What the one that runs is given. */
+/** The argument of a singleton's `start` function. */
 export interface Role<T> {
-  /** What `stop` of the one before it gave, if that left in good order. It is this one's own copy. */
+  /** The value that the previous holder's `stop` returned, if that holder left gracefully. It is a private copy. */
   readonly handed: T | undefined;
-  /** With `strict`: the fencing token, for what it writes elsewhere. */
+  /** The fencing token of a `strict` singleton, to send along with writes to external systems. */
   readonly token: bigint | undefined;
-  /** Aborted when it has to stop. */
+  /** Aborted when the singleton must stop on this node. */
   readonly signal: AbortSignal;
-  /** Whether it may go on. With `strict` it asks the clock: after the process stood still, timers can fire before `signal` aborts. */
+  /**
+   * True if the job may continue. With `strict` it checks the clock, because after a stall timers can fire before `signal`
+   * aborts.
+   */
   readonly isHeld: () => boolean;
 }
 
-/** What the one that runs gives. */
+/** The handlers that a singleton's `start` function can return. */
 export interface Running<T> {
   /** Handles messages to the singleton's name. */
   handle?(message: unknown, context: HandlerContext): unknown;
-  /** Called when it leaves in good order, after the signal. What it gives, at most `limits.messageBytes`, is `handed` to the next. */
+  /** Called on a graceful leave, after `signal` aborts. Its result (at most `limits.messageBytes`) is the next holder's `handed`. */
   readonly stop?: () => T | Promise<T>;
 }
 
 export interface SingletonOptions {
-  /** Never two at once, by a lease. Default: false, and each side of a network split has one. */
+  /** Uses a lease, so that two instances never run at once. Default: false, where each side of a network split runs one. */
   readonly strict?: boolean | undefined;
 }
 
-/** One node's part in something that runs once in the cluster. */
+/** This node's candidacy for a singleton, a job that runs on one node of the cluster. */
 export interface Singleton {
   readonly runsHere: boolean;
-  /** Who has the name, as far as this node knows. */
+  /** The process that holds the singleton's name, as known to this node. */
   readonly holder: Pid | undefined;
-  /** Takes no part any more. Resolves when what ran here has stopped, and the next one has what it left. */
+  /** Withdraws this node. Resolves when the local instance has stopped and the next holder has received its state. */
   leave(): Promise<void>;
 }
 
@@ -261,7 +271,7 @@ export interface NodeClosed {
 }
 
 export interface ScopeOptions extends WaitingOptions {
-  /** Decides the name clashes of this scope. Default: that of the node. */
+  /** Resolves the name clashes of this scope. Default: the node's resolver. */
   readonly resolve?: Resolver | undefined;
 }
 
@@ -278,7 +288,7 @@ export interface DrainOptions {
 }
 
 export interface SendOptions {
-  /** The process of this node that says it: the receiver's `context.from`. */
+  /** The sending process, which must be on this node. The receiver sees it as `context.from`. */
   readonly from?: PidLike | undefined;
 }
 
@@ -289,80 +299,81 @@ export interface MulticallResult<T> {
   readonly failures: readonly { readonly to: Address; readonly error: unknown }[];
 }
 
-/** A watch on a process or node. The node's own stop leaves it pending. */
+/** A watch on a process or node. It stays pending if this node itself stops. */
 export interface Monitor {
-  /** Never rejects. */
+  /** Resolves when the target is down. Never rejects. */
   readonly down: Promise<Down>;
-  /** Ends the watch. False if it has fired, or was cancelled. */
+  /** Cancels the monitor. Returns false if it has already fired or been cancelled. */
   cancel(): boolean;
 }
 
 export interface RegisterOptions extends WaitingOptions {
-  /** Any value, over `limits.metadataBytes` not. Default: undefined. */
+  /** Metadata: any value of at most `limits.metadataBytes`. Default: undefined. */
   readonly meta?: unknown;
 }
 
 export interface ResolvedRegisterOptions extends RegisterOptions {
-  /** Decides clashes of this registration, instead of the scope's. For processes of this node only. */
+  /** Resolves clashes of this registration, instead of the scope's resolver. Only for processes of this node. */
   readonly resolve?: Resolver | undefined;
 }
 
 export interface NameRegisterOptions extends ResolvedRegisterOptions {
-  /** Waits until the name is free, in place of a `NameTakenError`. Nobody stands in line: of several who wait any may get it. */
+  /** Waits until the name is free instead of throwing `NameTakenError`. There is no queue: any of the waiters may get the name. */
   readonly wait?: boolean | undefined;
 }
 
 /**
- * One name, one process, over the whole scope: `:global`, as far as it stays available in a partition. Each node holds all of it.
- * Waits time out after `limits.registerMs`, unless `timeoutMs` says otherwise. Where metadata are read they can be given a type,
- * which is taken at its word.
+ * Maps each name to one process across the scope, like Erlang's `:global`, and stays available in a partition. Each node has a
+ * full replica. Methods time out after `limits.registerMs`, unless `timeoutMs` is set. Type parameters for metadata are not
+ * checked at run time.
  *
- * Whatever goes by a name that is held already (`update`, `transfer`, `unregister`, `whereis`, an address `{ name }`) goes by what
- * this node knows, and news takes a moment. Right after another node has registered a name it may be unknown here. It is known
- * after that node's `settled()`, after `waitFor` here, and to whoever is told by a message of the process's own node: messages
- * do not overtake what their node wrote.
+ * Operations on an existing name (`update`, `transfer`, `unregister`, `whereis`, the address `{ name }`) use this node's replica,
+ * which can lag: a name that another node has just registered may be unknown here. It is known after that node's `settled()`,
+ * after `waitFor` on this node, or once a later message from the process's node has arrived. Messages never overtake the writes
+ * of their node.
  */
 export interface Names {
   /**
-   * Registers a name for a live process, anywhere. For the pid that holds it already it sets the metadata.
+   * Registers a name for a live process on any node. If that process already holds the name, this sets the metadata.
    *
-   * @throws NameTakenError when a live process holds it, unless `wait` is set
-   * @throws NoSuchProcessError when the process is dead, NodeDownError when its node is, or is leaving
-   * @throws LimitExceededError over `limits.metadataBytes`, `limits.namesPerNode` or `limits.tableBytes`, or when too many are queued
-   * @throws NotLocalError when `resolve` is given for a process of another node
+   * @throws NameTakenError if another live process holds the name, unless `wait` is set
+   * @throws NoSuchProcessError if the process is dead, NodeDownError if its node is down or leaving
+   * @throws LimitExceededError over `limits.metadataBytes`, `limits.namesPerNode` or `limits.tableBytes`, or if too many are
+   * queued
+   * @throws NotLocalError if `resolve` is set for a process of another node
    */
   register(name: string, pid: PidLike, options?: NameRegisterOptions): Promise<Registration>;
-  /** Takes the name over from whoever holds it, who lives on and is told (`nameTakenOver`). Like `global:re_register_name`. */
+  /** Takes the name from its holder, which stays alive and gets a `nameTakenOver` notice. Like `global:re_register_name`. */
   reregister(name: string, pid: PidLike, options?: ResolvedRegisterOptions): Promise<Registration>;
   /**
-   * Computes new metadata from the present, and sets it if nobody has set it meanwhile; else computes again.
+   * Computes new metadata from the current metadata and stores it. Retries if the metadata was changed in the meantime.
    *
-   * @param change pure, for it may run several times; a throw rejects, and changes nothing
-   * @throws NoSuchNameError when nobody holds it, as far as this node knows
-   * @throws NodeDownError when the holder's node is lost meanwhile
+   * @param change must be pure, because it may run several times. If it throws, the call rejects and nothing changes
+   * @throws NoSuchNameError if this node knows no holder of the name
+   * @throws NodeDownError if the holder's node goes down in the meantime
    */
   update(name: string, change: (meta: unknown) => unknown, options?: WaitingOptions): Promise<Registration>;
   /**
-   * Gives the name to another process, without a moment in which nobody holds it. The metadata goes with it.
+   * Moves the name and its metadata to another process atomically: the name is never without a holder.
    *
-   * @throws NoSuchNameError when nobody holds it, as far as this node knows
-   * @throws NoSuchProcessError when the new holder is dead, NodeDownError when its node is, or is leaving
+   * @throws NoSuchNameError if this node knows no holder of the name
+   * @throws NoSuchProcessError if the new holder is dead, NodeDownError if its node is down or leaving
    */
   transfer(name: string, to: PidLike, options?: WaitingOptions): Promise<Registration>;
   /**
-   * Frees the name; any node may. With `pid`: only if it is still that one's. False: there was nothing to free, as far as this
-   * node knows.
+   * Releases the name. Any node may do this. With `pid`, it is released only if that process still holds it. Resolves with false
+   * if this node knows no matching registration.
    */
   unregister(name: string, options?: UnregisterOptions): Promise<boolean>;
-  /** The holder, as this node knows it. */
+  /** Returns the name's registration as known to this node, or undefined. */
   whereis<Meta = unknown>(name: string): Registration<Meta> | undefined;
-  /** The holder, as soon as there is one. */
+  /** Resolves with the name's registration as soon as the name has a holder. */
   waitFor<Meta = unknown>(name: string, options?: WaitingOptions): Promise<Registration<Meta>>;
-  /** All registrations, as they were when it was called. */
+  /** Returns a snapshot of all registrations. */
   list<Meta = unknown>(): IterableIterator<Registration<Meta>>;
   count(options?: { readonly node?: NodeId | undefined }): number;
   namesOf(pid: PidLike): readonly string[];
-  /** The registrations first, as a `state` event, then each change. A reader that falls behind gets a `resync`. */
+  /** Yields the registrations as a `state` event, then each change. A reader that falls behind gets a `resync` event. */
   watch<Meta = unknown>(name?: string, options?: WatchOptions): WatchIterator<NameEvent<Meta>>;
 }
 
@@ -370,51 +381,51 @@ export interface UnregisterOptions extends WaitingOptions {
   readonly pid?: PidLike | undefined;
 }
 
-/** How `pick` chooses a member. `hash`: the same key gives the same member for as long as that one is there. */
+/** How `pick` chooses a member. With `hash`, the same key selects the same member as long as that member is in the group. */
 export type PickStrategy = "nearest" | "random" | "roundRobin" | { readonly hash: string };
 
-/** One group, many processes, over the whole scope: `pg`. Each node holds all of it, and writes its own processes only. */
+/** Groups of processes across the scope, like Erlang's `pg`. Each node has a full replica, and writes only its own members. */
 export interface Groups {
   /**
-   * Adds processes of this node, at once. One that is in the group already joins once more, and must leave as often.
+   * Adds processes of this node to a group, synchronously. A process can join several times, and must then leave as many times.
    *
-   * @throws NotLocalError, NoSuchProcessError; then none has joined
+   * @throws NotLocalError, NoSuchProcessError; in that case none of the processes has joined
    */
   join(group: string, pid: PidLike | readonly PidLike[], options?: { readonly meta?: unknown }): void;
-  /** False when none of them was in the group. */
+  /** Removes processes of this node from a group. Returns false if none of them was a member. */
   leave(group: string, pid: PidLike | readonly PidLike[]): boolean;
-  /** Sets the metadata of a member of this node to what `change` makes of the present one. */
+  /** Replaces the metadata of a member on this node with the result of `change`, which receives the current metadata. */
   update(group: string, pid: PidLike, change: (meta: unknown) => unknown): void;
   members<Meta = unknown>(group: string): readonly Member<Meta>[];
-  /** As `members`, without a copy: all callers get the same frozen list of frozen members, until the group changes. */
+  /** Like `members`, but without a copy: all callers get the same frozen list of frozen members, until the group changes. */
   sharedMembers<Meta = unknown>(group: string): readonly Member<Meta>[];
   localMembers<Meta = unknown>(group: string): readonly Member<Meta>[];
-  /** The groups that have members. */
+  /** Returns the groups that have members. */
   list(): readonly string[];
   groupsOf(pid: PidLike): readonly string[];
   count(group: string, options?: { readonly node?: NodeId | undefined }): number;
-  /** One member, or undefined when there is none. `nearest` (the default): one of this node if there is one, else any. */
+  /** Returns one member, or undefined if the group is empty. The default strategy, `nearest`, prefers a member on this node. */
   pick<Meta = unknown>(group: string, strategy?: PickStrategy): Member<Meta> | undefined;
   /**
-   * Sends a message to every member: at most once, in order between one sender and one receiver.
+   * Sends a message to every member. Delivery is at most once, and in order between one sender and one receiver.
    *
-   * @returns how many members it was sent to, as this node knows them
-   * @throws LimitExceededError as `send` does; then nobody gets it
+   * @returns the number of recipients, as known to this node
+   * @throws LimitExceededError like `send`; in that case no member receives the message
    */
   publish(group: string, message: unknown, options?: PublishOptions): number;
-  /** The members first, as a `state` event, then each change. A reader that falls behind gets a `resync`. */
+  /** Yields the members as a `state` event, then each change. A reader that falls behind gets a `resync` event. */
   watch<Meta = unknown>(group?: string, options?: WatchOptions): WatchIterator<GroupEvent<Meta>>;
 }
 
 export interface PublishOptions extends SendOptions {
-  /** A member that does not get it. */
+  /** A member that does not receive the message. */
   readonly except?: PidLike | undefined;
-  /** Only the members on this node, or on that one. */
+  /** Delivers only to the members on this node (`"local"`) or on the given node. */
   readonly only?: "local" | NodeId | undefined;
 }
 
-/** What the `start` of a singleton returns: nothing, if it takes no messages and hands nothing on. */
+/** The return type of a singleton's `start`. It can return nothing if it handles no messages and hands over no state. */
 export type Started<T> = StartResult<T> | Promise<StartResult<T>>;
 
-/** A function stands for `{ stop }`, and is also called when the name is lost or the node stops. */
+/** A function is short for `{ stop }`, but is also called when the name is lost or the node stops. */
 type StartResult<T> = Running<T> | (() => T | Promise<T>) | undefined;

@@ -9,8 +9,8 @@ import type { NodeCore } from "./core.ts";
 import type { Refusal } from "./options.ts";
 
 /**
- * A call or its answer waited for the bus, which takes less in one message now that it is back. So it never leaves, and whoever
- * waits for what comes of it is told: a caller here, or one there.
+ * Fails a queued call or reply that no longer fits, because the bus has a smaller size limit after a reconnect. The message is
+ * never sent, so the local or remote caller gets an error.
  */
 export function failUnsent(
   { calls, counts, outbox }: Pick<NodeCore, "calls" | "counts" | "outbox">,
@@ -33,7 +33,7 @@ export function failUnsent(
   }
 }
 
-/** What becomes of messages that `send`, `publish` and the broadcasts of topics cannot send now. */
+/** Handles errors of `send`, `publish` and topic broadcasts: throws them, or passes them to `onRefused`. */
 export class SendFailures {
   readonly #onRefused: ((error: Refusal) => void) | undefined;
   readonly #counts: MessageCounts;
@@ -45,14 +45,14 @@ export class SendFailures {
     this.#logger = logger;
   }
 
-  /** @throws the error, unless the user asked to be told of it instead */
+  /** @throws the error, unless it is a refusal and the user has set `onRefused` */
   take(error: unknown): void {
     const isRefusal = error instanceof LimitExceededError || error instanceof BusClosedError;
     if (this.#onRefused === undefined || !isRefusal) throw error;
     this.#counts.refused += 1;
     runCaught(
       () => this.#onRefused?.(error),
-      // It would end the very program that asked for no throws.
+      // Only log it: rethrowing would crash a program that set `onRefused` to avoid exceptions.
       (failure) => this.#logger.warn({ error: failure }, "The function onRefused threw an error."),
     );
   }

@@ -1,6 +1,6 @@
 /**
- * Everyone of this node who listens to a signal, behind one listener for each signal: Node.js takes more than ten for a leak, and
- * a signal that many calls share is none.
+ * Multiplexes this node's abort callbacks onto one listener per signal. Node.js warns of a leak above ten listeners, but it is
+ * normal for many calls to share a signal.
  */
 export class AbortListeners {
   readonly #bySignal = new Map<AbortSignal, Listening>();

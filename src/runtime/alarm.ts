@@ -1,11 +1,11 @@
 import { type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
 
-/** A timer this late means that the event loop stood still. */
+/** A timer this late means that the event loop stalled. */
 const STALL_MS = 500;
 
 /**
- * One timer for everything that is due at some time. After a stall of the event loop it waits until the sockets were read:
- * timers run before sockets, so what arrived meanwhile would otherwise be judged as not having come.
+ * A single timer for the earliest deadline. After an event-loop stall, it fires only once the sockets have been read. Timers run
+ * before I/O, so a reply that arrived during the stall would otherwise count as timed out.
  */
 export class Alarm {
   readonly #clock: Clock;
@@ -17,22 +17,22 @@ export class Alarm {
   #closed = false;
   #worstLatenessMs = 0;
 
-  /** @param ring called when something is due; it sets the alarm anew */
+  /** @param ring called when the deadline is reached. It must set the next deadline */
   constructor(clock: Clock, ring: () => void) {
     this.#clock = clock;
     this.#ring = ring;
   }
 
-  /** The latest that a timer has been: how long the event loop stood still, at worst. */
+  /** The maximum lateness of the timer so far, which measures the longest event-loop stall. */
   get worstLatenessMs(): number {
     return this.#worstLatenessMs;
   }
 
-  /** @param dueAtMs on the monotonic clock; undefined: nothing is due */
+  /** @param dueAtMs the deadline on the monotonic clock, or undefined for none */
   set(dueAtMs: number | undefined): void {
     this.#dueAtMs = dueAtMs;
     if (dueAtMs === undefined || this.#holdingBack || this.#closed) return;
-    // A timer that fires too early costs less than one set anew for each change.
+    // Keep an earlier timer: firing too early is cheaper than resetting the timer on each change.
     if (this.#armedForMs !== undefined && this.#armedForMs <= dueAtMs) return;
     this.#arm(dueAtMs);
   }
@@ -63,7 +63,7 @@ export class Alarm {
     this.#worstLatenessMs = Math.max(this.#worstLatenessMs, latenessMs);
     if (latenessMs <= STALL_MS) this.#ringIfDue();
     else {
-      // The sockets are read once before the first of these two runs, and what they woke may ask for a second read.
+      // Skip two turns: the sockets are read once before the first, and the code that this wakes may need a second read.
       this.#holdingBack = true;
       this.#clock.endOfTurn(() =>
         this.#clock.endOfTurn(() => {

@@ -8,9 +8,9 @@ import type { Handler, HandlerContext } from "./types.ts";
 
 /** How often pending callbacks are checked. A younger callback does not count as blocking its callers. */
 const CHECK_EVERY_MS = 100;
-/** A blocked caller is told the reason this long before its timeout, so that the reason arrives in time. */
+/** A blocked caller is sent the reason this long before its timeout, so that the reason arrives in time. */
 const EXPLAIN_AHEAD_MS = 600;
-/** At most so many warnings per callback name and window. The next warning says how many were left out. */
+/** The maximum number of warnings per callback name and time window. The next warning reports how many were suppressed. */
 const WARNINGS = { count: 10, windowMs: 60_000 } as const;
 
 /** A call that waits for a callback. */
@@ -21,22 +21,22 @@ export interface BlockedCall extends CallDeadline {
 
 /** Identifies a callback in warnings and errors. */
 export interface CallbackName {
-  /** Such as `handler` or `cart.checkout`. It contains no key, so that there are few of them. */
+  /** The callback's name, such as `handler` or `cart.checkout`. It contains no object key, so there are few distinct names. */
   readonly callback: string;
-  /** What it runs for, such as `key "ann"`. */
+  /** The entity that the callback runs for, such as `key "ann"`. */
   readonly subject: string;
-  /** The same as fields for the log. */
+  /** The same information as structured log fields. */
   readonly details: object;
 }
 
-/** The place that a callback is called from. It is consulted only for slow callbacks. */
+/** The call site of a user callback. It is consulted only for slow callbacks. */
 export interface CallbackSite {
   describe(): CallbackName;
-  /** When to warn, if that is sooner than `limits.slowCallbackMs`. */
+  /** The delay before a warning, if it is shorter than `limits.slowCallbackMs`. */
   readonly slowMs?: number;
-  /** The only call that waits for the callback, where nothing can queue behind it. */
+  /** The single call that waits for the callback, at sites where no other calls can queue behind it. */
   readonly caller?: BlockedCall | undefined;
-  /** The calls that wait for the callback. Undefined: its process or object has ended, and the callback no longer matters. */
+  /** Returns the calls that wait for the callback. Undefined if its process or object has ended, so it need not be tracked. */
   blockedCalls?(): Iterable<BlockedCall> | undefined;
 }
 
@@ -46,7 +46,7 @@ interface Pending {
   isReported: boolean;
 }
 
-/** The one way in which a node calls users' code: in an empty async context, and with a warning if it does not finish. */
+/** Runs all user callbacks of a node: in an empty async context, and with a warning if one does not finish. */
 export class Callbacks {
   readonly #clock: Clock;
   readonly #logger: Logger;
@@ -68,7 +68,7 @@ export class Callbacks {
   }
 
   /**
-   * Returns or throws what the callback does. A thenable comes back as a `Promise`.
+   * Runs a callback and returns its result or throws its error. A thenable is converted to a `Promise`.
    *
    * @param site undefined for Rollcall's own handlers, which report their own delays
    */
@@ -78,7 +78,7 @@ export class Callbacks {
     return result;
   }
 
-  /** As `run`, for the handler of a message. It allocates nothing for a synchronous one, which runs millions of times a second. */
+  /** Like `run`, for a message handler. It allocates nothing for synchronous handlers, which run millions of times a second. */
   runHandler(
     site: CallbackSite | undefined,
     handler: Handler,
@@ -93,7 +93,7 @@ export class Callbacks {
     return promise;
   }
 
-  /** A call was queued at this site. If its timeout is short, it cannot wait for the next check. */
+  /** Called when a call is queued at a site. Explains a blocked call now, because a short timeout may end before the next check. */
   queued(site: CallbackSite, call: BlockedCall): void {
     const pending = this.#blocking.size === 0 ? undefined : this.#blocking.get(site);
     if (pending !== undefined && this.#pending.has(pending)) explain(pending, [call], this.#nowMs);
@@ -131,7 +131,7 @@ export class Callbacks {
       if (nowMs - sinceMs < Math.min(this.#slowMs, site.slowMs ?? this.#slowMs)) continue;
       if (!isReported) this.#warn(pending, nowMs);
       pending.isReported = true;
-      // A promise that never settles must not stay here for ever.
+      // A promise that never settles must not be tracked forever.
       const isAwaited = site.blockedCalls !== undefined || (site.caller?.expiresAtMs ?? nowMs) > nowMs;
       if (!isAwaited) this.#pending.delete(pending);
     }

@@ -8,14 +8,14 @@ import { notBegun } from "./not-begun.ts";
 import type { RemoteCall } from "./remote-call.ts";
 import { Wait, type WaitOptions, Waits } from "./waits.ts";
 
-/** A call that has not been answered. */
+/** An outgoing call that is waiting for its reply. */
 export class PendingCall extends Wait<unknown> {
   readonly id: number;
   readonly callee: Pid;
   readonly timeoutMs: number;
-  /** Undefined: the callee lives on this node. */
+  /** Undefined if the callee is on this node. */
   remote: RemoteCall | undefined;
-  /** The slow callback that it waits for, if the callee has reported one. */
+  /** Describes the slow callback that blocks this call, if the callee has reported one. */
   blocker: string | undefined;
   readonly #calls: Calls;
 
@@ -27,7 +27,7 @@ export class PendingCall extends Wait<unknown> {
     this.callee = callee;
   }
 
-  /** The callee took it for over, and has not begun it. */
+  /** Resends the call. The callee wrongly judged it expired and did not start it. */
   sendAgain(): void {
     try {
       this.remote?.sendAgain();
@@ -57,7 +57,7 @@ export class PendingCall extends Wait<unknown> {
   }
 }
 
-/** The calls of one node that wait for an answer. */
+/** The pending outgoing calls of one node. */
 export class Calls {
   readonly #waits: Waits;
   readonly #byId = new HashTable<number, PendingCall>();
@@ -72,9 +72,9 @@ export class Calls {
   }
 
   /**
-   * @param bytes of the message, if the call keeps it
-   * @throws LimitExceededError when too many are under way
-   * @throws BusClosedError after the stop
+   * @param bytes the size of the message, if the call retains it
+   * @throws LimitExceededError if too many calls are pending
+   * @throws BusClosedError if the node has stopped
    */
   begin(callee: Pid, options: WaitOptions, bytes = 0): PendingCall {
     this.#lastId += 1;
@@ -87,13 +87,13 @@ export class Calls {
     }
   }
 
-  /** The call that a node may answer; undefined when nobody waits for it any more, or it was not made to that node. */
+  /** Returns the pending call with this id. Undefined if it has settled, or was not made to the node `from`. */
   find(from: NodeId, id: number): PendingCall | undefined {
     const call = this.#byId.get(id);
     return call !== undefined && livesOn(call.callee, from) ? call : undefined;
   }
 
-  /** Nobody there is waited for any more. If the node lives on after all, it is not to begin what it has not begun. */
+  /** Rejects all calls to a node. Also cancels them, so that the node does not start them if it is in fact still alive. */
   nodeDown(node: NodeId): void {
     for (const call of this.#byId.values()) {
       if (!livesOn(call.callee, node)) continue;
@@ -102,7 +102,7 @@ export class Calls {
     }
   }
 
-  /** Nobody here waits any more: what has not begun elsewhere is not to. */
+  /** Rejects all calls, and tells remote callees not to start the ones that are still queued. */
   close(error: RollcallError): void {
     for (const call of this.#byId.values()) call.remote?.takeBack();
     this.#waits.close(error);

@@ -1,40 +1,40 @@
 import { DROP_CAUSES, type DropCause } from "../wire/frame-gate.ts";
 
-/** What became of messages. */
+/** Counters of message outcomes since the node started. */
 export interface MessageCounts {
-  /** Put into a mailbox of this node. */
+  /** Messages put into a mailbox of this node. */
   delivered: number;
-  /** For a process or node that is dead or unknown, a name nobody holds, or a process without a handler. */
+  /** Messages for a dead or unknown process or node, a name without a holder, or a process without a handler. */
   undelivered: number;
-  /** Not sent, and told to `onRefused`: too large, too much waits for the bus, or the node has stopped. */
+  /** Messages reported to `onRefused` instead of sent: too large, the outbound queue was full, or the node had stopped. */
   refused: number;
-  /** Dropped, or refused if calls, at `limits.mailbox`, `mailboxBytes` or `inboundBytes`. */
+  /** Messages dropped, and calls refused, because of `limits.mailbox`, `mailboxBytes` or `inboundBytes`. */
   mailboxFull: number;
   /** Calls to processes and objects that were refused because they would not have been answered in time. */
   shedCalls: number;
-  /** Throws of handlers where nobody waited for an answer, and of `onNotice`. */
+  /** Errors thrown by `onNotice`, and by handlers of messages that were not calls. */
   handlerErrors: number;
-  /** Calls that were not begun because their caller had given up. */
+  /** Calls that were not started because their caller had timed out or aborted. */
   expiredCalls: number;
-  /** Answers that nobody waited for any more. */
+  /** Replies that arrived after the caller had stopped waiting. */
   lateReplies: number;
-  /** Calls whose callers could not even be told that there is no answer: the outbound queue was full. */
+  /** Calls for which neither a reply nor an error could be sent, because the outbound queue was full. */
   repliesDropped: number;
-  /** Messages that came from a node before it was up here, and were not kept until it was. */
+  /** Messages that arrived before this node considered their sender up, and could not be buffered until then. */
   tooEarly: number;
-  /** Messages, in frames that were let in, that could not be read or claimed to be from elsewhere. */
+  /** Messages in accepted frames that could not be decoded or had a false sender. */
   malformed: number;
-  /** Messages to topics that did not fit their schema when they arrived. */
+  /** Incoming topic messages that did not match their schema. */
   misfits: number;
   /** Messages of kinds that only newer versions know. */
   unknown: number;
-  /** Answers about leases that were not asked for, and questions about leases to a node without `leases`. */
+  /** Unsolicited answers about leases, and questions about leases to a node without `leases`. */
   unasked: number;
-  /** Messages between machines that were not sent while the bus was away; the logs repair it. */
+  /** Internal state messages that were not sent while the bus was disconnected. Log replication repairs the loss. */
   stateDropped: number;
 }
 
-/** What is counted as it happens. */
+/** The mutable counters behind `node.stats()`. */
 export class Counts {
   readonly dropped = Object.fromEntries(DROP_CAUSES.map((cause) => [cause, 0])) as Record<DropCause, number>;
   readonly messages: MessageCounts = {
@@ -58,9 +58,9 @@ export class Counts {
   bytesReceived = 0;
   reconnects = 0;
   resolverErrors = 0;
-  /** Open ones. */
+  /** The number of open topic subscriptions. */
   subscriptions = 0;
-  /** Singletons that this node stands by for, and those of them that run here. */
+  /** How many singletons this node is a candidate for. `singletonsRunning` counts those that run here. */
   singletons = 0;
   singletonsRunning = 0;
   bugs = 0;

@@ -1,15 +1,15 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { Alarm } from "./alarm.ts";
 
-/** Something that gives up when its time has come. `dueAtMs` and `heapIndex` belong to `Deadlines`. */
+/** An entry in the deadline heap. Only `Deadlines` writes `dueAtMs` and `heapIndex`. */
 export interface Due {
   dueAtMs: number;
-  /** Where it stands in the heap; -1: nowhere. */
+  /** The entry's index in the heap, or -1 if it is not scheduled. */
   heapIndex: number;
   expire(): void;
 }
 
-/** One deadline that can be set and withdrawn again and again. */
+/** A reusable timer that can be set and cancelled any number of times. */
 export class Deadline implements Due {
   dueAtMs = 0;
   heapIndex = -1;
@@ -25,7 +25,7 @@ export class Deadline implements Due {
     return this.heapIndex >= 0;
   }
 
-  /** In place of the time that was set, if any. */
+  /** Schedules the deadline, replacing any earlier setting. */
   set(delayMs: number): void {
     this.withdraw();
     this.#deadlines.add(this, delayMs);
@@ -36,7 +36,7 @@ export class Deadline implements Due {
   }
 }
 
-/** Every deadline of a node behind one timer: a binary heap, so that setting and withdrawing one costs O(log n). */
+/** Runs all deadlines of a node on one timer. It is a binary heap, so setting or cancelling a deadline costs O(log n). */
 export class Deadlines {
   readonly #clock: Clock;
   readonly #alarm: Alarm;
@@ -58,7 +58,7 @@ export class Deadlines {
     this.#rearm();
   }
 
-  /** Harmless for one that is not in the heap. */
+  /** Does nothing if the entry is not in the heap. */
   remove(due: Due): void {
     const index = due.heapIndex;
     if (index < 0) return;
@@ -83,7 +83,7 @@ export class Deadlines {
         first.expire();
       }
     } finally {
-      // One that throws is a bug, and must not take all others of the node with it.
+      // Rearm even if a callback throws (a bug), so that the node's other deadlines still fire.
       this.#rearm();
     }
   }

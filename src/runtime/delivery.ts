@@ -4,28 +4,28 @@ import type { CallChain } from "../wire/call-chain.ts";
 import { copyOf, isShared, type Payload } from "../wire/payload.ts";
 import type { ReplyTo } from "./reply.ts";
 
-/** The memory of a delivery besides its message. A call also has a reply, promises and table entries. */
+/** The memory overhead of a delivery, excluding its message. A call also has a reply, promises and table entries. */
 const OVERHEAD_BYTES = { message: 96, call: 768 } as const;
 
-/** One message on its way to the handler of one process, or of all group members on this node. */
+/** One message queued for the handler of one process, or for all group members on this node. */
 export class Delivery {
   readonly from: Pid | undefined;
-  /** Undefined: nobody waits for an answer. */
+  /** The reply channel of a call. Undefined for a one-way message. */
   readonly reply: ReplyTo | undefined;
-  /** The strict name that it was sent to. It is handled only if the process still holds that when the handler begins. */
+  /** The strict name that the message was sent to. The handler runs only if the process still holds that name at that time. */
   readonly strictKey: string | undefined;
   /** The callers that may be waiting for the answer. */
   readonly chain: CallChain | undefined;
-  /** An estimate of its memory. */
+  /** The estimated memory of this delivery. */
   bytes: number;
-  /** It came so late that its caller may have cancelled it, in a message that has arrived too but is not read yet. */
+  /** True if the call arrived so late that its cancellation may already be waiting, unread, in the socket. */
   isLate = false;
-  /** How many mailboxes and handlers have it. Its memory counts once. */
+  /** How many mailboxes and handlers reference this delivery. Its memory is counted once. */
   holders = 0;
   #content: unknown;
   #isCopied = false;
 
-  /** For one receiver. */
+  /** Creates a delivery for one receiver. */
   constructor(
     { bytes, content }: Payload,
     from: Pid | undefined,
@@ -41,24 +41,24 @@ export class Delivery {
     this.chain = chain;
   }
 
-  /** A message that cannot be shared is copied for each receiver only when its handler begins, so that it waits in memory once. */
+  /** Creates a delivery for several receivers. An unshareable message is queued once, and copied as each handler starts. */
   static forMany(payload: Payload, from: Pid | undefined, receivers: number): Delivery {
     const { bytes, content } = payload;
     if (receivers === 1 || isShared(content)) return new Delivery(payload, from);
     const delivery = new Delivery({ bytes, content: undefined }, from);
-    // Both are views of a frame, which does not last as long.
+    // In both cases the content is a view into a frame's buffer, which does not live long enough.
     delivery.#content = content instanceof Value ? content.kept() : copyOf(content);
     delivery.#isCopied = true;
     return delivery;
   }
 
-  /** Lets go of the message. For `Mailbox`, which counts it. */
+  /** Drops the message to free its memory. Only for `Mailbox`, which accounts for that memory. */
   discard(): void {
     this.#content = undefined;
     this.bytes = 0;
   }
 
-  /** Decoded, read-only. */
+  /** The decoded, read-only message. */
   get message(): unknown {
     return this.#isCopied ? copyOf(this.#content) : this.#content;
   }

@@ -4,14 +4,14 @@ import { Deadline, type Deadlines } from "./deadlines.ts";
 /** The end of a drain is reserved for stopping and handing over: this long, or half of the drain if that is less. */
 const RESERVE_MS = 2_000;
 
-/** What a drain waits for, in order, and the part of the reserve that is left when it stops waiting for it. */
+/** The stages of a drain, in order. Each value is the fraction of the reserve that remains when the stage times out. */
 const STAGES = {
   /** Running calls, before their signal aborts. */
   calls: 1,
   /** Calls whose signal has aborted. */
   abortedCalls: 0.55,
   stopCallbacks: 0.4,
-  /** For a state in a store, which needs no handover, this is when an aborted call is left behind. */
+  /** For an object with a store, which needs no handover, this is when an aborted call is abandoned. */
   handover: 0.25,
   storedStop: 0.15,
   saves: 0.05,
@@ -19,9 +19,9 @@ const STAGES = {
 
 export type DrainStage = keyof typeof STAGES;
 
-/** Shortens the inner waits of a node once it drains, so that states are handed over before `deadlineMs` is up. */
+/** Shortens a node's internal waits during a drain, so that states are handed over before `deadlineMs` has passed. */
 export class DrainDeadline {
-  /** The node is draining. */
+  /** True if the node is draining. */
   isSet = false;
   readonly #clock: Clock;
   readonly #deadlines: Deadlines;
@@ -33,7 +33,7 @@ export class DrainDeadline {
     this.#deadlines = deadlines;
   }
 
-  /** The drain begins. This also shortens waits that are under way. */
+  /** Starts the drain's stage timers. They also cut short waits that have already started. */
   set(deadlineMs: number): void {
     this.isSet = true;
     const reserveMs = Math.min(RESERVE_MS, deadlineMs / 2);

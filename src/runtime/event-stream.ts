@@ -5,11 +5,11 @@ import type { AbortListeners } from "./abort-listeners.ts";
 import type { WatchIterator } from "./types.ts";
 import type { QueuedEvent, WatchBudget } from "./watch-budget.ts";
 
-/** What a watch needs of the table that it watches. */
+/** The table that a watch observes. */
 interface StreamSource<T> {
-  /** The present state, as one event. */
+  /** Returns the current state as one event. */
   snapshot(kind: "state" | "resync"): T;
-  /** Called once, when nobody reads any more. */
+  /** Called once, when the watch ends. */
   onEnd(watch: EventStream<T>): void;
 }
 
@@ -19,14 +19,13 @@ interface Reader<T> {
 }
 
 /**
- * One reader's view of a table: the state as it was when the watch began, then every change in order. Each event goes to one
- * call of `next`.
+ * The async iterator of one watch: it yields the state at the start of the watch, then every change in order. Each event goes to
+ * one call of `next`.
  *
- * A reader that lets more than `limits.watchQueue` events pile up, or is among the slowest when `limits.watchBytes` is reached,
- * loses them all, and gets one `resync` in their place: the
- * state as it is when it reads that. From there on it sees every change again.
+ * If more than `limits.watchQueue` events are queued, or the reader is among the slowest when `limits.watchBytes` is reached, its
+ * queue is dropped. It then gets one `resync` event with the state at the time of reading, followed by every later change.
  *
- * The iteration ends when the node stops, or the signal aborts; it throws only when the node was closed against its will.
+ * The iteration ends when the node stops or the signal aborts. It throws only if the node was stopped by an error.
  */
 export class EventStream<T> implements WatchIterator<T>, Evictable {
   /** The memory of its queued events. */
@@ -36,7 +35,7 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
   readonly #queue: BoundedQueue<QueuedEvent<T>>;
   readonly #aborts: AbortListeners;
   readonly #signal: AbortSignal | undefined;
-  /** Those who called `next` before there was anything for them. */
+  /** Pending `next` calls that wait for an event. */
   #readers: Reader<T>[] = [];
   #behind = false;
   #ended = false;
@@ -51,7 +50,7 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
   ) {
     this.#budget = budget;
     this.#source = source;
-    // The first event is the state, and takes no room from those that follow.
+    // One extra slot, so that the initial state event does not count against the limit.
     this.#queue = new BoundedQueue({ name: "watchQueue", items: watchQueue + 1 });
     this.#aborts = aborts;
     this.#signal = signal;
@@ -65,9 +64,9 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
     return this.#ended;
   }
 
-  /** Something has changed. */
+  /** Queues a change, or passes it to a pending `next` call. */
   push(event: T): void {
-    // What the reader missed shows in the state that it will be given.
+    // A reader that is behind will see this change in its `resync` snapshot.
     if (this.#ended || this.#behind) return;
     const reader = this.#readers.shift();
     if (reader !== undefined) reader.resolve({ value: event, done: false });
@@ -86,7 +85,7 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
     this.#behind = true;
   }
 
-  /** @param error why, when it was not meant: the reader gets it after what is queued */
+  /** Ends the stream. @param error set for an abnormal end. The reader gets it after the queued events */
   end(error?: RollcallError): void {
     if (this.#ended) return;
     this.#ended = true;
@@ -147,7 +146,7 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
     this.bytes = 0;
   }
 
-  /** As with every iterator, only one reader is told of the error; those after it, that there is no more. */
+  /** As with any iterator, only one `next` call gets the error. Later calls get `done`. */
   #takeError(): RollcallError | undefined {
     const error = this.#error;
     this.#error = undefined;

@@ -4,14 +4,14 @@ import type { AbortListeners } from "./abort-listeners.ts";
 import { EventStream } from "./event-stream.ts";
 import { WatchBudget } from "./watch-budget.ts";
 
-/** Somebody who is told what happens to a table. */
+/** A subscriber to the changes of a table. */
 export interface Watcher<T> {
   push(event: T): void;
-  /** Nothing follows. */
+  /** Called when no more events will follow. */
   end(error?: RollcallError): void;
 }
 
-/** How many may watch the tables of one node, all together. */
+/** The limits on the number and memory of all watches of one node. */
 export class WatchQuota {
   readonly aborts: AbortListeners;
   readonly allowed: number;
@@ -30,13 +30,13 @@ export class WatchQuota {
 interface EventStreamsOptions<T> {
   readonly quota: WatchQuota;
   readonly watchQueue: number;
-  /** The present state of one key, or of all, as one event. */
+  /** Returns the current state of one key, or of the whole table, as one event. */
   snapshot(kind: "state" | "resync", key: string | undefined): T;
-  /** Whether anyone watches has changed. */
+  /** Called when the first watcher is added or the last one is removed. */
   onInterest(watched: boolean): void;
 }
 
-/** Those who watch one table: all of it, or one key. */
+/** The watchers of one table. Each watches either the whole table or one key. */
 export class EventStreams<T> {
   readonly #options: EventStreamsOptions<T>;
   readonly #ofAll = new Set<Watcher<T>>();
@@ -48,7 +48,7 @@ export class EventStreams<T> {
   }
 
   /**
-   * @param key undefined: everything
+   * @param key the key to watch, or undefined for the whole table
    * @throws LimitExceededError over `limits.watches`
    */
   open(key: string | undefined, signal: AbortSignal | undefined): EventStream<T> {
@@ -74,9 +74,9 @@ export class EventStreams<T> {
   }
 
   /**
-   * Of watchers that are bounded elsewhere: they take no place of `limits.watches`.
+   * Adds a watcher that does not count against `limits.watches`, because another limit covers it.
    *
-   * @param make called when the table knows that somebody watches; it may throw
+   * @param make creates the watcher, after `onInterest` has been called. It may throw
    */
   add<W extends Watcher<T>>(key: string | undefined, make: () => W): W {
     if (this.#isIdle) this.#options.onInterest(true);
@@ -90,7 +90,7 @@ export class EventStreams<T> {
     }
   }
 
-  /** @returns false when it was not there any more */
+  /** @returns false if the watcher was already removed */
   remove(watcher: Watcher<T>, key: string | undefined): boolean {
     const watchers = key === undefined ? this.#ofAll : this.#ofKey.get(key);
     if (watchers?.delete(watcher) !== true) return false;
@@ -99,14 +99,14 @@ export class EventStreams<T> {
     return true;
   }
 
-  /** How many there are of those that `add` took. */
+  /** The number of watchers created with `add` rather than `open`. */
   get added(): number {
     let watchers = this.#ofAll.size;
     for (const { size } of this.#ofKey.values()) watchers += size;
     return watchers - this.#watches;
   }
 
-  /** Whether anybody watches this one key. */
+  /** True if this specific key has a watcher. */
   isWatched(key: string): boolean {
     return this.#ofKey.has(key);
   }

@@ -15,7 +15,7 @@ export class Context implements HandlerContext {
   readonly from: Pid | undefined;
   readonly token: bigint | undefined;
   readonly missed: number;
-  /** Undefined: the message is no call. */
+  /** Undefined if the message is not a call. */
   readonly #call: Delivery | undefined;
 
   constructor(self: HandlingProcess, delivery: Delivery, token: bigint | undefined, missed: number) {
@@ -39,12 +39,12 @@ export class Context implements HandlerContext {
     return this.self.signal;
   }
 
-  /** The caller that waits for what a handler returns. Undefined: the message is no call. */
+  /** Returns the call that waits for the handler's result. Undefined if the message is not a call. */
   static callerOf(context: HandlerContext): BlockedCall | undefined {
     return #call in context ? context.#call?.reply : undefined;
   }
 
-  /** The handler of a call no longer needs its message, so that stops counting against `limits.inboundBytes`. */
+  /** Drops a call's message once the handler no longer needs it, so that it stops counting against `limits.inboundBytes`. */
   static discardMessage(context: HandlerContext): void {
     if (#call in context && context.#call !== undefined) context.self.discard(context.#call);
   }

@@ -1,15 +1,15 @@
 /** The time limit of a call. */
 export interface CallDeadline {
-  /** When its caller times out, on the monotonic clock. */
+  /** When the caller times out, on the monotonic clock. */
   readonly expiresAtMs: number;
   readonly timeoutMs: number;
 }
 
 /** The rate of a queue is measured in windows of at least this length. */
 const WINDOW_MS = 100;
-/** Until a call has timed out, an estimate counts only if it rests on this many items. */
+/** Until a call has timed out, an estimate is used only if it is based on at least this many items. */
 const MIN_SAMPLES = 8;
-/** A shorter queue accepts every call: it would otherwise run empty between two arrivals. */
+/** A queue shorter than this accepts every call, because it would otherwise run empty between two arrivals. */
 const MIN_QUEUE = 4;
 
 /**
@@ -17,29 +17,29 @@ const MIN_QUEUE = 4;
  * never refuses a call, because slow items may be followed by fast ones. There are three states:
  *
  * 1. Normal: every call is accepted.
- * 2. Behind: a call has waited for half its timeout. New calls are refused if they would wait for all of theirs.
- * 3. Overloaded: a call could not begin in time. New calls are refused if they would wait for half of theirs.
+ * 2. Behind: a call has waited for half its timeout. New calls are refused if they would wait for their whole timeout.
+ * 3. Overloaded: a call could not start in time. New calls are refused if they would wait for half their timeout.
  *
- * Each state ends one timeout after the last sign of it.
+ * Each state ends one timeout after its condition last occurred.
  */
 export class LoadShedder {
-  /** The time per item in the last two windows. The smaller one is used, so that one slow item changes nothing. */
+  /** The time per item in the last two windows. The smaller value is used, so that one slow item has no effect. */
   #lastMs = 0;
   #previousMs = 0;
   #samples = 0;
-  /** Undefined: the queue has run empty, and the next item begins a window. */
+  /** Undefined if the queue has run empty. The next item then starts a new window. */
   #windowStartMs: number | undefined;
   #windowItems = 0;
-  /** Since when the queue has not been empty. */
+  /** When the queue last became non-empty. */
   #busySinceMs: number | undefined;
   #behindUntilMs = Number.NEGATIVE_INFINITY;
   #overloadedUntilMs = Number.NEGATIVE_INFINITY;
-  /** The longest timeout that was missed. Calls that can wait much longer are not overloaded by the same queue. */
+  /** The longest timeout that was missed. The queue does not count as overloaded for calls with a much longer timeout. */
   #missedTimeoutMs = 0;
-  /** No queued call begins after this. */
+  /** The latest expiry of any queued call. No queued call starts after this time. */
   #lastExpiryMs = 0;
 
-  /** Records that `items` have begun since the last time, while others waited. `parallel` items run at once. */
+  /** Records that `items` have started since the previous call, while others waited. `parallel` items run at once. */
   started(nowMs: number, items: number, parallel: number): void {
     if (this.#windowStartMs === undefined) {
       this.#windowStartMs = nowMs;
@@ -56,7 +56,7 @@ export class LoadShedder {
     this.#windowItems = 0;
   }
 
-  /** Nothing waits. The estimate survives only while the queue is overloaded. */
+  /** Records that the queue is empty. The estimate is kept only in the overloaded state. */
   emptied(nowMs: number): void {
     // The last window counts although it is short, if it shows that the items have become faster.
     if (this.#windowStartMs !== undefined && this.#windowItems >= MIN_SAMPLES)
@@ -70,18 +70,19 @@ export class LoadShedder {
     this.#behindUntilMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** Whether to queue a call behind so many calls, and so many items that never expire. */
+  /** Decides whether to queue a call behind `calls` other calls and `others` items that never expire. */
   admits(call: CallDeadline, nowMs: number, calls: number, others: number): boolean {
     const isOverloaded = this.#isOverloaded(call, nowMs);
     const isBehind = nowMs < this.#behindUntilMs && this.#samples >= MIN_SAMPLES;
     this.#busySinceMs ??= nowMs;
-    // A burst into an empty queue is accepted: the estimate is of earlier items, which may have been slower.
+    // Accept a burst into an empty queue: the estimate comes from earlier items, which may have been slower.
     const isStanding = calls + others >= MIN_QUEUE && nowMs - this.#busySinceMs >= WINDOW_MS;
     if ((isOverloaded || isBehind) && isStanding) {
       const itemMs = this.#itemMs;
       const waitMs = others * itemMs + Math.min(calls * itemMs, Math.max(0, this.#lastExpiryMs - nowMs));
       const leftMs = call.expiresAtMs - nowMs;
-      // A queue that is as long as the timeout refuses, although its last call expires a little earlier.
+      // 0.95 rather than 1, so that a queue as long as the timeout refuses calls, although its last call expires slightly
+      // earlier.
       if (waitMs > leftMs * (isOverloaded ? 0.5 : 0.95)) {
         this.#missed(call, nowMs);
         return false;
@@ -98,17 +99,17 @@ export class LoadShedder {
     if (leftMs < timeoutMs / 2) this.#behindUntilMs = Math.max(this.#behindUntilMs, nowMs + timeoutMs);
     const isOverloaded = this.#isOverloaded(call, nowMs);
     if (!isOverloaded && this.#samples < MIN_SAMPLES) return true;
-    // The margin is for the way back, a save, and handlers that are slower than the average.
+    // The margin covers the reply's trip back, a save, and handlers that are slower than average.
     const marginMs = timeoutMs * (isOverloaded ? 0.15 : 0.06);
     const neededMs = 1.25 * this.#itemMs * parallel + marginMs;
-    // A call that has hardly waited always begins, so that an outdated estimate corrects itself.
-    // And before any call was late, the estimate refuses only calls whose time is nearly over.
+    // A call that has barely waited always starts, so that a stale estimate corrects itself.
+    // Until a call has been late, the estimate refuses only calls that are about to time out.
     if (leftMs >= Math.min(neededMs, timeoutMs * (isOverloaded ? 0.9 : 0.1))) return true;
     this.#missed(call, nowMs);
     return false;
   }
 
-  /** The caller of a queued call has given up. That is a sign of overload only if it did so at its timeout. */
+  /** Records that the caller of a queued call gave up. This indicates overload only if it happened at the call's timeout. */
   expired(call: CallDeadline, nowMs: number): void {
     if (call.expiresAtMs - nowMs < call.timeoutMs / 10) this.#missed(call, nowMs);
   }

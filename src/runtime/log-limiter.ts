@@ -4,11 +4,14 @@ import type { Logger } from "./logger.ts";
 /** A warning is not repeated for this long. */
 const QUIET_MS = 60_000;
 
-/** Says at most once a minute what may happen thousands of times a second. All of it is counted elsewhere. */
+/**
+ * Logs each kind of warning at most once a minute, since it may occur thousands of times a second. The stats count every
+ * occurrence.
+ */
 export class LogLimiter {
   readonly #logger: Logger;
   readonly #clock: Clock;
-  /** When each kind of warning was last given, and how often it was kept back since. */
+  /** When each kind of warning was last logged, and how often it was suppressed since then. */
   readonly #given = new Map<string, { atMs: number; keptBack: number }>();
 
   constructor(logger: Logger, clock: Clock) {
@@ -16,7 +19,7 @@ export class LogLimiter {
     this.#clock = clock;
   }
 
-  /** @param message one of a few texts, which tell the kinds of warnings apart, as does the type in `details.object` */
+  /** @param message a constant string. Together with the type in `details.object`, it identifies the kind of warning */
   warn(details: object, message: string): void {
     this.#log("warn", details, message);
   }

@@ -1,6 +1,6 @@
 import { inEmptyContext, runCaught } from "../kernel/user-code.ts";
 
-/** Where a node writes what an operator may want to know. A pino logger is one. */
+/** The logger that a node writes to. A pino logger fits this interface. */
 export interface Logger {
   debug(details: object, message: string): void;
   info(details: object, message: string): void;
@@ -10,7 +10,7 @@ export interface Logger {
 
 type LogLevel = keyof Logger;
 
-/** What a node without a logger does: one line of JSON on standard error for each warning and error, nothing for the rest. */
+/** The default logger. It writes one line of JSON to standard error for each warning and error, and ignores the other levels. */
 export const warningsToStderr: Logger = {
   debug() {},
   info() {},
@@ -26,7 +26,7 @@ function lineOf(record: Readonly<Record<string, unknown>>): string {
   try {
     return JSON.stringify(record, readable);
   } catch {
-    // Details that go in circles, which an error of a user's may.
+    // The details have a circular reference, which a user's error may contain.
     return JSON.stringify({ level: record["level"], library: record["library"], message: record["message"] });
   }
 }
@@ -37,12 +37,13 @@ function readable(_key: string, value: unknown): unknown {
   return value instanceof Map ? [...value] : value;
 }
 
-/** A logger that cannot throw: a user's is called from places where nobody could catch it. */
+/** Wraps a user's logger so that it never throws, because it is called from places that cannot handle an error. */
 export function safeLogger(logger: Logger): Logger {
   const guard =
     (level: LogLevel) =>
     (details: object, message: string): void =>
-      // In an empty context, or a logger that adds request ids would blame an unrelated request. Its own errors cannot be reported.
+      // Use an empty async context, or a logger that adds request ids would blame an unrelated request. Its errors cannot be
+      // reported.
       void runCaught(
         () => inEmptyContext(() => logger[level](details, message)),
         () => undefined,

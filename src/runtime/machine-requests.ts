@@ -10,31 +10,34 @@ import type { Refusals } from "./refusals.ts";
 import { type Queueable, REQUEST_WEIGHT, type RequestQueue } from "./request-queue.ts";
 import { WAIT_BYTES, Wait, type WaitOptions, type Waits } from "./waits.ts";
 
-/** Everything but an error, which rejects. */
+/** Any answer except an error, which rejects the request instead. */
 type GoodAnswer = Exclude<Answer, { kind: "error" }>;
 
-/** The memory of a request besides its wait: the caller's suspended function while it is queued, and the machine's state after that. */
+/** A request's memory in addition to its `Wait`: the caller's suspended function while queued, then the machine's state too. */
 const QUEUED_BYTES = 768;
 const BEGUN_BYTES = 1_024;
 
-/** A command is refused if it would be queued for more than this part of its timeout. */
+/** A command is refused if it would be queued for more than this fraction of its timeout. */
 const QUEUED_PART = 1 / 3;
 
-/** A queued command does not begin with less time left than this part of its timeout, or than this many milliseconds if that is less. */
+/** A queued command starts only if it has this fraction of its timeout left, or this many milliseconds, whichever is less. */
 const LEFT = { part: 1 / 4, ms: 2_000 } as const;
 
-/** The part of `limits.pendingBytes` that a burst of operations on names leaves to calls. */
+/** The fraction of `limits.pendingBytes` that is reserved for calls, so that a burst of name operations cannot use it. */
 const RESERVED_PART = 1 / 16;
 
 const TOO_SLOW =
   "Too many name operations are queued for this one to finish in time, so it has not begun. Start fewer at once, or give it a longer timeoutMs";
 
-/** What a waiting operation on a name counts against `limits.pendingBytes`. Its caller holds the metadata that was encoded. */
+/**
+ * Returns the memory that a pending name operation counts against `limits.pendingBytes`, including the caller's original
+ * metadata.
+ */
 export function memoryOfRequest(name: string, meta = Value.undefined): number {
   return QUEUED_BYTES + 2 * name.length + meta.bytes.length + memoryOfMeta(meta);
 }
 
-/** A question to the machine that has not been answered. */
+/** A pending request to the state machine. */
 class Request extends Wait<GoodAnswer> implements Queueable {
   readonly id: RequestId;
   readonly weight: number;
@@ -100,7 +103,7 @@ interface RequestNeeds extends RequestOptions {
   tooSlow(): LimitExceededError;
 }
 
-/** What this node's machine has been asked for, and by whom. */
+/** Sends requests to this node's state machine, and matches the answers to their callers. */
 export class MachineRequests {
   readonly #needs: RequestNeeds;
   #lastId: RequestId = 0;
@@ -113,7 +116,7 @@ export class MachineRequests {
   }
 
   /**
-   * A rejected promise if there is no room for another wait. It is cheap, so callers ask before they encode anything.
+   * Returns a rejected promise if no more requests are allowed now. It is cheap, so callers check before they encode anything.
    *
    * @param queued the options of a command, which is also refused if the queue is too long for its timeout
    */
@@ -126,10 +129,10 @@ export class MachineRequests {
   }
 
   /**
-   * Feeds an input that carries a request, behind those that are queued, and waits for its answer.
+   * Feeds a request to the state machine, after any queued requests, and waits for its answer.
    *
-   * @param onFed called when the machine has taken the input. With it, the input does not queue
-   * @throws what the machine answers with, TimeoutError, the signal's reason, LimitExceededError, BusClosedError
+   * @param onFed called once the machine has received the input. If set, the request skips the queue
+   * @throws the machine's error, TimeoutError, the signal's reason, LimitExceededError, BusClosedError
    */
   ask(
     options: WaitOptions,

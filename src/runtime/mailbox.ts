@@ -2,22 +2,22 @@ import { BoundedQueue } from "../kernel/bounded-queue.ts";
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { Delivery } from "./delivery.ts";
 
-/** Takes the place of a call that has expired in the middle of the queue. */
+/** A placeholder for a call that has expired in the middle of the queue. */
 export const EXPIRED = new Delivery({ content: undefined, bytes: 0 }, undefined);
 
 /** How often expired calls are removed from a queue that does not move. */
 export const SWEEP_MS = 500;
 
-/** The memory of one place in a queue. */
+/** The memory of one queue slot. */
 const SLOT_BYTES = 8;
 
-/** Messages that were dropped in front of the message with this number. There are no more gaps than queued messages. */
+/** Counts the messages dropped just before message number `before`. There are never more gaps than queued messages. */
 interface Gap {
   readonly before: number;
   missed: number;
 }
 
-/** The queued messages of one process, and the memory of these and of those that it is handling. */
+/** The message queue of one process. It also accounts for the memory of queued messages and of those being handled. */
 export class Mailbox {
   readonly #queue: BoundedQueue<Delivery>;
   readonly #inbound: ByteBudget;
@@ -43,7 +43,7 @@ export class Mailbox {
     return this.#queue.peek();
   }
 
-  /** The quick check for most messages: the mailbox has used less than a sixteenth of each limit, and the node less than half. */
+  /** Fast path for most messages: true if the mailbox uses less than a sixteenth of each limit, and the node less than half. */
   isRoomy({ bytes }: Delivery, mailboxBytes: number): boolean {
     const { allowed, used } = this.#inbound;
     return (
@@ -53,20 +53,20 @@ export class Mailbox {
     );
   }
 
-  /** The limit that leaves no room for this message, if there is one. */
+  /** Returns the limit that this message would exceed, if any. */
   limitReached(
     { bytes }: Delivery,
     mailboxBytes: number,
   ): "mailbox" | "mailboxBytes" | "inboundBytes" | undefined {
     if (this.#queue.length === this.#queue.capacity) return "mailbox";
     if (this.queuedBytes + bytes > mailboxBytes && this.queuedBytes > 0) return "mailboxBytes";
-    // A process gets at most twice what is still free. So slow processes, however many, leave room for those that keep up.
+    // A process may hold at most twice the free memory. So any number of slow processes still leave room for those that keep up.
     const freeBytes = this.#inbound.allowed - this.#inbound.used;
     const fits = this.#heldBytes === 0 ? freeBytes > 0 : this.#heldBytes + bytes <= 2 * freeBytes;
     return fits ? undefined : "inboundBytes";
   }
 
-  /** After `limitReached`. */
+  /** Queues a message. The caller must have checked `limitReached`. */
   push(delivery: Delivery): void {
     const { bytes } = delivery;
     this.#queue.push(delivery);
@@ -119,7 +119,7 @@ export class Mailbox {
     else this.#gaps.push({ before: this.#accepted, missed: 1 });
   }
 
-  /** How many messages were dropped in front of the one that was taken last, and not yet reported. */
+  /** Returns and resets the number of messages that were dropped before the most recently dequeued message. */
   takeMissed(): number {
     return this.#gaps === undefined ? 0 : this.#takeGaps(this.#gaps);
   }

@@ -16,7 +16,7 @@ interface NodeNameClaimerOptions {
   ask(): void;
 }
 
-/** Finds out, before a node starts, whether another one of its name is alive. */
+/** Checks, before a node starts, whether a live node already has the same name. */
 export class NodeNameClaimer {
   readonly #options: NodeNameClaimerOptions;
   readonly #pump: Pump<NodeNameClaimInput, NodeNameClaimEffect>;

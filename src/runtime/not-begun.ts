@@ -1,6 +1,6 @@
 import { LimitExceededError } from "../kernel/errors.ts";
 
-/** Marks the error of a call that has not begun, and so is safe to repeat. */
+/** Sets `outcome: "none"` on the limit error of a call that did not start, to show that a retry is safe. */
 export function notBegun<E>(error: E): E {
   if (!(error instanceof LimitExceededError)) return error;
   return Object.defineProperty(error, "outcome", { value: "none", enumerable: true, configurable: true });

@@ -3,7 +3,7 @@ import { InvalidArgumentError, unknownOption } from "../kernel/errors.ts";
 import type { WaitingOptions } from "./types.ts";
 import type { WaitOptions } from "./waits.ts";
 
-/** How long to wait, and until which signal. */
+/** Validates `timeoutMs` and `signal`, and returns them as the options of a `Wait`. */
 export function waiting(
   operation: string,
   options: WaitingOptions | undefined,
@@ -11,7 +11,7 @@ export function waiting(
   subject?: string,
 ): WaitOptions {
   const given = options?.timeoutMs ?? defaultMs;
-  // 24 days stand for no limit as well.
+  // `Infinity` becomes the longest timer delay, about 24 days.
   const timeoutMs = given === Number.POSITIVE_INFINITY ? LONGEST_MS : given;
   if (typeof timeoutMs !== "number" || !(timeoutMs > 0 && timeoutMs <= LONGEST_MS)) {
     throw new InvalidArgumentError(
@@ -28,7 +28,7 @@ export function checkSignal(signal: unknown): AbortSignal | undefined {
   throw new InvalidArgumentError("signal", signal, "an AbortSignal");
 }
 
-/** By its form: test environments such as jsdom, and `vm` contexts, have a class of their own. */
+/** Checks by shape instead of `instanceof`, because test environments such as jsdom, and `vm` contexts, have their own class. */
 export function isAbortSignal(value: unknown): value is AbortSignal {
   if (typeof value !== "object" || value === null) return false;
   const { aborted, addEventListener, throwIfAborted } = value as Partial<AbortSignal>;
@@ -44,17 +44,14 @@ export function checkFunction<F>(value: F, path: string, expected: string): F {
   throw new InvalidArgumentError(path, value, expected);
 }
 
-/** The options of one method: all of them, or this does not compile. */
+/** Returns the option keys of a method as a set. It does not compile unless all keys are listed. */
 export function keysOf<O extends object>(
   keys: Readonly<Record<keyof O & string, true>>,
 ): ReadonlySet<string> {
   return new Set(Object.keys(keys));
 }
 
-/**
- * A key that the method does not know is refused, for it is mostly a slip: `timeout` in place of `timeoutMs` would leave a call
- * without its bound.
- */
+/** Rejects unknown option keys, because they are usually typos: `timeout` instead of `timeoutMs` would silently be ignored. */
 export function checkKeys<O extends object>(
   options: O | undefined,
   method: string,
@@ -65,7 +62,7 @@ export function checkKeys<O extends object>(
     throw new InvalidArgumentError("options", options, "an object");
   }
   for (const key in options) {
-    // What somebody gave to all objects of the program is no option.
+    // Skip inherited properties, such as those added to `Object.prototype`.
     if (known.has(key) || !Object.hasOwn(options, key)) continue;
     throw unknownOption(`options.${key}`, options[key], { option: key, owner: `${method}()`, known });
   }

@@ -1,32 +1,33 @@
 import type { NodeId } from "../kernel/ids.ts";
 
-/** How far two monotonic clocks may go apart, as a part of the time that passes. Those that NTP disciplines stay within half of it. */
+/** The maximum drift between two monotonic clocks, as a fraction of elapsed time. Clocks under NTP stay within half of this. */
 const DRIFT = 0.001;
 
-/** Messages differ by less where nothing is wrong. */
+/** Normal jitter in message delays stays below this. */
 const UNSURE_MS = 20;
 
 interface Difference {
   readonly ms: number;
-  /** When it was that little. */
+  /** When this minimum was observed. */
   readonly atMs: number;
 }
 
 /**
- * How late messages of other nodes are, without synchronised clocks. What a node's monotonic clock showed when a message left
- * differs from what ours shows when it is read by a number that nobody knows, and by how long the message was under way. The
- * least difference that was seen stands for a message that took no time: what another one has more than that, it is late.
+ * Estimates the delay of messages from other nodes without synchronised clocks. The local receive time minus the sender's
+ * monotonic send time equals an unknown clock offset plus the transit time. The smallest difference seen is treated as a transit
+ * time of zero, and any excess over it is the message's delay.
  *
- * So nothing is ever taken for later than it is, as long as the other clock goes. Where that stood still (a machine that slept,
- * or was moved), everything from there seems late until the node is forgotten.
+ * So a delay is never overestimated while the peer's clock runs. If that clock stopped (the machine slept or was migrated), all
+ * later messages appear late until `forget` is called for the node.
  */
 export class PeerClocks {
   readonly #least = new Map<NodeId, Difference>();
 
   /**
-   * @returns by how many milliseconds the message is late that carried the reading. Undefined where nobody can tell yet: of the
-   * first one, and of one that shows how late all before it were, as after a stall of this node that began soon after it met the
-   * other
+   * Records a clock reading from a peer's message.
+   *
+   * @returns the message's delay in milliseconds. Undefined if that is not known yet: for the first reading, and for one that
+   * reveals that all earlier ones were late, as when this node stalled soon after it met the peer
    */
   heard(node: NodeId, theirMs: number, nowMs: number): number | undefined {
     const differenceMs = nowMs - theirMs;

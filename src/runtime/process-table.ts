@@ -25,7 +25,7 @@ export class ProcessTable {
     return this.#bySerial.size;
   }
 
-  /** Messages that wait in mailboxes. */
+  /** The total number of messages queued in all mailboxes. */
   get waiting(): number {
     let waiting = 0;
     for (const process of this.#bySerial.values()) waiting += process.waiting;
@@ -39,7 +39,7 @@ export class ProcessTable {
     return true;
   }
 
-  /** Whether a process of the user has messages or a notice left to handle. */
+  /** True if a user's process still has messages or a notice to handle. */
   get hasUsersWork(): boolean {
     for (const process of this.#bySerial.values())
       if (!process.isInternal && (!process.idle || process.isInNotice)) return true;
@@ -65,7 +65,7 @@ export class ProcessTable {
     return this.#bySerial.get(serial);
   }
 
-  /** False: there is no such process. */
+  /** Delivers to a process by its serial. Returns false if there is no such process. */
   deliver(serial: number, delivery: Delivery): boolean {
     const process = this.#bySerial.get(serial);
     if (process === undefined) {
@@ -76,12 +76,12 @@ export class ProcessTable {
     return true;
   }
 
-  /** Into a mailbox. When that is full the message is dropped, and counted, or the call refused. */
+  /** Puts a message into a process's mailbox. If that is full, the message is dropped and counted, or the call is refused. */
   deliverTo(process: LocalProcess, delivery: Delivery): void {
     if (process.deliver(delivery)) this.#counts.messages.delivered += 1;
   }
 
-  /** Undefined for a pid of another node, and for a dead one. */
+  /** Returns the local process. Undefined if the pid belongs to another node or the process has exited. */
   find(pid: Pid): LocalProcess | undefined {
     return livesOn(pid, this.#self) ? this.#bySerial.get(serialOfPid(pid)) : undefined;
   }

@@ -11,11 +11,14 @@ export interface ProcessSettings {
   readonly mailbox: number;
   readonly onError: "continue" | "exit";
   readonly onNotice: ((notice: Notice, context: { readonly self: Process }) => void) | undefined;
-  /** Names the handler in warnings, where its pid would say nothing. `"internal"`: its callbacks are never reported as slow. */
+  /**
+   * Names the handler in warnings where its pid would not help. `"internal"` marks a process whose callbacks are never reported
+   * as slow.
+   */
   readonly describe?: (() => CallbackName) | "internal";
 }
 
-/** What a process needs of its node. */
+/** The services that a process needs from its node. */
 export interface ProcessHost<P> {
   readonly runQueue: RunQueue;
   readonly inbound: ByteBudget;
@@ -23,20 +26,20 @@ export interface ProcessHost<P> {
   readonly callbacks: Callbacks;
   nowMs(): number;
   after(delayMs: number, run: () => void): void;
-  /** It has ended: everybody else must hear of it. */
+  /** Ends the process, and reports its exit to the rest of the node and the cluster. */
   ended(process: P, reason: ExitReason): void;
-  /** The handler failed on a message that nobody waits for an answer to, or `onNotice` failed. */
+  /** Reports an error from `onNotice`, or from the handler of a message that is not a call. */
   failed(process: P, error: unknown): void;
-  /** Messages that were never handled. */
+  /** Counts messages that were never handled. */
   undelivered(messages: number): void;
-  /** A call was not begun, because its caller had given up. */
+  /** Counts a call that was not started because its caller had given up. */
   expired(): void;
-  /** A call was refused, because it would have been answered too late. */
+  /** Counts a call that was refused because it would have been answered too late. */
   shed(process: P): void;
   mailboxFull(process: P, limit: string, allowed: number): void;
   checkReason(reason: ExitReason): ExitReason;
-  /** Tells of leases that have run out. Users' code may run, and this process end. */
+  /** Reports expired leases before a handler runs. This may run user code, and may end this process. */
   beforeHandler(): void;
-  /** By which it holds that strict name now. */
+  /** Returns the fencing token if the process currently holds the strict name. */
   tokenOf(process: P, strictKey: string): bigint | undefined;
 }

@@ -15,20 +15,20 @@ import { type Budget, type Runnable, WEIGHT } from "./run-queue.ts";
 import type { Process } from "./types.ts";
 import { type Deferred, deferred } from "./waits.ts";
 
-/** A message with so many receivers on the node is cheap to deliver, and weighs less in the time budget. */
+/** A message with at least this many local receivers is cheap to deliver, and weighs less in the time budget. */
 const MANY_RECEIVERS = 16;
 
-/** Messages that one process handles before the others have their turn. */
+/** The number of messages that one process handles before it yields to other processes. */
 const MESSAGES_AT_ONCE = 64;
 
 /**
- * How long a process may go on with the message that led to a call back to it, before that call is refused. Its handler might not
- * wait for the call, and return, which lets the call come next; one that does wait never returns. Longer where it is not certain
- * that the handler made the call.
+ * The grace period before a call that forms a cycle is refused. The handler that caused the call might not await it: it then
+ * returns, and the call can run. A handler that awaits it never returns. The period is longer if it is not certain that the
+ * handler made the call.
  */
 const CIRCLE_MS = { certain: 250, uncertain: 1_000 };
 
-/** And no longer than this part of what the caller still waits: it is to learn of the circle, not of its deadline. */
+/** The grace period is at most this fraction of the caller's remaining time, so that it gets a cycle error and not a timeout. */
 const CIRCLE_SHARE = 1 / 4;
 
 /** A process, its mailbox, and its handler. */
@@ -39,22 +39,22 @@ export class LocalProcess implements Process, Runnable {
   readonly #host: ProcessHost<LocalProcess>;
   readonly #settings: ProcessSettings;
   #reason: ExitReason | undefined;
-  // A process that only holds a name needs none of these, and there may be a million of that kind.
+  // These are allocated lazily: a process that only holds a name needs none of them, and there may be a million such processes.
   #mailbox: Mailbox | undefined;
-  /** Exists from when a call first has to wait. */
+  /** Created when a call first has to wait. */
   #shedder: LoadShedder | undefined;
-  /** How many messages have begun, and how many had when the shedder was last told. */
+  /** How many messages have started. `#measured` is the value that was last reported to the load shedder. */
   #begun = 0;
   #measured = 0;
   #isSweepDue = false;
-  /** Deliveries whose handler gave a promise that is not settled. */
+  /** Deliveries whose handler returned a promise that has not settled. */
   #running: Set<Delivery> | undefined;
-  /** The one whose handler has the event loop. */
+  /** The delivery whose handler is running synchronously right now. */
   #current: Delivery | undefined;
-  /** Nothing begins before the end of the turn. */
+  /** True while handling is deferred until the end of the event-loop turn. */
   #isHeld = false;
   #exited: Deferred<ExitReason> | undefined;
-  /** What this library keeps for it elsewhere, and lets go of when it ends. */
+  /** Internal cleanup callbacks to run when the process ends. */
   #onEnd: Set<() => void> | undefined;
   #controller: AbortController | undefined;
   #site: CallbackSite | undefined;
@@ -74,7 +74,7 @@ export class LocalProcess implements Process, Runnable {
     return this.#reason === undefined;
   }
 
-  /** It is one of Rollcall's own. */
+  /** True for Rollcall's own processes. */
   get isInternal(): boolean {
     return this.#settings.describe === "internal";
   }
@@ -83,7 +83,7 @@ export class LocalProcess implements Process, Runnable {
     return this.#notice !== undefined || this.#notices !== undefined;
   }
 
-  /** Nothing waits, and nothing is being handled. */
+  /** True if no message is queued or being handled. */
   get idle(): boolean {
     return this.waiting === 0 && this.#handling === 0;
   }
@@ -117,7 +117,7 @@ export class LocalProcess implements Process, Runnable {
     this.exit();
   }
 
-  /** Called in the turn in which it ends, before anybody hears of it. For this library's own code, which must not throw. */
+  /** Adds a callback that runs synchronously when the process ends, before the exit is reported. Internal; it must not throw. */
   onEnd(run: () => void): void {
     this.#onEnd ??= new Set();
     this.#onEnd.add(run);
@@ -127,7 +127,7 @@ export class LocalProcess implements Process, Runnable {
     this.#onEnd?.delete(run);
   }
 
-  /** False: the message is dropped and counted, or the call refused. */
+  /** Queues a message. Returns false if the message is dropped and counted, or the call is refused. */
   deliver(delivery: Delivery): boolean {
     const { mailboxBytes } = this.#host;
     const mailbox = this.#mailbox ?? this.#openMailbox();
@@ -138,17 +138,17 @@ export class LocalProcess implements Process, Runnable {
     return true;
   }
 
-  /** For the context of a handler. */
+  /** Releases the message of a running call, unless it is shared. Used by the handler's context. */
   discard(call: Delivery): void {
     if (call.holders === 1) this.#mailbox?.discard(call);
   }
 
-  /** For the context of a handler. */
+  /** True if the caller still waits for the reply. Used by the handler's context. */
   isAwaited(reply: ReplyTo | undefined): boolean {
     return reply !== undefined && !reply.isOver(this.#host.nowMs());
   }
 
-  /** Who waits for the answer to a call that is made in the name of this process now. Undefined: nobody, as far as is known. */
+  /** Returns the chain of callers that would wait on a call made by this process now. Undefined if none is known. */
   callChain(): CallChain | undefined {
     const [first, second] = this.#current === undefined ? (this.#running ?? []) : [this.#current];
     if (first === undefined || second !== undefined) return undefined;
@@ -188,7 +188,7 @@ export class LocalProcess implements Process, Runnable {
     return this.#canRun() || this.#notices !== undefined;
   }
 
-  /** From here on it is dead: calls that wait for it fail. For the host, which tells everyone else. */
+  /** Marks the process as dead, and fails its pending calls. Only for the host, which reports the exit. */
   end(reason: ExitReason): void {
     this.#reason = reason;
     const onEnd = this.#onEnd ?? [];
@@ -214,7 +214,7 @@ export class LocalProcess implements Process, Runnable {
     if (lost > 0) this.#host.undelivered(lost);
   }
 
-  /** Lets its own code know. Users' code runs here. */
+  /** Resolves `exited` and aborts `signal`. This runs user code. */
   announceEnd(): void {
     if (this.#reason !== undefined) this.#exited?.resolve(this.#reason);
     if (this.#controller !== undefined) this.#abort(this.#controller);
@@ -261,12 +261,12 @@ export class LocalProcess implements Process, Runnable {
     return true;
   }
 
-  /** For a mailbox that is filling up. False: there is no room, and the message is dropped or the call refused. */
+  /** Slow path for a mailbox that is filling up. Returns false if it is full: the message is then dropped or the call refused. */
   #makeRoom(mailbox: Mailbox, delivery: Delivery): boolean {
     const { inbound, mailboxBytes } = this.#host;
     if (this.#handling < this.#settings.concurrency) this.#host.runQueue.hurry();
     if (mailbox.limitReached(delivery, mailboxBytes) === undefined) return true;
-    // Callers mostly give up in the order in which they came, so the first one tells whether a search is worth it.
+    // Calls mostly expire in arrival order, so scan the queue only if the first call has expired.
     if (mailbox.first?.reply?.isOver(this.#host.nowMs()) === true) this.#removeExpired(mailbox);
     const limit = mailbox.limitReached(delivery, mailboxBytes);
     if (limit === undefined) return true;
@@ -277,9 +277,9 @@ export class LocalProcess implements Process, Runnable {
     return false;
   }
 
-  /** False: the call is refused, because it would wait too long. */
+  /** Returns false, and refuses the call, if it would wait too long. */
   #admits(mailbox: Mailbox, reply: ReplyTo): boolean {
-    // Rollcall's own processes only pass calls on. The queues of objects have their own shedders.
+    // Rollcall's own processes only forward calls. The queues of objects have their own load shedders.
     if (this.isInternal) return true;
     const { calls, length } = mailbox;
     const isBusy = length > 0 || this.#handling >= this.#settings.concurrency;
@@ -292,7 +292,7 @@ export class LocalProcess implements Process, Runnable {
     return isAdmitted;
   }
 
-  /** Whether a call that has reached the front of the mailbox begins. If not, it is refused or has expired. */
+  /** True if the call at the front of the mailbox may start. Otherwise it has been refused or has expired. */
   #mayBegin(mailbox: Mailbox, reply: ReplyTo): boolean {
     const nowMs = this.#host.nowMs();
     const shedder = this.#shedder;
@@ -317,7 +317,7 @@ export class LocalProcess implements Process, Runnable {
     this.#host.shed(this);
   }
 
-  /** True: its caller has given up, and the call is counted as expired. */
+  /** Returns true, and counts the call as expired, if its caller has given up. */
   #expire(reply: ReplyTo, nowMs: number): boolean {
     if (reply.begin(nowMs)) return false;
     this.#shedder?.expired(reply, nowMs);
@@ -338,13 +338,13 @@ export class LocalProcess implements Process, Runnable {
       const mailbox = this.#mailbox;
       if (mailbox === undefined || mailbox.calls === 0) return;
       this.#removeExpired(mailbox);
-      // Behind many plain messages, no call ever reaches the front.
+      // Measure here too, because behind many one-way messages a call may never reach the front.
       if (this.#begun > this.#measured || mailbox.calls === 0) this.#measure(mailbox, this.#host.nowMs());
       this.#sweepLater();
     });
   }
 
-  /** Refuses a call that this process cannot answer before it has the answer. */
+  /** Detects a deadlock: refuses a call that is queued behind the very handler that waits for its reply. */
   #lookForCircle(reply: ReplyTo, chain: CallChain): void {
     const message = this.#begun;
     const circle = this.#settings.concurrency === 1 ? circleOf(chain, this.pid, message) : undefined;
@@ -357,11 +357,11 @@ export class LocalProcess implements Process, Runnable {
 
   #canRun(): boolean {
     if (this.waiting === 0 || this.#handling >= this.#settings.concurrency) return false;
-    // What else comes in this turn must find room.
+    // A deferred mailbox still runs when it is over half full, to leave room for the messages that arrive in this turn.
     return !this.#isHeld || this.waiting > this.#settings.mailbox / 2;
   }
 
-  /** True: the handler is still running. */
+  /** Runs the handler for one message. Returns true if the handler is still running. */
   #handle(mailbox: Mailbox, delivery: Delivery): boolean {
     const { handler } = this.#settings;
     const { reply } = delivery;
@@ -414,23 +414,23 @@ export class LocalProcess implements Process, Runnable {
   }
 
   *#blockedCalls(): Iterable<BlockedCall> {
-    // The call that a singleton has taken up may wait for its `start`.
+    // A singleton's running call may be blocked by its `start`.
     if (this.#settings.describe !== undefined)
       for (const { reply } of this.#running ?? []) if (reply !== undefined) yield reply;
     const isBlocked = (this.#mailbox?.calls ?? 0) > 0 && this.#handling >= this.#settings.concurrency;
     for (const { reply } of (isBlocked && this.#mailbox) || []) if (reply !== undefined) yield reply;
   }
 
-  /** False: the process has ended, and does not wait for the handler. */
+  /** Awaits an async handler. Returns false if the process has ended, so that the result is ignored. */
   #await(mailbox: Mailbox, delivery: Delivery, result: Promise<unknown>): boolean {
     if (this.alive) {
       this.#running ??= new Set();
       this.#running.add(delivery);
     } else {
-      // The handler ended its own process before it had an answer.
+      // The handler ended its own process before it had a reply.
       delivery.reply?.fail({ cause: "noSuchProcess" });
     }
-    // What a handler does after its process has ended concerns nobody: mostly it fails because its signal was aborted.
+    // Ignore the handler's result once its process has ended. It is usually an error caused by the aborted signal.
     result.then(
       (value) => {
         if (this.#running?.delete(delivery) !== true) return;
@@ -455,7 +455,10 @@ export class LocalProcess implements Process, Runnable {
     if (this.#settings.onError === "exit") this.exit({ kind: "error", error });
   }
 
-  /** A handler has settled, maybe in the middle of a turn: if the turn has room, the next message need not wait for another. */
+  /**
+   * Continues after an async handler has settled. If this turn has time left, the next message runs without waiting for a new
+   * turn.
+   */
   #goOn(): void {
     if (!this.#canRun()) return;
     if (this.isInternal) this.#schedule();
@@ -471,7 +474,7 @@ export class LocalProcess implements Process, Runnable {
   }
 }
 
-/** Why a message was not begun. Whoever called a strict name may look for another holder. */
+/** Returns the cause to report for a call that did not start. With `notHolder`, the caller of a strict name repeats its lookup. */
 export function causeOfLoss({ strictKey }: Pick<Delivery, "strictKey">): FailureCause {
   return strictKey === undefined ? "noSuchProcess" : "notHolder";
 }

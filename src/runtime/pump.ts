@@ -5,17 +5,16 @@ interface Tick {
   readonly kind: "tick";
 }
 
-/** A pure machine, which knows when it wants to hear that time has passed. */
+/** A pure state machine that reports when it needs its next `tick`. */
 interface Steppable<Input, Effect> {
-  /** On the monotonic clock. Undefined: not until something else happens. */
+  /** When the next `tick` is due, on the monotonic clock. Undefined if no timer is needed until another input arrives. */
   readonly deadlineMs: number | undefined;
   step(input: Input | Tick, now: Now): readonly Effect[];
 }
 
 /**
- * Feeds a machine, one input at a time, and has the effects of each carried out before the next. Inputs that come up
- * meanwhile stand in line. Code of users never runs in between: it is put off until the line is empty, and so finds that what
- * it does takes effect at once.
+ * Drives a state machine: feeds it one input at a time, and executes that input's effects before the next. Inputs that arise in
+ * the meantime are queued. User code is deferred until the queue is empty, so its own inputs take effect synchronously.
  */
 export class Pump<Input, Effect> {
   readonly #machine: Steppable<Input, Effect>;
@@ -29,7 +28,7 @@ export class Pump<Input, Effect> {
   #running = false;
   #closed = false;
 
-  /** @param onBug told of what no input should be able to bring about; the node goes on with what is next */
+  /** @param onBug called with unexpected errors from a step or an effect. Processing then continues */
   constructor(
     machine: Steppable<Input, Effect>,
     clock: Clock,
@@ -43,12 +42,12 @@ export class Pump<Input, Effect> {
     this.#alarm = new Alarm(clock, () => this.feed({ kind: "tick" }));
   }
 
-  /** How many steps the machine has made: as long as it stays the same, so do the tables. */
+  /** The number of steps that the machine has made. The tables cannot change while this stays the same. */
   get steps(): number {
     return this.#steps;
   }
 
-  /** How late a timer has been, at worst. */
+  /** The maximum lateness of the timer so far. */
   get worstLatenessMs(): number {
     return this.#alarm.worstLatenessMs;
   }
@@ -59,13 +58,13 @@ export class Pump<Input, Effect> {
     else this.#run(input);
   }
 
-  /** Runs something of the user's: now, or when the inputs that are in line are done with. It must not throw. */
+  /** Runs user code now if the pump is idle, otherwise after the queued inputs. The code must not throw. */
   afterwards(run: () => void): void {
     this.#afterwards.push(run);
     if (!this.#running) this.#runAfterwards();
   }
 
-  /** Feeds nothing any more. What was put off still runs. */
+  /** Stops feeding inputs. Deferred callbacks still run. */
   close(): void {
     this.#closed = true;
     this.#inputs = [];
@@ -101,7 +100,7 @@ export class Pump<Input, Effect> {
   }
 
   #runAfterwards(): void {
-    // What these put off in turn is run by the call that they make.
+    // If these callbacks defer further callbacks, the nested call runs those.
     const afterwards = this.#afterwards;
     if (afterwards.length === 0) return;
     this.#afterwards = [];

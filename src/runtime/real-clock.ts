@@ -3,9 +3,9 @@ import * as timers from "node:timers";
 import { deserialize, serialize } from "node:v8";
 import { type Cancel, type Clock, LONGEST_MS } from "../kernel/clock.ts";
 
-// Taken once. Tests put fake timers in their place, which throw away what they were asked for when they are taken off again: a
-// node that used them would wait for that for ever. Where they are fake by now, the real ones are found in Node's own modules, and
-// else behind the fake ones; the clocks are those of the language itself.
+// Captured once. Tests may install fake timers, which discard their pending callbacks when they are removed, so a node that used
+// them would hang. If the globals are already fake, the real timers come from Node's own modules, or else from behind the fakes.
+// The clocks come from the built-in prototypes.
 const clearTimeout = realOf("clearTimeout", timers.clearTimeout);
 const setImmediate = realOf("setImmediate", timers.setImmediate);
 const setTimeout = realOf("setTimeout", timers.setTimeout);
@@ -14,15 +14,15 @@ const { now = performance.now } = Object.getPrototypeOf(performance) as Partial<
 const monotonicNow = now.bind(performance);
 const { now: wallNow } = deserialize(serialize(new Date(0))).constructor as DateConstructor;
 
-/** The fake ones of jest, vitest and sinon keep what they stand for on their clock. */
+/** Unwraps a fake timer function. Jest, vitest and sinon keep the original on the fake's `clock`. */
 function realOf<F extends object>(name: string, found: F): F {
   const { clock } = found as { readonly clock?: Readonly<Record<string, unknown>> };
   return (clock?.[`_${name}`] ?? found) as F;
 }
 
 /**
- * This machine's clocks and timers. Timers do not keep the OS process alive: what does is the socket to the bus, so that a
- * program ends when its node has stopped, and not before.
+ * The real clocks and timers. The timers do not keep the OS process alive; the socket to the bus does. So a program exits when
+ * its node has stopped, and not before.
  */
 export const realClock: Clock = {
   now: () => ({ monotonicMs: monotonicNow(), wallMs: wallNow() }),
@@ -36,7 +36,7 @@ export const realClock: Clock = {
 function startTimer(delayMs: number, run: () => void): Cancel {
   let timer: NodeJS.Timeout;
   const start = (remainingMs: number): void => {
-    // `setTimeout` would fire at once for more.
+    // `setTimeout` fires immediately if the delay exceeds `LONGEST_MS`.
     const stepMs = Math.min(remainingMs, LONGEST_MS);
     timer = setTimeout(() => (remainingMs > stepMs ? start(remainingMs - stepMs) : run()), Math.ceil(stepMs));
     timer.unref();

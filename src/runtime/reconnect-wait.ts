@@ -1,13 +1,13 @@
 import type { NodeId } from "../kernel/ids.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
 
-/** How long a node waits for its peers. Those that come later lose what is sent to them until then. */
+/** How long a node waits for its peers after a reconnect. A peer that takes longer loses the messages sent before it is back. */
 const LONGEST_MS = 2_000;
 
 /**
- * The time after a reconnect in which the peers are found again. When the bus itself was away they reconnect too, each in its
- * own time, and what is sent to one before it listens again is lost without a trace. So messages between processes wait until
- * everybody who is up was heard, or is down, or is not coming soon.
+ * Waits for the peers after a reconnect. If the bus itself was down, each peer reconnects at its own pace, and messages sent
+ * before it has resubscribed are silently lost. So user messages are held back until every peer has sent a frame or is down, or
+ * until a timeout.
  */
 export class ReconnectWait {
   readonly #deadline: Deadline;
@@ -22,20 +22,20 @@ export class ReconnectWait {
     this.#onOver = onOver;
   }
 
-  /** @param peers those that are up, as far as this node knows */
+  /** @param peers the peers that this node considers up */
   begin(peers: Iterable<NodeId>): void {
     this.#missing = new Set(peers);
     this.#deadline.set(LONGEST_MS);
     this.#review();
   }
 
-  /** The connection is gone again. */
+  /** Cancels the wait, for example because the connection dropped again. */
   interrupt(): void {
     this.#missing = undefined;
     this.#deadline.withdraw();
   }
 
-  /** It was heard, or is down. */
+  /** Stops waiting for a peer, because it sent a frame or is down. */
   found(node: NodeId): void {
     if (this.#missing?.delete(node) === true) this.#review();
   }

@@ -2,8 +2,8 @@ import type { Clock } from "../kernel/clock.ts";
 import type { LimitExceededError } from "../kernel/errors.ts";
 
 /**
- * Lets all requests that one limit refuses in a turn of the event loop share one error. An error with its stack costs about as much
- * as the request would, so a burst of refusals would stall the node too.
+ * Shares one error among all requests that a limit refuses in one event-loop turn. An error with a stack trace costs about as
+ * much as the request would, so a burst of refusals would otherwise stall the node too.
  */
 export class Refusals {
   readonly #clock: Clock;
@@ -13,7 +13,7 @@ export class Refusals {
     this.#clock = clock;
   }
 
-  /** @param kind the same for errors with the same message */
+  /** @param kind the cache key, which must be the same for errors with the same message */
   error(kind: string, make: () => LimitExceededError): LimitExceededError {
     let error = this.#errors.get(kind);
     if (error !== undefined) return error;

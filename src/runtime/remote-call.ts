@@ -5,7 +5,7 @@ import type { Outbox } from "../wire/outbox.ts";
 
 const CLOCK_STOOD = userMessages.encode({ kind: "clockStood" });
 
-/** What this node sent to have a process of another one called, and what it says about it later. */
+/** The wire side of a call to another node: sends the encoded call, and later resends or cancels it. */
 export class RemoteCall {
   readonly #outbox: Outbox;
   readonly #node: NodeId;
@@ -27,7 +27,7 @@ export class RemoteCall {
   }
 
   /**
-   * The callee took it for over, and it is not.
+   * Resends a call that the callee wrongly judged expired, after telling it to reset its estimate of this node's clock.
    *
    * @throws LimitExceededError
    */
@@ -36,7 +36,7 @@ export class RemoteCall {
     this.send();
   }
 
-  /** Its caller has given up. If it has left already, the callee is told, which may not have begun it. */
+  /** Cancels the call: removes it from the outbox, and notifies the callee, which may not have started it yet. */
   takeBack(): void {
     this.#outbox.withdraw(this.#message);
     this.#outbox.sendBrief(this.#node, userMessages.encode({ kind: "takenBack", call: this.#call }));

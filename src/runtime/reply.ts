@@ -23,26 +23,26 @@ import { notBegun } from "./not-begun.ts";
 /** Why a call was not answered. */
 export interface Failure {
   readonly cause: FailureCause;
-  /** What the handler threw, for `threw`. */
+  /** The handler's error, if `cause` is `threw`. */
   readonly error?: unknown;
-  /** The name and value of the limit, for `mailboxFull`. */
+  /** The name and value of the limit, if `cause` is `mailboxFull`. */
   readonly limit?: string | undefined;
   readonly allowed?: number | undefined;
-  /** Who waits for whom, for `circle`. */
+  /** The processes in the call cycle, if `cause` is `circle`. */
   readonly circle?: readonly Pid[] | undefined;
 }
 
-/** Whoever waits for the answer to a call. */
+/** The callee's handle for replying to a call. */
 export interface ReplyTo extends BlockedCall {
-  /** The handler's turn has come. False: nobody waits any more, so it is not to begin. */
+  /** Called before the handler starts. Returns false if the caller has given up, so the handler must not run. */
   begin(nowMs: number): boolean;
-  /** As far as is known here, nobody waits any more. */
+  /** True if the caller has given up, as far as this node knows. */
   isOver(nowMs: number): boolean;
   answer(value: unknown): void;
   fail(failure: Failure): void;
 }
 
-/** A caller on this node. It is given copies, as one elsewhere would be. */
+/** Replies to a caller on this node. The caller gets a copy, as a remote caller would. */
 export class LocalReply implements ReplyTo {
   readonly #call: PendingCall;
   readonly #limit: ByteLimit;
@@ -85,33 +85,33 @@ export class LocalReply implements ReplyTo {
   }
 }
 
-/** What a `RemoteReply` needs of its node. */
+/** The services that a `RemoteReply` needs from its node. */
 export interface ReplyChannel {
   readonly outbox: Outbox;
   readonly message: ByteLimit;
-  /** Not even that it failed could be told to the caller. */
+  /** Called if neither a reply nor an error could be sent to the caller. */
   onReplyDropped(error: unknown): void;
 }
 
-/** An answer of this size is no larger than the error that would replace it, so it may use the room that is reserved for that. */
+/** A reply of this size is no larger than the error that would replace it, so it may use the outbox space reserved for errors. */
 const BRIEF_ANSWER_BYTES = 128;
 
-/** A call as it arrived. */
+/** The header of an incoming remote call. */
 interface ArrivedCall {
   readonly from: NodeId;
   readonly id: number;
   readonly timeoutMs: number;
   readonly atMs: number;
-  /** How long it was under way, as far as that is known. */
+  /** The estimated transit delay of the call, or 0 if it is unknown. */
   readonly lateMs: number;
 }
 
-/** A caller on another node. */
+/** Replies to a caller on another node. */
 export class RemoteReply implements ReplyTo {
   readonly expiresAtMs: number;
   readonly #channel: ReplyChannel;
   readonly #call: ArrivedCall;
-  /** The calls of that node which have no answer. */
+  /** The unanswered calls from the caller's node, by call id. */
   readonly #waiting: HashTable<number, RemoteReply>;
   #isOver = false;
   #isExplained = false;
@@ -128,7 +128,7 @@ export class RemoteReply implements ReplyTo {
     return this.#call.timeoutMs;
   }
 
-  /** The caller has given up. */
+  /** Called when the caller cancels the call. */
   takeBack(): void {
     this.#waiting.delete(this.#call.id);
     this.#isOver = true;
@@ -139,7 +139,7 @@ export class RemoteReply implements ReplyTo {
     if (!this.isOver(nowMs)) return true;
     this.#waiting.delete(id);
     if (this.#isOver) return false;
-    // That it was late is a conclusion from clocks: the caller knows better.
+    // The expiry is only an estimate from clocks, so notify the caller, which can resend the call.
     if (nowMs < atMs + timeoutMs) this.#sendBrief({ kind: "tooLate", call: id });
     return false;
   }
@@ -151,7 +151,7 @@ export class RemoteReply implements ReplyTo {
   explain(reason: string): void {
     if (this.#isOver || this.#isExplained) return;
     this.#isExplained = true;
-    // A text on the wire has at most `NAME_BYTES`. The replacement for a character that is cut takes three.
+    // A string on the wire has at most `NAME_BYTES`. A truncated character becomes a 3-byte replacement character.
     const by = Buffer.from(reason).toString("utf8", 0, NAME_BYTES - 3);
     this.#trySend({ kind: "blocked", call: this.#call.id, by });
   }
@@ -183,7 +183,7 @@ export class RemoteReply implements ReplyTo {
       return;
     }
     const reason = { kind: "error", error } as const;
-    // Where there is no room for all of it, the caller learns at least that it failed.
+    // If the full error does not fit, send less detail, so that the caller at least learns that the call failed.
     const isSent =
       this.#trySend({ ...told, reason, trace: traceOf(error) }) ||
       this.#trySend({ ...told, reason, trace: undefined });
@@ -204,7 +204,7 @@ export const UNTOLD = new Error(
   "The handler threw an error. It is too large to send, or too much data is waiting for the bus.",
 );
 
-/** The encoded answer is within `limits.messageBytes`, and does not get out all the same. */
+/** Returns the error for a reply that is within `limits.messageBytes` but still cannot be sent. */
 export function noRoom(error: unknown, bytes: number): unknown {
   if (!(error instanceof LimitExceededError)) return error;
   const { allowed, limit } = error;
@@ -213,7 +213,10 @@ export function noRoom(error: unknown, bytes: number): unknown {
   return new LimitExceededError(limit, allowed, what);
 }
 
-/** Whether the cause of a failed call is `noRoom`: its handler has succeeded. Only the text of an error crosses the wire intact. */
+/**
+ * True if a call failed with the error of `noRoom`, so its handler succeeded. Matches the text, since only that survives the
+ * wire.
+ */
 export function isUnsentAnswer(cause: unknown): boolean {
   return (
     cause instanceof Error &&
@@ -221,10 +224,10 @@ export function isUnsentAnswer(cause: unknown): boolean {
   );
 }
 
-/** A called process does not hold the strict name by which it was called, and its handler was not run. Callers look it up anew. */
+/** The callee does not hold the strict name by which it was called, so its handler did not run. The caller repeats the lookup. */
 export class NotHolderError extends NoSuchProcessError {}
 
-/** What the caller's promise rejects with. */
+/** Converts a failure to the error that the caller's promise rejects with. */
 export function callError(callee: Pid, failure: Failure): RollcallError {
   switch (failure.cause) {
     case "notHolder":
@@ -240,7 +243,7 @@ export function callError(callee: Pid, failure: Failure): RollcallError {
   }
 }
 
-/** The error of a call that was refused before it began. @param callee a pid, or the words for an object */
+/** Returns the error for a call that was refused before it started. @param callee a pid, or a description of an object */
 export function refusalError(callee: string, limit: string, allowed: number): LimitExceededError {
   const what =
     limit === "timeoutMs"
@@ -261,7 +264,7 @@ function encodeAnswer(value: unknown, limit: ByteLimit): Value {
   return Value.encode(value, limit, "answer");
 }
 
-/** An error as it would arrive on another node: so that a caller sees the same wherever the callee lives. */
+/** Round-trips an error through the wire format, so that a caller sees the same error from a local and a remote callee. */
 function asReceived(error: unknown): unknown {
   const reason = exitReason.read(exitReason.write({ kind: "error", error }));
   if (reason.kind !== "error") return error;

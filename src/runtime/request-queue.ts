@@ -6,28 +6,28 @@ import { Deadline, type Deadlines } from "./deadlines.ts";
 export const REQUEST_WEIGHT = 1_024;
 
 /**
- * The weight of the requests that are under way at once, and of those that begin in one turn of the event loop: some 50 ms of work.
- * With more, answers would come so late that every question is sent again.
+ * The maximum weight of the requests in flight, and of those that start in one event-loop turn: about 50 ms of work. With more,
+ * replies would arrive so late that every request is resent.
  */
 export const WINDOW = 4_096 * REQUEST_WEIGHT;
 
-/** If the window is full and nothing ends for this long, its requests wait for a node that hangs. They no longer hold others up. */
+/** If the window is full and no request ends for this long, they are waiting for a stalled node. A new window then opens. */
 const STUCK_MS = 250;
 
-/** The rate of the queue is unknown until it has been measured for the first time, and older measurements fade after the second. */
+/** The queue's rate is unknown until it has been measured for `least` ms. After `most` ms, older measurements decay. */
 const MEASURED_MS = { least: 100, most: 1_000 } as const;
 
 export interface Queueable {
   readonly id: number;
   /** 0 for a request that only has to keep its place in the order. */
   readonly weight: number;
-  /** The window that it counts in. 0: it has not begun. It belongs to `RequestQueue`. */
+  /** The number of the window that the request counts in, or 0 if it has not started. Only `RequestQueue` writes it. */
   window: number;
-  /** Its turn has come after a wait. */
+  /** Called when the request leaves the queue and may start. */
   dequeued(nowMs: number): void;
 }
 
-/** Lets requests begin in order, as fast as the cluster answers them. */
+/** Admission control for requests: starts them in order, as fast as the cluster answers them. */
 export class RequestQueue {
   readonly #clock: Clock;
   readonly #queued = new HashTable<number, Queueable>();
@@ -36,7 +36,7 @@ export class RequestQueue {
   #underWay = 0;
   #begunInTurn = 0;
   #isScheduled = false;
-  /** How many have left the queue since when. Undefined: none yet, since it was last empty. */
+  /** How many requests have left the queue since `sinceMs`. Undefined if none has left since the queue was last empty. */
   #rate: { sinceMs: number; atMs: number; count: number } | undefined;
 
   constructor(clock: Clock, deadlines: Deadlines) {
@@ -48,14 +48,14 @@ export class RequestQueue {
     });
   }
 
-  /** How long a new request would be queued. 0 while that is not known. */
+  /** The estimated queueing time of a new request. 0 while it is not known. */
   get expectedWaitMs(): number {
     const rate = this.#rate;
     if (rate === undefined || rate.atMs - rate.sinceMs < MEASURED_MS.least) return 0;
     return (this.#queued.size * (rate.atMs - rate.sinceMs)) / Math.max(1, rate.count);
   }
 
-  /** @returns whether it may begin at once. If not, it is queued */
+  /** @returns true if the request may start immediately. Otherwise it is queued */
   admit(request: Queueable): boolean {
     if (this.#queued.size === 0 && (request.weight === 0 || this.#hasRoom)) {
       this.#count(request);
@@ -66,7 +66,7 @@ export class RequestQueue {
     return false;
   }
 
-  /** It has ended, whether or not it had begun. */
+  /** Removes a request that has ended, whether or not it had started. */
   remove(request: Queueable): void {
     if (request.window === 0) this.#queued.delete(request.id);
     else if (request.window === this.#window) {
@@ -85,7 +85,7 @@ export class RequestQueue {
     request.window = this.#window;
     this.#underWay += request.weight;
     this.#begunInTurn += request.weight;
-    // Not after every request, which would cost each an immediate.
+    // Do not schedule after every request, which would cost one `setImmediate` each.
     if (this.#begunInTurn >= WINDOW / 2) this.#schedule();
   }
 

@@ -23,7 +23,7 @@ interface ResolverTableOptions {
   readonly logger: Logger;
 }
 
-/** The functions that decide clashes. The machine, which is plain data, knows them by number. */
+/** Stores and runs the clash resolvers. The state machine holds only plain data, so it refers to them by number. */
 export class ResolverTable {
   readonly #options: ResolverTableOptions;
   readonly #byRef = new Map<ResolverRef, Resolver>();
@@ -48,9 +48,9 @@ export class ResolverTable {
   }
 
   /**
-   * Runs a resolver. It never throws; one that is not known any more is the default.
+   * Runs a resolver, or the default resolver if `ref` is no longer known. Never throws.
    *
-   * @param onOutcome called once, at once if the resolver needs no waiting
+   * @param onOutcome called once; synchronously if the resolver is synchronous
    */
   run(ref: ResolverRef, clash: Clash, onOutcome: (outcome: ResolverOutcome) => void): void {
     const resolver = this.#byRef.get(ref) ?? keepOldest;
@@ -97,7 +97,7 @@ export class ResolverTable {
   }
 }
 
-/** Keeps `meta` a getter where it is one: such metadata is decoded anew for each reader. */
+/** Copies a contender. If `meta` is a getter it stays a getter, because such metadata is decoded again for each reader. */
 function copyOfContender(contender: Contender): Contender {
   return Object.defineProperties({}, Object.getOwnPropertyDescriptors(contender)) as Contender;
 }

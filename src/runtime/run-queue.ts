@@ -7,20 +7,20 @@ import { type CallDeadline, LoadShedder } from "./load-shedder.ts";
 export interface Runnable {
   /** Set by `RunQueue`. */
   queued: boolean;
-  /** Runs some callbacks, each after `budget.take()`. True: more are ready. */
+  /** Runs some callbacks, each after `budget.take()`. Returns true if more are ready. */
   runSome(budget: Budget): boolean;
 }
 
-/** How long users' code may run in one turn of the event loop. */
+/** How long user code may run in one turn of the event loop. */
 const TURN_MS = 20;
 
 /**
- * The same while a mailbox is filling up: one turn reads a socket up to 32 times, which can overflow any mailbox. Slow handlers
- * cannot keep up with a socket anyway, and get only the least.
+ * The time budget per turn while a mailbox is filling up. One turn reads a socket up to 32 times, which can overflow any mailbox.
+ * Slow handlers cannot keep up with a socket anyway, and get only the minimum.
  */
 const URGENT_TURN_MS = { least: 100, most: 500 } as const;
 
-/** The same in callbacks, because a virtual clock does not advance while they run. */
+/** The budget per turn as a number of callbacks, because a virtual clock does not advance while they run. */
 const CALLBACKS_PER_TURN = 65_536;
 
 /**
@@ -33,14 +33,14 @@ export const WEIGHT = { normal: 4, shared: 1 } as const;
 /** After callbacks that took longer than this, the clock is read after each one. */
 const SLOW_MS = 1;
 
-/** After so many async callbacks, pending microtasks run, so that the code behind their first `await` counts as well. */
+/** After this many async callbacks, pending microtasks run, so that the code after their first `await` counts against the budget. */
 const ASYNC_PER_TICK = 8;
 
-/** The time that all users' code of a node may still use in this turn of the event loop. */
+/** The time that a node's user code may still use in this turn of the event loop. */
 export class Budget {
   readonly #now: () => number;
   readonly #onFirstUse: () => void;
-  /** Undefined: nothing has run in this turn. */
+  /** Undefined if nothing has run in this turn. */
   #startMs: number | undefined;
   #isUrgent = false;
   #callbacks = 0;
@@ -75,7 +75,7 @@ export class Budget {
     return this.#weight < READ_CLOCK_AT || this.#readClock();
   }
 
-  /** As `check`, and counts the callback. */
+  /** Like `check`, but also counts the callback. */
   take(weight: number = WEIGHT.normal): boolean {
     if (!this.check()) return false;
     this.#weight += weight;
@@ -98,17 +98,17 @@ export class Budget {
   }
 }
 
-/** Schedules users' code: round robin, within one `Budget` for each turn of the event loop. */
+/** Schedules user code round-robin, within one `Budget` per turn of the event loop. */
 export class RunQueue {
   readonly #now: () => number;
   readonly #budget: Budget;
-  /** For Rollcall's own processes, which only pass work on. */
+  /** The budget for Rollcall's own processes, which only forward work. */
   readonly #unlimited = new Budget(
     () => 0,
     () => undefined,
   );
   readonly #scheduleTurn: () => void;
-  /** For calls that wait for the CPU, in many short queues. */
+  /** Sheds calls when the CPU is the bottleneck, and the backlog is spread over many short queues. */
   readonly #shedder = new LoadShedder();
   #ready: Runnable[] = [];
   /** The first runnable in `#ready` that has not had its turn. */
@@ -116,17 +116,17 @@ export class RunQueue {
   #internal: Runnable[] = [];
   #atEndOfTurn: (() => void)[] = [];
   #isRunning = false;
-  /** Work was left over at the end of the last turn, and the queue has not been empty since. */
+  /** True if work was left over at the end of the last turn, and the queue has not been empty since. */
   #isBacklogged = false;
-  /** Hooks and effects. They have a queue of their own, so that a call that needs several of them waits only once. */
+  /** Hooks and effects. They have their own queue, so that a call that needs several of them waits only once. */
   readonly #tasks = new BoundedQueue<() => void>({ name: "tasks", items: Number.MAX_SAFE_INTEGER });
-  /** How much longer tasks have run than the rest, while both were waiting. Each gets half of the time. */
+  /** How much longer tasks have run than runnables, while both were waiting. Each kind gets half of the time. */
   #tasksAheadMs = 0;
-  /** Whether the latest runnable has begun a call. False: it has only refused, which must not count as work done. */
+  /** Whether the latest runnable started a call. False if it only refused calls, which must not count as work done. */
   #hasBegun: boolean | undefined;
   #asyncCallbacks = 0;
 
-  /** @param scheduleTurn must have `endTurn` called at the end of this turn, and `renew` after the microtasks that follow it */
+  /** @param scheduleTurn must schedule `endTurn` for the end of this turn, and `renew` after the microtasks that follow it */
   constructor(clock: Clock, scheduleTurn: () => void, scheduleRenewal = scheduleTurn) {
     this.#now = () => monotonicNow(clock);
     this.#budget = new Budget(this.#now, scheduleRenewal);
@@ -139,33 +139,33 @@ export class RunQueue {
     if (this.#ready.push(runnable) === this.#head + 1) this.#scheduleTurn();
   }
 
-  /** For Rollcall's own processes. They run before all others, and outside the budget. */
+  /** Queues one of Rollcall's own processes. These run before all others, and outside the budget. */
   addInternal(runnable: Runnable): void {
     if (runnable.queued) return;
     runnable.queued = true;
     if (this.#internal.push(runnable) === 1) this.#scheduleTurn();
   }
 
-  /** Runs what it can right now, unless others have been waiting. The rest is queued. */
+  /** Runs a runnable now while the budget lasts, unless there is a backlog. Queues it if work remains. */
   runOrAdd(runnable: Runnable): void {
     if (runnable.queued) return;
-    // Callbacks may have run since the clock was read, such as the rest of an async one.
+    // Other code may have run since the clock was read, such as the rest of an async callback.
     if (!this.#isRunning) this.#budget.interrupt();
     if (this.#isBacklogged || runnable.runSome(this.#budget)) this.add(runnable);
   }
 
-  /** Whether a callback may run right now, without a place in the queue. */
+  /** Takes budget for one callback, and returns true if it may run now without queueing. */
   tryTake(): boolean {
     return !this.#isBacklogged && this.#budget.take();
   }
 
-  /** Runs a function that calls users' code, now or when there is time. Tasks run in order. They must not throw. */
+  /** Runs a function that calls user code, now or when there is budget. Tasks run in order. They must not throw. */
   runTask(run: () => void): void {
     if (this.#tasks.length === 0 && this.tryTake()) run();
     else this.#addTask(run);
   }
 
-  /** As `runTask`, for a function that returns or throws something. A function that has to wait gives a promise. */
+  /** Like `runTask`, but passes on the function's result or error. Returns a promise if the function has to be queued. */
   runOrWait<T>(run: () => T): T | Promise<Awaited<T>> {
     if (this.#tasks.length === 0 && this.tryTake()) return run();
     return new Promise((resolve, reject) =>
@@ -184,7 +184,7 @@ export class RunQueue {
     return new Promise((resolve) => this.addOnce(resolve));
   }
 
-  /** Runs a function behind everything that is queued now. It must not throw. */
+  /** Runs a function after everything that is queued now. It must not throw. */
   addOnce(run: () => void): void {
     const runSome = (budget: Budget): boolean => {
       // This cannot fail, because the queue has just checked the budget.
@@ -195,13 +195,13 @@ export class RunQueue {
     this.add({ queued: false, runSome });
   }
 
-  /** A mailbox is filling up. */
+  /** Extends this turn's budget, because a mailbox is filling up. */
   hurry(): void {
     this.#budget.extend();
     this.#budget.isPaused = false;
   }
 
-  /** A callback has returned a promise. */
+  /** Records that a callback returned a promise. */
   startedAsync(): void {
     this.#asyncCallbacks += 1;
     if (this.#asyncCallbacks < ASYNC_PER_TICK || this.#budget.isPaused) return;
@@ -223,7 +223,7 @@ export class RunQueue {
     return mayBegin;
   }
 
-  /** Runs when everything that arrives in this turn has arrived. */
+  /** Runs a function at the end of this turn, after all of the turn's messages have arrived. */
   atEndOfTurn(run: () => void): void {
     this.#atEndOfTurn.push(run);
     this.#scheduleTurn();
@@ -237,7 +237,7 @@ export class RunQueue {
     this.#resume();
   }
 
-  /** The turn is over. */
+  /** Resets the budget when a turn has ended. */
   renew(): void {
     this.#budget.renew();
     if (this.#waiting === 0) return;
@@ -245,10 +245,10 @@ export class RunQueue {
     this.#scheduleTurn();
   }
 
-  /** Runs what is ready, while the budget lasts. */
+  /** Runs the ready callbacks while the budget lasts. */
   run(): void {
     if (this.#isRunning || this.#waiting + this.#internal.length === 0) return;
-    // Entered once for all callbacks of the run, which is cheaper than once for each.
+    // Enter the context once for all callbacks of the run, which is cheaper than once per callback.
     inEmptyContext(this.#runReady);
   }
 
@@ -293,7 +293,7 @@ export class RunQueue {
       }
       if (isShared) this.#tasksAheadMs += (this.#now() - startMs) * (isTask ? 1 : -1);
     }
-    // Not after every run: a long queue of async callbacks is interrupted after every few of them.
+    // Do not compact after every run, because a long queue of async callbacks is interrupted every few callbacks.
     if (2 * this.#head >= ready.length) {
       ready.splice(0, this.#head);
       this.#head = 0;

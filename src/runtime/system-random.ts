@@ -1,10 +1,10 @@
 import { randomFillSync } from "node:crypto";
 import type { Random } from "../kernel/random.ts";
 
-/** How many numbers are asked of the system at once. */
+/** How many random numbers are fetched from the operating system at once. */
 const POOL = 256;
 
-/** The operating system's randomness, a pool at a time. Forks are no different: all draws are independent. */
+/** Random numbers from the operating system, fetched in batches. Forks need no seed, because all draws are independent. */
 export class SystemRandom implements Random {
   readonly #pool = new Uint32Array(POOL);
   #next = POOL;
@@ -15,7 +15,7 @@ export class SystemRandom implements Random {
       this.#next = 0;
     }
     const drawn = this.#pool[this.#next] as number;
-    // A number that was given out may be part of an incarnation or a nonce: no copy stays behind.
+    // Erase the number from the pool, because it may become part of an incarnation or a nonce.
     this.#pool[this.#next] = 0;
     this.#next += 1;
     return drawn;

@@ -1,14 +1,13 @@
 import type { Clock } from "../kernel/clock.ts";
 
 /**
- * What a node does at the end of a turn of the event loop, once for the whole turn, in stages: it lets processes handle what
- * they were sent, then sends what has been written. Between two stages the promises of handlers that have settled run on, so
- * that their answers leave in the same turn.
+ * Runs a node's end-of-turn work once per event-loop turn, in stages: first processes handle their messages, then the outbox is
+ * flushed. Microtasks run between the stages, so that replies of async handlers are sent in the same turn.
  */
 export class Turn {
   readonly #clock: Clock;
   readonly #stages: readonly (() => void)[];
-  /** The stage of the present turn that is next; their number: no turn is under way. */
+  /** The index of the next stage. Equals the number of stages if no turn is in progress. */
   #position: number;
   #again = false;
   #closed = false;
@@ -19,7 +18,7 @@ export class Turn {
     this.#position = stages.length;
   }
 
-  /** Makes sure that a stage runs after this: in the present turn if it is still to come there, else in the next. */
+  /** Ensures that a stage runs: in the current turn if it has not run yet, otherwise in the next turn. */
   schedule(stage: number): void {
     if (this.#closed) return;
     if (this.#position === this.#stages.length) this.#start();

@@ -2,29 +2,29 @@ import type { Notice } from "../global/types.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { Pid } from "../kernel/ids.ts";
 
-/** Bounds a wait. Every method that takes it has a finite default. */
+/** Timeout and cancellation of an async method. Every method that takes these options has a finite default timeout. */
 export interface WaitingOptions {
-  /** Milliseconds, more than 0 and at most 2,147,483,647 (24 days), which `Infinity` stands for too. When they have passed: `TimeoutError`. */
+  /** Milliseconds until a `TimeoutError`: more than 0 and at most 2,147,483,647 (24 days). `Infinity` means that maximum. */
   readonly timeoutMs?: number | undefined;
-  /** Aborting it ends the wait with its reason. What was under way is withdrawn as far as it can be. */
+  /** Aborting this signal rejects the operation with the signal's reason. Work in progress is cancelled as far as possible. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** For iterables that go on until somebody ends them. */
+/** Options for watches, which run until they are ended. */
 export interface WatchOptions {
-  /** Aborting it ends the iteration, without an error. */
+  /** Aborting this signal ends the iteration, without an error. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** A process of this node, or the pid of one anywhere. */
+/** A process of this node, or the pid of a process on any node. */
 export type PidLike = Pid | Process;
 
 /**
- * What a process does with a message. What it returns, or the promise it returns resolves with, answers a call; a throw rejects
- * the call with `CallFailedError`.
+ * Handles the messages of a process. For a call, its return value (awaited, if it is a promise) is the reply. If it throws, the
+ * call rejects with `CallFailedError`.
  *
- * The message is a copy that nobody else sees changed: plain objects and arrays in it are frozen, for several members of a
- * group may be given the same; a Map, a Set, bytes and whatever else JavaScript cannot freeze are this handler's own.
+ * The message is a copy. Plain objects and arrays in it are frozen, because several members of a group may share them. Values
+ * that JavaScript cannot freeze, such as a Map, a Set or a byte array, are private copies for this handler.
  */
 export type Handler<Message = unknown, Answer = unknown> = (
   message: Message,
@@ -32,45 +32,48 @@ export type Handler<Message = unknown, Answer = unknown> = (
 ) => Answer;
 
 /**
- * A handler whose message has no type. With `unknown` for the answer TypeScript would look into it before it knows the process,
- * and refuse a handler that uses its own: `const worker = node.spawn(() => worker.exit())`.
+ * A handler with an untyped message. It returns `any` because with `unknown`, TypeScript would infer the handler's result before
+ * the type of the process, and reject a handler that refers to its own process: `const worker = node.spawn(() => worker.exit())`.
  */
 // biome-ignore lint/suspicious/noExplicitAny: see above
 export type AnyHandler = (message: unknown, context: HandlerContext) => any;
 
 export interface HandlerContext {
   readonly self: Process;
-  /** Who sent it, if it said so. */
+  /** The sending process, if the sender set the `from` option. */
   readonly from?: Pid | undefined;
-  /** The fencing token of the lease, for a message that was sent to a strict name, which the process held when this began. */
+  /** The lease's fencing token, if the message was sent to a strict name. The process held that name when the handler started. */
   readonly token?: bigint | undefined;
-  /** Whether somebody waits for what the handler returns: `handle_call` as against `handle_cast` of a `GenServer`. */
+  /** True if the message is a call, which expects a reply: `handle_call` as opposed to `handle_cast` in a `GenServer`. */
   readonly isCall: boolean;
-  /** Whether somebody still waits now: false when the caller has given up, by time or `signal`, as far as this node has heard. */
+  /** True if a caller still waits for the reply. False once this node knows that the caller has timed out or aborted. */
   readonly isAwaited: () => boolean;
-  /** How many messages were dropped between the last one and this, because the mailbox was full. */
+  /** How many messages were dropped since the previous one, because the mailbox was full. */
   readonly missed: number;
   /** Aborted when the process ends. */
   readonly signal: AbortSignal;
 }
 
 export interface SpawnOptions {
-  /** How many messages it handles at once: 1 (the default) to 1,000,000. More than one gives up their order. */
+  /** How many messages the process handles at once: 1 (the default) to 1,000,000. Above 1, their order is not guaranteed. */
   readonly concurrency?: number | undefined;
-  /** How many messages may wait, 1 to 10,000,000; later ones are dropped and counted, calls rejected. Default: `limits.mailbox`. */
+  /**
+   * The mailbox size, 1 to 10,000,000. When it is full, messages are dropped and counted, and calls rejected. Default:
+   * `limits.mailbox`.
+   */
   readonly mailbox?: number | undefined;
-  /** What a throw of the handler does: `continue` (the default), or `exit`, with reason `error`. */
+  /** What happens if the handler throws: `continue` (the default), or `exit`, which ends the process with reason `error`. */
   readonly onError?: "continue" | "exit" | undefined;
-  /** Told when the process loses a name, and when the node drains, which waits for a promise that it returns. */
+  /** Called when the process loses a name, and when the node drains. A drain waits for the promise that it returns. */
   readonly onNotice?: ((notice: Notice, context: { readonly self: Process }) => void) | undefined;
 }
 
-/** Only types know it: what a process takes, and what it answers. */
+/** A type-level marker for the message and reply types of a process. It does not exist at run time. */
 declare const TAKES: unique symbol;
 
-/** Something with a mailbox, on this node, that can die. Disposing of it ends it (`normal`). */
+/** A process on this node: an addressable mailbox with a handler. Disposing of it ends it with reason `normal`. */
 export interface Process<Message = unknown, Answer = unknown> extends AsyncDisposable {
-  // A method: its parameters may be narrower where any process is taken.
+  // Declared as a method, whose parameters are bivariant, so that a typed process is assignable to `Process`.
   [TAKES]?(message: Message): Answer;
   readonly pid: Pid;
   /** Aborted when the process ends. */
@@ -78,13 +81,14 @@ export interface Process<Message = unknown, Answer = unknown> extends AsyncDispo
   /** Resolves with the reason when the process ends. Never rejects. */
   readonly exited: Promise<ExitReason>;
   /**
-   * Ends the process: its names and memberships are gone from this node when it returns, its monitors fire, calls that wait for
-   * it are rejected (`NoSuchProcessError`), that of a handler which ends its own process included. Does nothing when it has ended already. Default reason: `normal`.
+   * Ends the process. When this returns, its names and memberships are gone from this node. Its monitors fire, and pending calls
+   * to it reject with `NoSuchProcessError`, including the call whose handler ends its own process. Does nothing if the process
+   * has already ended. Default reason: `normal`.
    */
   exit(reason?: ExitReason): void;
 }
 
-/** An iteration that can be ended: by `return()`, as leaving a `for await` does, or by disposing of it. */
+/** An async iterator that is ended by `return()`, which leaving a `for await` loop calls, or by disposing of it. */
 export interface WatchIterator<T> extends AsyncIterableIterator<T>, AsyncDisposable {
   next(): Promise<IteratorResult<T, undefined>>;
   return(): Promise<IteratorResult<T, undefined>>;

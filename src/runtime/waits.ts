@@ -7,9 +7,9 @@ import type { Deadlines, Due } from "./deadlines.ts";
 
 /** How long a caller waits, and what may end the wait early. */
 export interface WaitOptions {
-  /** What is waited for, in words that fit before "took longer than 5000 ms". */
+  /** The operation's name in a timeout message, before "took longer than 5000 ms". */
   readonly operation: string;
-  /** What the operation is about: written behind it, in parentheses. */
+  /** The operation's argument, shown in parentheses after its name. */
   readonly subject?: string | undefined;
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
@@ -18,7 +18,7 @@ export interface WaitOptions {
 /** The memory of one wait, with its promise and its table entries. */
 export const WAIT_BYTES = 512;
 
-/** A promise with an end: an answer, its deadline, its caller's signal, or the stop of the node. */
+/** A pending operation. Its promise settles on a result, on its timeout, when the caller's signal aborts, or when the node stops. */
 export class Wait<T> implements Due {
   dueAtMs = 0;
   heapIndex = -1;
@@ -26,16 +26,16 @@ export class Wait<T> implements Due {
   readonly #options: WaitOptions;
   readonly #outcome = deferred<T>();
   readonly #number: number;
-  /** What it counts against `limits.pendingBytes`. */
+  /** The memory that this wait counts against `limits.pendingBytes`. */
   #bytes: number;
   #settled = false;
   #abort: (() => void) | undefined;
 
   /**
-   * @param bytes the memory that is held until it ends, besides the wait itself
-   * @throws the signal's reason when it has aborted already
-   * @throws LimitExceededError when too many wait already
-   * @throws BusClosedError after the stop
+   * @param bytes additional memory that is held until the wait ends
+   * @throws the signal's reason if it has already aborted
+   * @throws LimitExceededError if too many waits are pending
+   * @throws BusClosedError if the node has stopped
    */
   constructor(waits: Waits, options: WaitOptions, bytes = 0) {
     this.#bytes = WAIT_BYTES + bytes;
@@ -88,15 +88,15 @@ export class Wait<T> implements Due {
     this.reject(error);
   }
 
-  /** What a `TimeoutError` calls it. */
+  /** Returns the operation's description for a `TimeoutError`. */
   protected describe(operation: string): string {
     return operation;
   }
 
-  /** Called once, whatever ended the wait. */
+  /** A cleanup hook, called once however the wait ends. */
   protected forget(): void {}
 
-  /** Called when the caller stops waiting before there was an answer. */
+  /** Called when the caller times out or aborts before there is a result. */
   protected gaveUp(): void {}
 
   /** The nodes that a `TimeoutError` names. */
@@ -104,7 +104,7 @@ export class Wait<T> implements Due {
     return [];
   }
 
-  /** What a `TimeoutError` adds: a sentence, after a full stop. */
+  /** Returns an extra sentence to append to a `TimeoutError`. */
   protected hint(): string {
     return "";
   }
@@ -132,7 +132,7 @@ export class Wait<T> implements Due {
   }
 }
 
-/** Only when it comes to that: most waits end well, and nobody reads this. */
+/** Formats an operation for an error message, as `register("x")`. Called only on failure, since most waits never need the text. */
 export function wordsFor({ operation, subject }: Pick<WaitOptions, "operation" | "subject">): string {
   return `${operation}(${subject === undefined ? "" : JSON.stringify(subject)})`;
 }
@@ -140,7 +140,7 @@ export function wordsFor({ operation, subject }: Pick<WaitOptions, "operation" |
 /** Any wait, whatever it resolves with. */
 type AnyWait = Pick<Wait<never>, "reject"> & Due;
 
-/** Those who wait for something of this node: bounded, and none is left waiting when the node stops. */
+/** The pending operations of a node. It limits their number and memory, and rejects all of them when the node stops. */
 export class Waits {
   readonly aborts: AbortListeners;
   readonly budget: ByteBudget;
@@ -151,7 +151,7 @@ export class Waits {
   #lastNumber = 0;
   #closed: RollcallError | undefined;
 
-  /** @param limit the option under `limits` that says how many may wait at once */
+  /** @param limit the name of the option under `limits` that sets `allowed`, the maximum number of pending waits */
   constructor(
     deadlines: Deadlines,
     aborts: AbortListeners,
@@ -180,7 +180,7 @@ export class Waits {
     return !this.#areTooMany && this.budget.hasRoom(bytes);
   }
 
-  /** Why there is no room. */
+  /** Returns the error for the limit that has been reached. */
   limitError(): LimitExceededError {
     if (!this.#areTooMany) return this.budget.error("Waiting requests take too much memory");
     return new LimitExceededError(this.#limit, this.#allowed, "Too many requests are waiting");
@@ -190,7 +190,7 @@ export class Waits {
     return this.#open.size >= this.#allowed;
   }
 
-  /** @returns the number to remove it by */
+  /** @returns the id to pass to `remove` */
   add(wait: AnyWait, timeoutMs: number): number {
     this.#lastNumber += 1;
     this.#open.set(this.#lastNumber, wait);
@@ -203,14 +203,14 @@ export class Waits {
     this.#deadlines.remove(wait);
   }
 
-  /** Rejects all who wait, and all who come later. */
+  /** Rejects all pending and future waits. */
   close(error: RollcallError = new BusClosedError()): void {
     this.#closed ??= error;
     for (const wait of this.#open.values()) wait.reject(error);
   }
 }
 
-/** A promise and the two ways to settle it. */
+/** A promise with its resolve and reject functions. */
 export interface Deferred<T> {
   readonly promise: Promise<T>;
   readonly resolve: (value: T) => void;

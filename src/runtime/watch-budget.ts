@@ -7,16 +7,16 @@ import { deferred } from "./waits.ts";
 export interface QueuedEvent<T> {
   readonly event: T;
   readonly bytes: number;
-  /** In how many queues it waits. */
+  /** The number of reader queues that hold this event. */
   readers: number;
 }
 
-/** The memory of the events that wait for readers. Readers share an event, so it counts once. */
+/** Accounts for the memory of the events queued for watch readers. Readers share an event, so it counts once. */
 export class WatchBudget extends EvictingBudget {
-  /** An event is offered to all its readers in a row. */
+  /** The last queued event. One cache entry is enough, because an event is pushed to all its readers in a row. */
   #latest: QueuedEvent<unknown> | undefined;
 
-  /** Apart from that of callbacks: a node that is short of CPU would otherwise read one event per turn. */
+  /** Separate from the time budget of callbacks, because a CPU-bound node would otherwise read only one event per turn. */
   readonly #time: Budget;
   #nextTurn: Promise<void> | undefined;
 
@@ -35,7 +35,10 @@ export class WatchBudget extends EvictingBudget {
     );
   }
 
-  /** What a reader awaits before it takes a queued event, so that its loop lets the event loop turn. Undefined: nothing. */
+  /**
+   * Returns a promise that a reader must await before its next event, to yield to the event loop. Undefined while there is
+   * budget.
+   */
   pause(): Promise<void> | undefined {
     return this.#time.take() ? undefined : this.#nextTurn;
   }

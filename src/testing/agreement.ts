@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../node/types.ts";
 import type { Member } from "./world.ts";
 
-/** What keeps a cluster from being at rest, in words. */
+/** Describes the first reason why a cluster has not settled, or returns undefined if it has. */
 export function differences(present: readonly Member[]): string | undefined {
   const nodes: ClusterNode[] = [];
   for (const { name, node, state, clock } of present) {
@@ -18,7 +18,7 @@ export function differences(present: readonly Member[]): string | undefined {
     if (seen.sort().join() !== ids.join())
       return `${node.name} sees ${seen.join(", ")} instead of ${ids.join(", ")}`;
     const { awaitingNames, mailboxes, pendingCalls, pendingRequests } = node.stats();
-    // Who stands by for a name may do so for ever.
+    // Ignore requests that wait for a name, because they may wait forever.
     if (pendingCalls + pendingRequests - awaitingNames + mailboxes > 0)
       return `${node.name} still has unfinished work`;
     if (namesOf(node) !== names)

@@ -1,25 +1,25 @@
 import { messageOf, RollcallError } from "../kernel/errors.ts";
 
-/** How many lines of the log stand in the message of a failure. */
+/** How many log lines the message of a failure includes. */
 const LINES_SHOWN = 40;
 
-/** One thing that happened in a simulated cluster. */
+/** One event in the log of a simulated cluster. */
 export interface SimulationLine {
   /** Milliseconds of virtual time since the start of the run. */
   readonly atMs: number;
-  /** The node, or `simulation`. */
+  /** The name of the node, or `simulation`. */
   readonly who: string;
   readonly what: string;
 }
 
-/** A seed for which the workload or the check threw, or nobody handled a rejection. Its `cause` is what was thrown. */
+/** A simulation run failed: the workload or the check threw, or a rejection was unhandled. `cause` is the original error. */
 export class SimulationFailedError extends RollcallError {
   readonly code = "SIMULATION_FAILED";
 
   constructor(
-    /** Given to `simulate` as `seed`, it makes the same happen again. */
+    /** Pass this to `simulate` as `seed` to reproduce the run. */
     readonly seed: string,
-    /** All that happened, in order. */
+    /** All events of the run, in order. */
     readonly log: readonly SimulationLine[],
     cause: unknown,
   ) {

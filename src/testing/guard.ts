@@ -4,7 +4,7 @@ import timers from "node:timers";
 import timersPromises from "node:timers/promises";
 import { GLOBAL_LEAKS, type Leak, leaks, replaced } from "./leaks.ts";
 
-/** The same again, as Node's own modules have it. */
+/** The global sources of nondeterminism, plus their equivalents in Node's built-in modules. */
 const LEAKS: readonly Leak[] = [
   ...GLOBAL_LEAKS,
   ...leaks(timers, "node:timers ", ["setTimeout", "setInterval", "setImmediate"]),
@@ -21,10 +21,10 @@ const LEAKS: readonly Leak[] = [
 
 const THE_DATE: Leak = { owner: globalThis, key: "Date", shown: "new Date()" };
 
-/** As it is where no guard stands. */
+/** The real `setImmediate`, captured before any guard is installed. */
 const { setImmediate: immediate } = timers;
 
-/** When all promises have run as far as they can: their queue, and that of `nextTick`, are empty before an immediate runs. */
+/** Resolves when all promise callbacks have run: the microtask and `nextTick` queues are empty before an immediate runs. */
 export function drained(): Promise<void> {
   return new Promise((resolve) => immediate(resolve));
 }
@@ -32,8 +32,8 @@ export function drained(): Promise<void> {
 type Callable = (...args: unknown[]) => unknown;
 
 /**
- * While it stands, code that reaches for real time or real chance throws, and what is thrown or rejected without anybody to
- * catch it is reported. Other people's packages are let through: those are test runners and the like.
+ * While it is installed, code that uses real time or real randomness throws, and unhandled rejections are reported. Installed
+ * packages, such as test runners, are exempt.
  */
 export class Guard {
   readonly #report: (problem: string, cause: unknown) => void;
@@ -46,7 +46,7 @@ export class Guard {
   install(): void {
     for (const leak of LEAKS) this.#stop(leak);
     this.#stopDates();
-    // Named imports of Node's modules are another way to the same functions.
+    // Also update the named imports of Node's modules, which refer to the same functions.
     syncBuiltinESMExports();
     const onRejection = (cause: unknown): void => this.#report("a rejection that nobody handles", cause);
     process.on("unhandledRejection", onRejection);
@@ -66,12 +66,12 @@ export class Guard {
       refuse(value);
       return Reflect.apply(original, this, args);
     };
-    // `process.hrtime.bigint`, and what `promisify` makes of timers, hang on these.
+    // Keep the function's properties, such as `process.hrtime.bigint` and the `promisify` variants of timers.
     Object.defineProperties(value, Object.getOwnPropertyDescriptors(original));
     this.#undo.push(replaced(leak, value));
   }
 
-  /** A date that is given is one thing; today's is another. */
+  /** Blocks reading the current date. Constructing a date from arguments is deterministic, and stays allowed. */
   #stopDates(): void {
     const refuse = this.#refuseOurs(THE_DATE);
     const guarding: ProxyHandler<DateConstructor> = {
@@ -87,7 +87,7 @@ export class Guard {
     this.#undo.push(replaced(THE_DATE, new Proxy(Date, guarding)));
   }
 
-  /** @returns what throws when whoever called `stand` is not let through */
+  /** @returns a function that throws unless the caller of `stand` is exempt */
   #refuseOurs({ shown }: Leak): (stand: Callable) => void {
     const report = this.#report;
     return (stand) => {
@@ -105,7 +105,7 @@ export class Guard {
 
 /** Whether the caller is neither Node nor an installed package. */
 function isOurs(stack: string): boolean {
-  // Built-in functions that call back, such as `forEach`, have no place.
+  // Skip stack frames without a source location: built-in functions that call back, such as `forEach`.
   const caller = stack.split("\n").find((line) => /:\d+:\d+\)?$/.test(line));
   return caller !== undefined && !LET_THROUGH.test(caller);
 }

@@ -1,8 +1,8 @@
-/** A thing that gives real time, or real chance, by the name under which code finds it at the moment of the call. */
+/** A function that returns real time or randomness, identified by the object and key through which code calls it. */
 export interface Leak {
   readonly owner: object;
   readonly key: string;
-  /** As programs write it. */
+  /** The name as it is written in source code, for error messages. */
   readonly shown: string;
 }
 
@@ -10,13 +10,13 @@ export function leaks(owner: object, prefix: string, keys: readonly string[]): r
   return keys.map((key) => ({ owner, key, shown: `${prefix}${key}` }));
 }
 
-/** What every program has at hand that would make equal runs differ. */
+/** The global functions that would make runs with the same seed differ. */
 export const GLOBAL_LEAKS: readonly Leak[] = [
   ...leaks(globalThis, "", ["setTimeout", "setInterval", "setImmediate", "fetch"]),
   ...leaks(Date, "Date.", ["now"]),
   ...leaks(Math, "Math.", ["random"]),
   ...leaks(performance, "performance.", ["now"]),
-  // First, for it hangs on what comes next.
+  // This must come first, because it is a property of `process.hrtime`, which is replaced next.
   ...leaks(process.hrtime, "process.hrtime.", ["bigint"]),
   ...leaks(process, "process.", ["hrtime", "uptime"]),
   ...leaks(crypto, "crypto.", ["randomUUID", "getRandomValues"]),
@@ -24,15 +24,15 @@ export const GLOBAL_LEAKS: readonly Leak[] = [
 ];
 
 /**
- * Puts another value there.
+ * Replaces a property with another value.
  *
- * @returns what puts all back as it was
+ * @returns a function that restores the original
  */
 export function replaced({ owner, key }: Leak, value: unknown): () => void {
   const own = Object.getOwnPropertyDescriptor(owner, key);
   Object.defineProperty(owner, key, { value, configurable: true, writable: true, enumerable: false });
   return () => {
-    // What was inherited comes into sight again.
+    // If the original was inherited, deleting the override exposes it again.
     if (own === undefined) Reflect.deleteProperty(owner, key);
     else Object.defineProperty(owner, key, own);
   };

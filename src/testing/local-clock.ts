@@ -1,13 +1,13 @@
 import type { Clock, Now } from "../kernel/clock.ts";
 
-/** The clocks of one node: they may run fast or slow, and the calendar may step. The monotonic one never goes back. */
+/** The clocks of one node. They may run fast or slow, and the wall clock may jump. The monotonic clock never goes back. */
 export class LocalClock {
   readonly #global: Clock;
   #rate = 1;
   #sinceGlobalMs: number;
   #sinceLocalMs: number;
   #wallAheadMs = 0;
-  /** Nothing has been done to this clock so far. */
+  /** True while this clock has never been adjusted, and so equals the global clock. */
   #isTrue = true;
 
   constructor(global: Clock) {
@@ -28,7 +28,7 @@ export class LocalClock {
     return this.#rate !== 1;
   }
 
-  /** How long it is until this clock shows that, on the global one. */
+  /** Returns the delay, on the global clock, until this clock reads `localMs`. */
   globalDelayUntil(localMs: number): number {
     return Math.max(0, (localMs - this.now().monotonicMs) / this.#rate);
   }

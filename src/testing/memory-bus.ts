@@ -7,21 +7,21 @@ import { type Carrier, MemoryConnection, type MemorySubscription } from "./memor
 import { type DelayRange, Link } from "./memory-bus/link.ts";
 
 export interface MemoryNetworkOptions {
-  /** Virtual or real: everything that takes time takes it from here. */
+  /** The virtual or real clock that drives all delays. */
   readonly clock: Clock;
   readonly random: Random;
-  /** How long a frame is under way, in milliseconds. Each frame draws its own, from a stream for each link. Default 0.2 to 2. */
+  /** The latency of a frame, in milliseconds. It is drawn per frame, from a random stream per link. Default: 0.2 to 2. */
   readonly delayMs?: DelayRange;
   readonly maxPayload?: number;
-  /** Whether the end of a connection is announced to the others, as NATS does when `$SYS` advisories are imported. Default no. */
+  /** Whether closed connections are announced to the others, as NATS does if `$SYS` advisories are imported. Default: false. */
   readonly advisories?: boolean;
-  /** For a reader: a frame has arrived, or was taken away on its way. Called at that moment. */
+  /** A tracing hook, called at the moment when a frame arrives or is lost. */
   readonly onFrame?: ((frame: FrameSeen) => void) | undefined;
 }
 
-/** A frame at the end of its way, whichever that is. */
+/** A frame that has been delivered or lost. */
 export interface FrameSeen {
-  /** The names of the buses. */
+  /** The names of the sending and the receiving bus. */
   readonly from: string;
   readonly to: string;
   readonly isLost: boolean;
@@ -30,7 +30,7 @@ export interface FrameSeen {
 
 interface MemoryBus extends Bus {
   readonly kind: "memory";
-  /** As `connect`, without a promise. */
+  /** A synchronous version of `connect`. */
   connectNow(options: BusConnectOptions): BusConnection;
 }
 
@@ -39,7 +39,7 @@ interface Cut {
   readonly isBlackHole: boolean;
 }
 
-/** How often each fault of a network took something away, held it up, or doubled it. */
+/** How many frames each kind of network fault has lost, delayed or duplicated. */
 interface NetworkEffects {
   lostToCut: number;
   lostToDrop: number;
@@ -51,20 +51,20 @@ interface NetworkEffects {
 const DEFAULT_DELAY_MS: DelayRange = { min: 0.2, max: 2 };
 const DEFAULT_MAX_PAYLOAD = 1_048_576;
 const DEFAULT_SERVER = "memory-1";
-/** Where answers of the bus itself come from: no connection can have this name. */
+/** The sender name of the bus's own replies. No connection can use this name. */
 const SERVER = "(server)";
 
 /**
- * A bus in memory that misbehaves as NATS does, on command and reproducibly. Between two connections order is kept; frames of
- * different senders overtake each other, and one publish reaches its receivers at different times. Faults are addressed by the
- * names that the buses were given.
+ * An in-memory bus with the failure modes of NATS, injected on demand and reproducibly. Order is kept between two connections.
+ * Frames of different senders can overtake each other, and one publish reaches its receivers at different times. Faults refer to
+ * connections by the names passed to `bus`.
  */
 export class MemoryNetwork {
   readonly #options: MemoryNetworkOptions;
   readonly #interest = new Interest<MemorySubscription>();
   readonly #connections = new Map<string, MemoryConnection>();
   readonly #links = new Map<string, Map<string, Link>>();
-  /** Until when frames of connections that have ended still reach this one. */
+  /** For each connection, the arrival time of the last frame that a closed connection sent to it. */
   readonly #lastWordsAtMs = new Map<string, number>();
   readonly #carrier: Carrier & { maxPayload: number };
   readonly #cuts = new Set<Cut>();
@@ -84,7 +84,7 @@ export class MemoryNetwork {
     };
   }
 
-  /** What a frame may have from now on: operators change it while clients are connected. */
+  /** The maximum frame size. It can be set, because operators change it while clients are connected. */
   get maxPayload(): number {
     return this.#carrier.maxPayload;
   }
@@ -94,8 +94,8 @@ export class MemoryNetwork {
   }
 
   /**
-   * The bus of one node. After its connection has ended it can connect again, as a restarted node would.
-   * @param serverId which server of the bus it is on; by default all share one
+   * Returns the bus of one node. After its connection has ended it can connect again, as a restarted node would.
+   * @param serverId the bus server that the node connects to. By default all nodes share one server
    */
   bus(name: string, options: { readonly serverId?: string } = {}): MemoryBus {
     const connectNow = (connectOptions: BusConnectOptions): BusConnection => {
@@ -118,9 +118,9 @@ export class MemoryNetwork {
   }
 
   /**
-   * Cuts the network between groups of names; those not mentioned form a group of their own. Nobody is told. Probes across the
-   * cut are answered "no responders", as by the servers of a NATS cluster whose routes broke; with `blackHole` they vanish, as
-   * while the servers have not noticed.
+   * Partitions the network into groups of names, without notifying any node. Unlisted names form one more group. Probes across
+   * the partition get "no responders", as in a NATS cluster whose routes broke. With `blackHole` they get no reply, as before the
+   * servers have noticed.
    */
   partition(groups: readonly (readonly string[])[], options: { readonly blackHole?: boolean } = {}): void {
     this.heal();
@@ -138,8 +138,8 @@ export class MemoryNetwork {
   }
 
   /**
-   * As `partition`, but several may hold at once, and those not mentioned are cut off from nobody, unless they are `apart`.
-   * Returns what ends it.
+   * Like `partition`, but several cuts can be active at once, and unlisted names are unaffected unless `apart` is set. Returns a
+   * function that ends the cut.
    */
   cut(
     groups: readonly (readonly string[])[],
@@ -155,14 +155,14 @@ export class MemoryNetwork {
     return () => this.#cuts.delete(cut);
   }
 
-  /** What one sends to the other vanishes, or only this share of the frames. Returns what ends it. */
+  /** Drops the frames from `from` to `to`, or only the fraction `share` of them. Returns a function that ends the fault. */
   deafen(from: string, to: string, share = 1): () => void {
     const { lossy } = this.#link(from, to);
     lossy.push(share);
     return once(() => lossy.splice(lossy.indexOf(share), 1));
   }
 
-  /** What one sends to the other takes this much longer. Returns what ends it. */
+  /** Delays the frames from `from` to `to` by an extra `byMs`. Returns a function that ends the fault. */
   clog(from: string, to: string, byMs: number): () => void {
     const link = this.#link(from, to);
     link.slowerByMs += byMs;
@@ -171,7 +171,7 @@ export class MemoryNetwork {
     });
   }
 
-  /** What one sends to the other arrives twice. No bus of ours does it; whoever listens must stand it. Returns what ends it. */
+  /** Duplicates the frames from `from` to `to`, until the returned function is called. No real bus does, but receivers must cope. */
   repeat(from: string, to: string): () => void {
     const link = this.#link(from, to);
     link.repeating += 1;
@@ -180,12 +180,12 @@ export class MemoryNetwork {
     });
   }
 
-  /** Its connection drops, and is not made again until `reconnect`. What is under way to it or from it is lost. */
+  /** Drops a node's connection until `reconnect`. Frames in flight to or from it are lost. */
   disconnect(name: string): void {
     this.#connections.get(name)?.drop();
   }
 
-  /** As `disconnect`, but the node has no idea until `noticeDrop`, or until it is connected again: what it sends is lost. */
+  /** Like `disconnect`, but the node does not notice until `noticeDrop` or a reconnect. Frames that it sends are lost. */
   disconnectUnnoticed(name: string): void {
     this.#connections.get(name)?.lose();
   }
@@ -199,22 +199,22 @@ export class MemoryNetwork {
     connection?.revive(options.serverId ?? connection.serverId);
   }
 
-  /** The node's OS process ends without a goodbye. What it had sent still arrives. */
+  /** Simulates the node's OS process ending without a goodbye. Frames that it has already sent still arrive. */
   kill(name: string): void {
     this.#connections.get(name)?.end();
   }
 
-  /** The node stops reading, while its connection stays: what comes is kept, and probes find it there. */
+  /** Stops the node from reading, but keeps its connection: incoming frames are buffered, and probes still find a subscriber. */
   pause(name: string): void {
     this.#connections.get(name)?.pause();
   }
 
-  /** Hands over what was kept, in order. */
+  /** Delivers the buffered frames, in order. */
   resume(name: string): void {
     this.#connections.get(name)?.resume();
   }
 
-  /** How many subscriptions live connections have. */
+  /** The number of subscriptions of live connections. */
   get subscriptions(): number {
     return this.#interest.size;
   }
@@ -291,8 +291,8 @@ export class MemoryNetwork {
   }
 
   /**
-   * Something that the bus itself says. It comes after the last words of those who have gone: a server hears a connection end
-   * after all that came on it, so "no responders" never overtakes what the dead had said.
+   * Sends a reply from the bus itself, after the last frames of closed connections. A server sees a connection close only after
+   * all its data, so "no responders" never overtakes the frames of a dead node.
    */
   #answer(to: MemoryConnection, arrive: () => void): void {
     const drops = to.drops;
@@ -302,7 +302,7 @@ export class MemoryNetwork {
   }
 
   #left(gone: MemoryConnection): void {
-    // A drop loses what is under way; then there are no last words.
+    // Only a closed connection has last frames to wait for. A dropped connection loses its frames in flight.
     if (gone.hasEnded) {
       for (const [name, link] of this.#links.get(gone.name) ?? []) {
         this.#lastWordsAtMs.set(name, Math.max(this.#lastWordsAtMs.get(name) ?? 0, link.lastAtMs));

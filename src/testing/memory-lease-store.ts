@@ -8,21 +8,21 @@ import { DEFAULT_LEASE_SETTINGS, type LeaseSettings } from "../lease/settings.ts
 interface MemoryLeasesOptions {
   readonly clock: Clock;
   readonly random: Random;
-  /** Default 3. */
+  /** The number of servers. Default: 3. */
   readonly servers?: number | undefined;
   readonly settings?: Partial<LeaseSettings> | undefined;
-  /** How long a request or a reply is under way, in milliseconds. Default 0.2 to 2. */
+  /** The latency of a request or a reply, in milliseconds. Default: 0.2 to 2. */
   readonly delayMs?: { readonly min: number; readonly max: number } | undefined;
-  /** The clock of each server. Default: the calendar of `clock`. */
+  /** Reads the clock of a server. Default: the wall clock of `clock`. */
   readonly serverNow?: ((server: number) => number) | undefined;
-  /** As `MemoryLeaseServer` has it. */
+  /** Passed on to `MemoryLeaseServer`. */
   readonly sharesClock?: boolean | undefined;
 }
 
-/** For how long servers have been running that nobody says more about: long enough to be used at once. */
+/** The initial uptime of the servers: long enough that their guard period is over. */
 const LONG_MS = 86_400_000;
 
-/** Lease servers in memory, and the network between them and the nodes of one program. It fails on command. */
+/** In-memory lease servers, and the network between them and the nodes of one program. Faults can be injected. */
 export class MemoryLeases implements LeaseStore {
   readonly kind = "memory";
   readonly servers: readonly string[];
@@ -30,7 +30,7 @@ export class MemoryLeases implements LeaseStore {
   readonly members: readonly MemoryLeaseServer[];
   readonly #options: MemoryLeasesOptions;
   readonly #clients = new Set<MemoryLinks>();
-  /** Clients by name, or all of them, that do not reach a server. */
+  /** The active cuts, keyed by server and by client name or `ALL`. */
   readonly #cuts = new Set<string>();
 
   constructor(options: MemoryLeasesOptions) {
@@ -45,7 +45,7 @@ export class MemoryLeases implements LeaseStore {
     });
   }
 
-  /** @param configuration in place of what follows from the settings */
+  /** @param configuration overrides the configuration derived from the settings */
   open(options: LeaseOpenOptions, configuration = configurationOf(this)): LeaseLinks {
     const links = new MemoryLinks(options, this, configuration);
     this.#clients.add(links);
@@ -55,7 +55,7 @@ export class MemoryLeases implements LeaseStore {
     return links;
   }
 
-  /** The connections to one server break, that of one client or all, and are not made again before `heal`. */
+  /** Breaks the connection of one client, or of all clients, to a server until `heal`. */
   cut(server: number, client = ALL): void {
     this.#cuts.add(keyOf(server, client));
     for (const links of this.#clients) if (!this.#reaches(links, server)) links.disconnect(server);
@@ -78,7 +78,7 @@ export class MemoryLeases implements LeaseStore {
       const reply = this.members[server]?.execute(request, links.configuration);
       if (reply !== undefined) this.#later(() => answer(reply));
     });
-    // Real timers of different lengths fire in any order, and a release that came late would take back a later vote.
+    // Run the oldest request: real timers can fire out of order, and a late release would undo a later vote.
     this.#later(() => lane.underWay.shift()?.(), lane);
   }
 
@@ -95,7 +95,7 @@ export class MemoryLeases implements LeaseStore {
     return !this.#cuts.has(keyOf(server, ALL)) && !this.#cuts.has(keyOf(server, links.name));
   }
 
-  /** @param lane what goes the same way does not overtake */
+  /** Runs a function after a random network delay. @param lane keeps the functions of one connection in order */
   #later(run: () => void, lane: { lastMs: number } = { lastMs: 0 }): void {
     const { clock, delayMs = { min: 0.2, max: 2 }, random } = this.#options;
     const nowMs = clock.now().monotonicMs;
@@ -118,9 +118,9 @@ function keyOf(server: number, client: string): string {
 interface Lane {
   isUp: boolean;
   lastMs: number;
-  /** Requests, in the order of sending. */
+  /** The requests in flight, in the order of sending. */
   readonly underWay: (() => void)[];
-  /** Goes up when the connection breaks: replies to what was sent before are not told. */
+  /** Incremented when the connection breaks, so that replies to earlier requests are dropped. */
   breaks: number;
 }
 

@@ -11,18 +11,17 @@ import { checkCount, checkKeys } from "./arguments.ts";
 import { MemoryLeases } from "./memory-lease-store.ts";
 
 export interface MemoryLeasesOptions {
-  /** How many servers: an odd number from 1 to 7. Default 3. */
+  /** The number of servers: an odd number from 1 to 7. Default: 3. */
   readonly servers?: number;
   /** How long a server keeps a session that is not renewed: a whole number of milliseconds, 50 to 600,000. Default 10,000. */
   readonly ttlMs?: number;
 }
 
-/** Lease servers in the memory of one program, out of reach of its nodes where the program says so. */
+/** In-memory lease servers for the nodes of one program, which can be disconnected from nodes on demand. */
 export interface MemoryLeaseStore extends LeaseStore {
   readonly kind: "memory";
   /**
-   * Breaks the connection of a node to a server, which it cannot make again before `heal`. Without a node: the connections of
-   * all nodes, later ones included.
+   * Breaks a node's connection to a server until `heal`. Without `node`, it disconnects all current and future nodes.
    *
    * @param server one of `servers`
    * @throws InvalidArgumentError
@@ -36,13 +35,13 @@ const DEFAULT_SERVERS = 3;
 const OPTIONS = { servers: true, ttlMs: true } as const satisfies Record<keyof MemoryLeasesOptions, true>;
 
 /**
- * Lease servers in memory, for real nodes that share one program: to try and to test what you build on strict names, without a
- * server to install. All nodes are given the same store. The servers keep every rule that those on Redis do, a majority of
- * them included, and forget everything when the program ends.
+ * Creates in-memory lease servers for real nodes in one program, to try out and test strict names without installing a server.
+ * Pass the same store to all nodes. The servers follow the same rules as those on Redis, including the need for a majority, and
+ * lose their state when the program ends.
  *
- * Not for `simulate`, whose nodes have such servers in virtual time.
+ * Do not use this with `simulate`, which has its own lease servers in virtual time.
  *
- * @throws InvalidArgumentError naming the option that is wrong
+ * @throws InvalidArgumentError naming the invalid option
  */
 export function memoryLeases(options: MemoryLeasesOptions = {}): MemoryLeaseStore {
   checkKeys(options, OPTIONS, "memoryLeases()");
@@ -51,7 +50,7 @@ export function memoryLeases(options: MemoryLeasesOptions = {}): MemoryLeaseStor
     throw new InvalidArgumentError("servers", servers, `an odd number from 1 to ${MAX_SERVERS}`);
   if (!Number.isInteger(ttlMs))
     throw new InvalidArgumentError("ttlMs", ttlMs, "a whole number of milliseconds from 50 to 600000");
-  // Their clock is the monotonic one of this program: it never steps.
+  // The servers use this program's monotonic clock, which never jumps.
   const settings = { ...DEFAULT_LEASE_SETTINGS, ttlMs, serverStepMs: 0 };
   leaseTimes(settings);
   return new CuttableLeases(servers, settings, realClock, new SystemRandom());
@@ -81,7 +80,7 @@ export class CuttableLeases implements MemoryLeaseStore {
   }
 
   open(options: LeaseOpenOptions): LeaseLinks {
-    // By the node's own clock, which in a simulation may stand still, or have ended.
+    // Schedule events on the node's own clock, which in a simulation may be paused or killed.
     const heard = (run: () => void): void => void options.clock.after(0, run);
     return this.#store.open({
       ...options,

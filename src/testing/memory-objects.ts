@@ -3,12 +3,12 @@ import { fraction, type Random } from "../kernel/random.ts";
 import type { ObjectStore } from "../objects/store.ts";
 import { memoryObjects } from "../objects/stores/memory.ts";
 
-/** How long the store takes for an answer, in milliseconds: at least, and at most. */
+/** The minimum and maximum latency of the store, in milliseconds. */
 const DELAY_MS = [0.2, 5] as const;
 
 type Fault = "stall" | "refuse" | "loseAnswers";
 
-/** A store of objects in virtual time, which all nodes of a simulation share. It fails on command, until `heal()`. */
+/** An object store in virtual time, shared by all nodes of a simulation. Injected faults last until `heal()`. */
 export class SimulatedObjects implements ObjectStore {
   readonly #store = memoryObjects();
   readonly #clock: Clock;
@@ -21,17 +21,17 @@ export class SimulatedObjects implements ObjectStore {
     this.#random = random;
   }
 
-  /** It does nothing, and answers nothing, until `heal()`; then it does all that it was asked for. */
+  /** Makes requests hang until `heal()`. They are then all executed. */
   stall(): void {
     this.#faults.add("stall");
   }
 
-  /** It does nothing, and says so. */
+  /** Makes requests fail without being executed. */
   refuse(): void {
     this.#faults.add("refuse");
   }
 
-  /** It does what it is asked for, and says that it failed. */
+  /** Makes requests fail after being executed, as if the reply were lost. */
   loseAnswers(): void {
     this.#faults.add("loseAnswers");
   }

@@ -9,8 +9,8 @@ interface Timer {
 }
 
 /**
- * The clocks, timers and turns of one OS process: they run fast or slow, stand still with it, and end with it. After a stall
- * all that is overdue fires at once, before anything is read, as timers of Node do.
+ * The clocks, timers and event loop of one simulated OS process. They can drift, and they pause and end with the process. After a
+ * pause, all overdue timers fire before any input is read, as in Node.js.
  */
 export class OwnClock implements Clock {
   readonly #global: VirtualClock;
@@ -20,11 +20,11 @@ export class OwnClock implements Clock {
   #turn: (() => void)[] = [];
   #isTurnSet = false;
   #floorMs = 0;
-  /** What came due while the process stood still. */
+  /** The timers that became due during a pause. Undefined if the process is not paused. */
   #late: Timer[] | undefined;
   #isDead = false;
 
-  /** @param turnMs how long the next turn of the event loop lasts */
+  /** @param turnMs returns the duration of the next turn of the event loop */
   constructor(global: VirtualClock, turnMs: () => number) {
     this.#global = global;
     this.#local = new LocalClock(global);
@@ -37,7 +37,7 @@ export class OwnClock implements Clock {
 
   now(): Now {
     const { monotonicMs, wallMs } = this.#local.now();
-    // A timer finds that its time has come, however the conversion of rates was rounded.
+    // A timer's callback must see its due time as reached, despite rounding errors in the rate conversion.
     return { monotonicMs: Math.max(monotonicMs, this.#floorMs), wallMs };
   }
 
@@ -74,7 +74,7 @@ export class OwnClock implements Clock {
     this.#late ??= [];
   }
 
-  /** @param read takes in what came meanwhile: after the timers, before the end of the turn */
+  /** @param read delivers the input that arrived during the pause. It runs after the timers, before the end of the turn */
   resume(read: () => void): void {
     const late = this.#late;
     if (late === undefined || this.#isDead) return;
@@ -113,7 +113,7 @@ export class OwnClock implements Clock {
     else this.#global.after(inMs, this.#runTurn);
   }
 
-  /** One at a time: promises run on in between, as they do between immediates. */
+  /** Runs one end-of-turn callback at a time, so that microtasks run in between, as they do between immediates. */
   readonly #runTurn = (): void => {
     this.#isTurnSet = false;
     if (this.#late !== undefined) return;

@@ -9,25 +9,25 @@ import { ShellWorld } from "./world.ts";
 export interface SimulateOptions {
   /** How many seeds to run: 1, 2, 3 and so on. Default: 100. */
   readonly seeds?: number;
-  /** Runs this seed alone, whatever `seeds` says: that of a failure, or any text. */
+  /** Runs only this seed, and ignores `seeds`. It can be the seed of a failed run, or any string. */
   readonly seed?: string;
-  /** How many nodes there are when the workload begins, 100 at most. They are called `n1`, `n2` and so on. Default: 3. */
+  /** The number of nodes at the start of the workload, at most 100. They are named `n1`, `n2` and so on. Default: 3. */
   readonly nodes?: number;
-  /** For every node: its resolver, limits, times, secret. Their log lines go into the log of the simulation. */
+  /** Options for every node, such as resolver, limits, timeouts and secret. The nodes log to the simulation's log. */
   readonly options?: SimulatedNodeOptions;
-  /** How long a frame is under way, in milliseconds, from and to; each draws its own. Default: 0.2 to 10. */
+  /** The minimum and maximum latency of a frame, in milliseconds, drawn per frame. Default: 0.2 to 10. */
   readonly delayMs?: readonly [number, number];
   /** How much virtual time a run may take, in milliseconds. Default: an hour. */
   readonly withinMs?: number;
-  /** What programs do, and what goes wrong meanwhile. A throw fails the seed. */
+  /** Runs the scenario: application code and injected faults. If it throws, the seed fails. */
   workload(simulation: Simulation): void | Promise<void>;
-  /** Looks at how things are when the workload is done. A throw fails the seed. */
+  /** Checks the final state after the workload. If it throws, the seed fails. */
   check?(simulation: Simulation): void | Promise<void>;
 }
 
 export interface SimulationReport {
   readonly seeds: number;
-  /** How many things happened, over all seeds. */
+  /** The number of simulated events, over all seeds. */
   readonly events: number;
   /** How much virtual time passed, over all seeds, in milliseconds. */
   readonly virtualMs: number;
@@ -38,10 +38,10 @@ const DEFAULT_NODES = 3;
 const MOST_NODES = 100;
 const DEFAULT_DELAY_MS = [0.2, 10] as const;
 const HOUR_MS = 3_600_000;
-/** For nodes to join, and to stop. */
+/** How much virtual time the nodes get to join, and to stop. */
 const PATIENCE_MS = 120_000;
 
-/** Their names. */
+/** The known option keys of `simulate`. */
 export const SIMULATE_OPTIONS = {
   seeds: true,
   seed: true,
@@ -53,13 +53,13 @@ export const SIMULATE_OPTIONS = {
   check: true,
 } as const satisfies Record<keyof SimulateOptions, true>;
 
-/** Those who wait for their turn: while a simulation runs it takes the place of real time in this OS process. */
+/** Runs simulations one after another, because each replaces the real timers and clocks of the whole OS process. */
 let line: Promise<unknown> = Promise.resolve();
 
 /**
- * Runs a workload on simulated clusters, once for each seed. Each is a different one: who hears what first, how long frames take,
- * and whatever the workload leaves to `simulation.random()`. Stops at the first seed that fails. Simulations of one OS process
- * run one after another, for each takes the place of real time in all of it.
+ * Runs a workload on a simulated cluster, once per seed, and stops at the first seed that fails. Each seed gives a different
+ * message order, different latencies, and different values of `simulation.random()`. Simulations in one OS process run one after
+ * another, because each replaces the real timers and clocks of the whole process.
  *
  * ```ts
  * await simulate({
@@ -75,7 +75,7 @@ let line: Promise<unknown> = Promise.resolve();
  * });
  * ```
  *
- * @throws SimulationFailedError with the seed, the cause and what happened
+ * @throws SimulationFailedError with the seed, the cause and the event log
  * @throws InvalidArgumentError
  */
 export function simulate(options: SimulateOptions): Promise<SimulationReport> {
@@ -160,9 +160,9 @@ async function stopped(simulation: Simulation): Promise<void> {
   await Promise.all(simulation.nodes.map((node) => simulation.stop(node)));
 }
 
-/** Lets time pass until it is. */
+/** Advances virtual time until the promise settles. Throws if that takes longer than `withinMs`. */
 async function settled(world: ShellWorld, withinMs: number, promise: Promise<void>): Promise<void> {
-  // A failure of another kind may end the run before anybody waits for this one.
+  // Avoid an unhandled rejection if another failure ends the run before this promise is awaited.
   promise.catch(() => {});
   if (await world.runUntilSettled(promise, withinMs)) return promise;
   throw new Error(

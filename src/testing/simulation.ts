@@ -13,7 +13,7 @@ import type { Member, ShellWorld } from "./world.ts";
 /** A node of the simulation, or its name. */
 export type SimulatedNode = ClusterNode | string;
 
-/** What the nodes of a simulation may be told, which is everything that does not make it a simulation. */
+/** The options of a simulated node: all `NodeOptions` except those that the simulation sets itself. */
 export type SimulatedNodeOptions = Omit<NodeOptions, "cluster" | "name" | "bus" | "leases" | "signal">;
 
 export interface WaitInSimulation {
@@ -21,7 +21,7 @@ export interface WaitInSimulation {
   readonly withinMs?: number;
 }
 
-/** For simulations that use no strict names, which is most: nothing happens for them. */
+/** Lease servers that nodes connect to on first use, so that the many simulations without strict names have no lease traffic. */
 class LateLeases extends CuttableLeases {
   override readonly opensLate = true;
 }
@@ -29,25 +29,25 @@ class LateLeases extends CuttableLeases {
 const LEASE_SERVERS = 3;
 const DEFAULT_WITHIN_MS = 60_000;
 const LOOK_EVERY_MS = 10;
-/** Seldomer, for it looks at everything. */
+/** `settle` polls less often, because it compares all tables. */
 const COMPARE_EVERY_MS = 200;
-/** For how long nothing may differ until a cluster is said to have settled: two heartbeats, and what they bring about. */
+/** How long all nodes must agree before the cluster counts as settled: two heartbeats, plus the repairs that they trigger. */
 const STEADY_MS = 3_000;
 
 /**
- * A cluster of real nodes on a simulated bus, in virtual time: hours pass in milliseconds, and the same seed does the same every
- * time. Time passes whenever everybody waits. What lasts (a partition, a clog, a pause) lasts until `heal()`.
+ * A cluster of real nodes on a simulated bus, in virtual time: hours pass in milliseconds, and the same seed always gives the
+ * same run. Time advances whenever all code is waiting. Faults such as a partition, a clog or a pause last until `heal()`.
  *
- * Handlers, resolvers and workloads take time and chance from here: `sleep`, `nowMs` and `random`. `new Date()`, `Math.random`,
- * `setTimeout` and the like throw when they are called by code that is not in an installed package; of what code took hold of
- * before the simulation began, nothing is known here.
+ * Handlers, resolvers and workloads must get time and randomness from `sleep`, `nowMs` and `random`. `new Date()`, `Math.random`,
+ * `setTimeout` and the like throw when called by code outside installed packages. References to them that were captured before
+ * the simulation started are not detected.
  */
 export class Simulation {
-  /** What chance depends on: print it, and the run can be had again. */
+  /** The seed of all randomness in this run. Use it to reproduce the run. */
   readonly seed: string;
-  /** The lease servers of the nodes' strict names: `sim.leases.cut("memory-1", a.id)` parts a node from one of the three. */
+  /** The three lease servers for strict names. `sim.leases.cut("memory-1", a.id)` disconnects a node from one of them. */
   readonly leases: MemoryLeaseStore;
-  /** A store of objects for all nodes. It stalls, refuses, or does what it is asked for without an answer, until `heal()`. */
+  /** An object store for all nodes. It can be made to stall, refuse requests, or lose its replies, until `heal()`. */
   readonly objects: SimulatedObjects;
   readonly #world: ShellWorld;
   readonly #options: SimulatedNodeOptions;
@@ -64,7 +64,7 @@ export class Simulation {
     this.leases = new LateLeases(LEASE_SERVERS, settings, world.clock, world.random.fork("leases"));
   }
 
-  /** The nodes that have joined and were neither killed nor stopped, in the order in which their names first came. */
+  /** The nodes that have joined and were neither killed nor stopped, in the order in which they were started. */
   get nodes(): readonly ClusterNode[] {
     return this.#world.present.flatMap(({ node, state }) =>
       node !== undefined && state === "running" ? [node] : [],
@@ -76,19 +76,19 @@ export class Simulation {
     return this.#world.nowMs;
   }
 
-  /** A number from 0 (included) to 1 (excluded), by the seed. */
+  /** Returns a seeded random number from 0 (inclusive) to 1 (exclusive). */
   random(): number {
     return fraction(this.#random);
   }
 
-  /** One of them, by the seed. */
+  /** Returns a seeded random element of the list. */
   pick<T>(list: readonly [T, ...T[]] | readonly T[]): T {
     if (list.length === 0) throw new InvalidArgumentError("list", list, "a non-empty list");
     return list[Math.floor(this.random() * list.length)] as T;
   }
 
   /**
-   * Resolves when so many milliseconds of virtual time have passed.
+   * Resolves after `ms` milliseconds of virtual time.
    *
    * @throws InvalidArgumentError
    */
@@ -97,15 +97,15 @@ export class Simulation {
     return pause(this.#world.clock, ms);
   }
 
-  /** Writes a line into the log that a failure shows. */
+  /** Writes a line to the log that is shown on failure. */
   log(what: string): void {
     this.#world.tell("simulation", what);
   }
 
   /**
-   * Resolves when the condition holds; it is looked at every 10 ms.
+   * Resolves when the condition is true. It is polled every 10 ms.
    *
-   * @throws TimeoutError when it does not hold in time; what the condition threw
+   * @throws TimeoutError if the condition is not met in time; any error that the condition throws
    */
   async eventually(
     condition: () => boolean | Promise<boolean>,
@@ -120,10 +120,10 @@ export class Simulation {
   }
 
   /**
-   * Resolves when the cluster has come to rest: every node sees every other, all agree on names and groups of the default
-   * scope, no call and no request is under way, and all that has been so for 3 s. What is lasting is not ended: `heal()` first.
+   * Resolves when the cluster has settled: for 3 s, every node has seen every other, all have agreed on the names and groups of
+   * the default scope, and no call or request has been pending. It does not end faults, so call `heal()` first.
    *
-   * @throws Error saying what still differs when that does not come about in time
+   * @throws Error describing the remaining difference, if the cluster does not settle in time
    */
   async settle(options: WaitInSimulation = {}): Promise<void> {
     const withinMs = checkMs("withinMs", options.withinMs ?? DEFAULT_WITHIN_MS);
@@ -138,8 +138,8 @@ export class Simulation {
   }
 
   /**
-   * Cuts the network between these sides; nodes that are in none, those that start later included, are one more side together.
-   * A cut does not end an earlier one: both hold.
+   * Partitions the network into these sides. Unlisted nodes, including those that start later, form one more side. A new
+   * partition does not replace an earlier one: both apply.
    */
   partition(...sides: readonly (readonly SimulatedNode[])[]): void {
     const names = sides.map((side) => side.map(nameOf));
@@ -148,9 +148,9 @@ export class Simulation {
   }
 
   /**
-   * What `from` sends takes so much longer to reach `to`, in milliseconds.
+   * Delays the messages from `from` to `to` by an extra `byMs` milliseconds.
    *
-   * @throws InvalidArgumentError, as all that takes a node does where none of that name runs
+   * @throws InvalidArgumentError if no node of that name is running, like the other methods that take a node
    */
   clog(from: SimulatedNode, to: SimulatedNode, byMs: number): void {
     const names = [this.#member(from).name, this.#member(to).name] as const;
@@ -159,14 +159,14 @@ export class Simulation {
     this.#lasting.add(this.#world.network.clog(...names, byMs));
   }
 
-  /** What `from` sends does not reach `to`, without a word. */
+  /** Silently drops the messages from `from` to `to`. */
   deafen(from: SimulatedNode, to: SimulatedNode): void {
     const names = [this.#member(from).name, this.#member(to).name] as const;
     this.log(`deafen: what ${names.join(" sends to ")} is lost`);
     this.#lasting.add(this.#world.network.deafen(...names));
   }
 
-  /** The node's connection to the bus drops; with `noticeAfterMs` it is lost, and the node does not know for so long. */
+  /** Drops the node's connection to the bus. With `noticeAfterMs`, the node notices the drop only after that time. */
   disconnect(node: SimulatedNode, options: { readonly noticeAfterMs?: number } = {}): void {
     const { name } = this.#member(node);
     const noticeAfterMs = checkMs("noticeAfterMs", options.noticeAfterMs ?? 0);
@@ -184,7 +184,7 @@ export class Simulation {
     this.#world.network.reconnect(name);
   }
 
-  /** The node's OS process stands still, as by SIGSTOP: it reads nothing, and its timers do not fire. */
+  /** Pauses the node's OS process, like SIGSTOP: it reads nothing, and its timers do not fire. */
   pause(node: SimulatedNode): void {
     const member = this.#member(node);
     this.#world.pause(member);
@@ -195,7 +195,7 @@ export class Simulation {
     this.#world.resume(this.#member(node));
   }
 
-  /** Ends everything that lasts: partitions, clogs, deafness, dropped connections, cuts of lease servers, faults of the store and pauses. */
+  /** Ends all faults: partitions, clogs, one-way losses, dropped connections, cuts of lease servers, store faults and pauses. */
   heal(): void {
     this.log("heal");
     for (const end of this.#lasting) end();
@@ -204,12 +204,12 @@ export class Simulation {
     this.objects.heal();
   }
 
-  /** The node's OS process ends at once, as by SIGKILL. What it was asked for is never answered: do not wait for it. */
+  /** Ends the node's OS process immediately, like SIGKILL. Its pending promises never settle, so do not await them. */
   kill(node: SimulatedNode): void {
     this.#world.kill(this.#member(node).name);
   }
 
-  /** Starts a node of this name; one that runs is killed in the same moment. Resolves when it has joined. */
+  /** Starts a node with this name, and kills a running node of that name first. Resolves when the new node has joined. */
   restart(node: SimulatedNode): Promise<ClusterNode> {
     return this.#start(nameOf(node));
   }
@@ -217,7 +217,7 @@ export class Simulation {
   /**
    * Starts one more node. Resolves when it has joined.
    *
-   * @throws InvalidArgumentError when one of this name runs
+   * @throws InvalidArgumentError if a node with this name is running
    */
   async start(name: string): Promise<ClusterNode> {
     if (this.#world.at(name) !== undefined)
@@ -229,7 +229,7 @@ export class Simulation {
     return this.#start(name);
   }
 
-  /** The node leaves in good order. */
+  /** Stops the node gracefully. */
   async stop(node: SimulatedNode): Promise<void> {
     await this.#world.stop(this.#member(node));
   }

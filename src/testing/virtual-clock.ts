@@ -1,10 +1,10 @@
 import type { Cancel, Clock, Now } from "../kernel/clock.ts";
 import { invariant } from "../kernel/errors.ts";
 
-/** More than this in one turn is a loop that feeds itself, not work. */
+/** More callbacks than this in one turn indicate an infinite loop. */
 const TURN_LIMIT = 1_000_000;
 
-/** A date in 2023: far enough from 0 that nobody mistakes a wall reading for a monotonic one. */
+/** A date in 2023: far enough from 0 that a wall-clock reading cannot be mistaken for a monotonic one. */
 const WALL_START_MS = 1_700_000_000_000;
 
 interface Timer {
@@ -14,11 +14,11 @@ interface Timer {
 }
 
 /**
- * Time that passes only when it is told to, so that a test or a simulation runs as fast as its code does, and the same way
- * every time: timers fire in the order of (time, order of setting), and after each one what was put at the end of its turn.
+ * A clock that advances only on demand, so that tests and simulations run at full speed and deterministically. Timers fire in
+ * order of due time, then of creation. End-of-turn callbacks run after each timer.
  */
 export class VirtualClock implements Clock {
-  /** Added to the monotonic reading to make the wall's. Setting it steps the calendar, as an operator or NTP would. */
+  /** The wall clock's offset from the monotonic clock. Setting it makes the wall clock jump, as an operator or NTP would. */
   wallOffsetMs = WALL_START_MS;
   #reading: Now = { monotonicMs: 0, wallMs: WALL_START_MS };
   #heap: Timer[] = [];
@@ -29,7 +29,7 @@ export class VirtualClock implements Clock {
 
   now(): Now {
     const wallMs = this.#nowMs + this.wallOffsetMs;
-    // Asked for several times between two events: the same object will do.
+    // The time is read several times between two events, so reuse the same object.
     if (this.#reading.monotonicMs !== this.#nowMs || this.#reading.wallMs !== wallMs)
       this.#reading = { monotonicMs: this.#nowMs, wallMs };
     return this.#reading;
@@ -52,12 +52,12 @@ export class VirtualClock implements Clock {
     this.#turn.push(run);
   }
 
-  /** Timers set and neither fired nor withdrawn. */
+  /** The number of timers that have neither fired nor been cancelled. */
   get pending(): number {
     return this.#heap.length - this.#cancelled;
   }
 
-  /** Whether something waits for the end of the present turn. */
+  /** True if callbacks are waiting for the end of the current turn. */
   get isTurnOpen(): boolean {
     return this.#turn.length > 0;
   }
@@ -68,7 +68,7 @@ export class VirtualClock implements Clock {
     return this.#heap[0]?.atMs;
   }
 
-  /** Runs the end of the present turn if anything waits for it, else the next timer. False when there is nothing to run. */
+  /** Runs the pending end-of-turn callbacks if there are any, otherwise the next timer. Returns false if there is nothing to run. */
   runNext(): boolean {
     if (this.#endTurn()) return true;
     this.#dropCancelled();
@@ -82,7 +82,7 @@ export class VirtualClock implements Clock {
     return true;
   }
 
-  /** Runs everything due up to this time, included, and leaves the clock there. */
+  /** Runs everything that is due up to and including this time, and advances the clock to it. */
   runUntil(monotonicMs: number): void {
     this.#endTurn();
     for (;;) {
@@ -116,7 +116,7 @@ export class VirtualClock implements Clock {
     }
   }
 
-  /** Timers that are set and withdrawn over and over would pile up until their time came. */
+  /** Removes cancelled timers, which would otherwise pile up in the heap until their due time. */
   #compact(): void {
     if (this.#cancelled < 64 || this.#cancelled * 2 < this.#heap.length) return;
     const live = this.#heap.filter((timer) => timer.run !== undefined);

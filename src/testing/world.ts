@@ -14,17 +14,17 @@ interface ShellWorldOptions {
   readonly seed: string;
   readonly delayMs: readonly [number, number];
   readonly turnMs: readonly [number, number];
-  /** What the bus carries in one frame. */
+  /** The bus's maximum frame size. */
   readonly frameBytes?: number | undefined;
-  /** For a reader: a line for each thing that happens. */
+  /** A tracing hook, called with one log line per event. */
   readonly tell?: ((who: string, what: string, kind: Kind) => void) | undefined;
-  /** For a reader: each frame, where it ends. */
+  /** A tracing hook, called for each frame when it arrives or is lost. */
   readonly onFrame?: ((frame: FrameSeen) => void) | undefined;
-  /** Looked at after each event. Throws when the run is over. */
+  /** Called after each event. It throws to abort the run. */
   readonly look?: (() => void) | undefined;
 }
 
-/** Whether an OS process begins, ends, or something else is told. */
+/** The kind of a log line: an OS process started (`input`), it ended, or any other event (`seen`). */
 type Kind = "input" | "ended" | "seen";
 
 /** One incarnation of a node. */
@@ -33,21 +33,21 @@ export interface Member {
   readonly clock: OwnClock;
   readonly started: Promise<ClusterNode>;
   readonly startedAtMs: number;
-  /** Undefined until it has joined. */
+  /** Undefined until the node has joined. */
   node: ClusterNode | undefined;
-  /** `leaving`: from the call of `stop()` on. `gone`: its OS process has ended. */
+  /** `leaving` starts when `stop()` is called. `gone` means that the node's OS process has ended. */
   state: "starting" | "running" | "leaving" | "gone";
 }
 
 /**
- * Real nodes, as `startNode` makes them, on a bus in memory and in virtual time. One thing happens at a time; after each, all
- * promises run as far as they can, before the next thing happens.
+ * Runs real nodes, as `startNode` creates them, on an in-memory bus in virtual time. Events run one at a time, and all promise
+ * callbacks run before the next event.
  */
 export class ShellWorld {
   readonly clock = new VirtualClock();
   readonly random: Random;
   readonly network: MemoryNetwork;
-  /** How many things have happened. */
+  /** The number of events that have run. */
   events = 0;
   readonly #options: ShellWorldOptions;
   readonly #present = new Map<string, Member>();
@@ -71,7 +71,7 @@ export class ShellWorld {
     return this.clock.now().monotonicMs;
   }
 
-  /** Those whose OS process runs, in the order in which their names first came. */
+  /** The nodes whose OS process is running, in the order in which they were started. */
   get present(): readonly Member[] {
     return [...this.#present.values()];
   }
@@ -80,7 +80,7 @@ export class ShellWorld {
     return this.#present.get(name);
   }
 
-  /** Starts a node. One of the same name that still runs is killed in the same moment. */
+  /** Starts a node. A running node with the same name is killed first. */
   start(name: string, options: Partial<NodeOptions> = {}): Member {
     this.kill(name);
     this.#incarnations += 1;
@@ -120,7 +120,7 @@ export class ShellWorld {
     return member;
   }
 
-  /** Starts one more OS process with the name of a node that runs. */
+  /** Starts a second OS process with the name of a running node. */
   async startNamesake(name: string): Promise<ClusterNode> {
     this.#namesakes += 1;
     const label = `${name}, again ${this.#namesakes}`;
@@ -131,7 +131,7 @@ export class ShellWorld {
     return launch(settings, { clock, random, host: "simulated", bus: this.network.bus(label) });
   }
 
-  /** SIGKILL: nothing is said, and nothing of it runs any more. */
+  /** Kills a node like SIGKILL: it sends no goodbye, and none of its code runs again. */
   kill(name: string): void {
     const member = this.#present.get(name);
     if (member === undefined) return;
@@ -141,7 +141,7 @@ export class ShellWorld {
     this.#end(member);
   }
 
-  /** Leaves in good order, as far as it can. */
+  /** Stops or drains a node gracefully, as far as that is possible. */
   async stop(member: Member, drains = false, deadlineMs?: number): Promise<void> {
     if (member.state !== "running") return;
     member.state = "leaving";
@@ -168,7 +168,7 @@ export class ShellWorld {
     this.#options.tell?.(who, what, kind);
   }
 
-  /** Lets time pass. */
+  /** Advances virtual time by `ms`. */
   async runFor(ms: number): Promise<void> {
     const endsAtMs = this.nowMs + ms;
     await this.#run(() => (this.clock.nextAtMs ?? Number.POSITIVE_INFINITY) > endsAtMs);
@@ -176,7 +176,7 @@ export class ShellWorld {
     await drained();
   }
 
-  /** Lets time pass until the promise is settled. False: it was not, in this time. */
+  /** Advances virtual time until the promise settles. Returns false if it did not settle within `withinMs`. */
   async runUntilSettled(promise: Promise<unknown>, withinMs: number): Promise<boolean> {
     const endsAtMs = this.nowMs + withinMs;
     let isSettled = false;
@@ -206,7 +206,7 @@ export class ShellWorld {
     if (this.#present.get(member.name) === member) this.#present.delete(member.name);
   }
 
-  /** The resolver, whose verdicts stand among what happened. */
+  /** Wraps a resolver so that its clashes and verdicts are logged. */
   #toldResolver(name: string, resolve: Resolver): Resolver {
     if (typeof resolve !== "function") return resolve;
     return (clash) => {
@@ -228,7 +228,7 @@ export class ShellWorld {
     return () => (most === 0 ? 0 : least + fraction(random) * (most - least));
   }
 
-  /** Writes into the account of the run. */
+  /** Returns a logger that writes to the log of the run. */
   loggerOf(name: string): Logger {
     const write =
       (level: keyof Logger) =>

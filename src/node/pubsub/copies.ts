@@ -1,8 +1,8 @@
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 
 /**
- * A program may have several copies of this package, such as the installed one and one in a bundle. What one of them has made
- * has parts that fit no other. So it brings along how more is made of it, under symbols that all copies know.
+ * A program may load several copies of this package, such as an installed and a bundled one, and their internals are not
+ * compatible. So a node or pub-sub carries its own factory functions, under global symbols that all copies share.
  */
 export const PUBSUB_OF_NODE = Symbol.for("rollcall.createPubSub");
 export const PRESENCE_OF_PUBSUB = Symbol.for("rollcall.createPresence");
@@ -11,7 +11,7 @@ export function bring(owner: object, key: symbol, make: (options?: never) => unk
   Object.defineProperty(owner, key, { value: make });
 }
 
-/** @throws InvalidArgumentError for what brings nothing of that kind */
+/** Returns the factory that `owner` carries under `key`. @throws InvalidArgumentError if it has none */
 export function makerOf(
   owner: unknown,
   key: symbol,

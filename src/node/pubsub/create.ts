@@ -21,15 +21,15 @@ import type {
 
 const DEFAULT_NAME = "default";
 
-/** The topics and presences of each name on each node: all who ask are given the same. */
+/** Topics and presences by node and pub-sub name. All pub-subs with the same name share one instance. */
 const topicsOf = new WeakMap<NodeParts, Map<string, NodeTopics>>();
 const presencesOf = new WeakMap<NodeParts, Map<string, NodePresence>>();
 
-/** Of each node, for the presences of all names: `phx_ref` is another one for each statement, anywhere. */
+/** One `phx_ref` generator per node, shared by all its presences, so that every ref is unique in the cluster. */
 const refsOf = new WeakMap<NodeParts, () => string>();
 
 /**
- * Topics on a node, for as long as it lives. It may be called more than once; those of one name reach each other.
+ * Creates a pub-sub that lasts as long as the node. It may be called more than once: pub-subs with the same name share topics.
  *
  * @throws InvalidArgumentError, BusClosedError
  */
@@ -48,7 +48,7 @@ export function createPubSub(node: ClusterNode, options?: PubSubOptions): PubSub
 
 const KNOWN = keysOf<PubSubOptions>({ name: true, messages: true });
 
-/** What a node brings along for `createPubSub`. */
+/** The factory that a node carries for `createPubSub`. */
 export function openPubSub(parts: NodeParts, options: PubSubOptions | undefined): PubSub {
   parts.core.checkOpen();
   const given = checkKeys(options, "createPubSub", KNOWN);
@@ -62,7 +62,7 @@ export function openPubSub(parts: NodeParts, options: PubSubOptions | undefined)
 }
 
 /**
- * Who is there, for the topics of a pub-sub.
+ * Creates a presence tracker for the topics of a pub-sub.
  *
  * @throws InvalidArgumentError, BusClosedError
  */

@@ -25,16 +25,16 @@ import { checkRoomInGroup, encodeMeta } from "../table-room.ts";
 import { PresenceTables } from "./presence-tables.ts";
 import type { Presence } from "./types.ts";
 
-/** What a process of this node says, by group: as its metadata there are. */
+/** The presence entries of one local process, by group, encoded as its member metadata. */
 interface Own {
   readonly byGroup: Map<string, Value>;
-  /** Called when it ends. */
+  /** Called when the process exits. */
   readonly forget: () => void;
 }
 
 const AN_OBJECT = "a plain object";
 
-/** The presences of one pub-sub on one node: members of groups, whose metadata tell the keys. */
+/** The presences of one pub-sub on one node. A tracked process is a group member whose metadata lists its keys. */
 export class NodePresence implements Presence {
   readonly #parts: NodeParts;
   readonly #prefix: string;
@@ -42,7 +42,7 @@ export class NodePresence implements Presence {
   readonly #own = new Map<Pid, Own>();
   readonly #nextRef: () => string;
 
-  /** @param nextRef gives one that nobody else on this node has, under any name */
+  /** @param nextRef returns a ref that is unique on this node, across all pub-sub names */
   constructor(parts: NodeParts, groups: ScopeGroups, name: string, nextRef: () => string) {
     this.#parts = parts;
     this.#nextRef = nextRef;
@@ -55,7 +55,7 @@ export class NodePresence implements Presence {
     core.checkTakesWork();
     const group = this.#groupOf(topic);
     checkKey(key);
-    // A copy first: a getter in it may end the process, or track another key.
+    // Copy first, because a getter in `meta` may end the process or track another key.
     const fields = this.#copyOf(meta);
     const process = core.processes.checkLocal(toPid(pid), "track");
     const present = this.#entriesOf(group, process.pid);
@@ -78,7 +78,7 @@ export class NodePresence implements Presence {
     const before = find(this.#entriesOf(group, process.pid), key);
     if (before === undefined) throw new NotTrackedError(process.pid, topic, key);
     const fields = this.#copyOf(typeof meta === "function" ? syncResult("meta", meta(before.meta)) : meta);
-    // The function may have ended the process, or changed what it says.
+    // The user's function may have ended the process, or changed its entries.
     const present = this.#entriesOf(group, core.processes.checkLocal(process.pid, "update").pid);
     const latest = find(present, key);
     if (latest === undefined) throw new NotTrackedError(process.pid, topic, key);
@@ -115,7 +115,7 @@ export class NodePresence implements Presence {
   }
 
   #copyOf(meta: unknown): object {
-    // Of the copy, as which a plain object of another realm is one of this.
+    // Check the copy, because copying turns a plain object of another realm into one of this realm.
     const fields = Value.encode(meta, this.#parts.core.metadata, "meta").get();
     if (isFields(fields)) return fields;
     throw new InvalidArgumentError("meta", meta, AN_OBJECT);
@@ -125,7 +125,7 @@ export class NodePresence implements Presence {
     return this.#prefix + checkTopic(topic);
   }
 
-  /** A copy: what the user was given of an earlier one may have been changed since. */
+  /** Returns a fresh copy, because the user may have mutated entries that were returned earlier. */
   #entriesOf(group: string, pid: Pid): readonly PresenceEntry[] {
     return fromMemberMeta(this.#own.get(pid)?.byGroup.get(group)?.get());
   }
@@ -142,7 +142,7 @@ export class NodePresence implements Presence {
     this.#parts.core.pump.feed({ kind: "leave", scope: DEFAULT_SCOPE, group, pids: [pid] });
   }
 
-  /** What is told of this key now, which is what others read of it: a copy. */
+  /** Publishes the entries, and returns a copy of the metadata of `key` as other nodes will read it. */
   #say(group: string, pid: Pid, entries: readonly PresenceEntry[], key: string): PresenceMeta {
     this.#tell(group, pid, entries, true);
     const said = find(this.#entriesOf(group, pid), key);

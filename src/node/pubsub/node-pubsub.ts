@@ -22,7 +22,7 @@ import type { Listener, PubSub, SubscribeOptions, Subscription } from "./types.t
 
 const SUBSCRIBING = keysOf<SubscribeOptions>({ signal: true, mailbox: true });
 
-/** A pub-sub, for users: it checks what they give. Those of one name on one node share their topics. */
+/** The public `PubSub`, which validates arguments. Instances with the same name on one node share their topics. */
 export class NodePubSub implements PubSub {
   readonly name: string;
   readonly parts: NodeParts;
@@ -61,7 +61,7 @@ export class NodePubSub implements PubSub {
       const { subscriptions } = core.limits;
       throw new LimitExceededError("subscriptions", subscriptions, "This node has too many subscriptions");
     }
-    // Before anything is spawned or counted: each of these may find no room.
+    // Check the limits before anything is spawned or counted, because each of these steps can exceed one.
     this.#topics.makeReady();
     try {
       this.#topics.checkRoom(topic);
@@ -104,14 +104,14 @@ export class NodePubSub implements PubSub {
       core.checkOpen();
       checkTopic(topic);
       if (this.#judge !== undefined) this.#check(this.#judge, topic, message);
-      // What was given, not what the schema makes of it: those who receive it have it made once, and not of what was made already.
+      // Send the original message, not the schema's output. Receivers apply the schema, and it must not be applied twice.
       this.#messaging.publish(this.#topics.groups + topic, message, options);
     } catch (error) {
       core.sendFailures.take(error);
     }
   }
 
-  /** @throws InvalidArgumentError, LimitExceededError: also for what the schema makes of it, which nobody could be given */
+  /** @throws InvalidArgumentError, LimitExceededError, also if the schema's output cannot be encoded for delivery */
   #check(judge: Judge, topic: string, message: unknown): void {
     const { message: limit } = this.parts.core;
     let given: Value | undefined;
@@ -146,10 +146,10 @@ export class NodePubSub implements PubSub {
     return spawnProcess(core, { ...settings, describe });
   }
 
-  /** As for every handler, but told with its topic: nobody knows the process that a listener is. */
+  /** Reports a listener's error like a handler's, but with the topic, because users do not know the listener's pid. */
   #failed(topic: string, pid: Pid, error: unknown): void {
     const { counts, processes } = this.parts.core;
-    // What it does after its subscription has ended concerns nobody.
+    // Ignore errors that occur after the subscription has ended.
     if (processes.find(pid) === undefined) return;
     counts.messages.handlerErrors += 1;
     this.parts.log.warn({ topic, error }, "A listener of a topic threw an error.");
@@ -184,7 +184,7 @@ export class NodePubSub implements PubSub {
       const judgement = judge.judge(topic, () => thawed(ownMessage(given)));
       if (judgement === undefined) return given;
       if (!judgement.fits) return undefined;
-      // A text or number that stays what it is. What else it gives may be changed, or still in the schema's hands.
+      // Reuse the payload for an unchanged primitive. Any other output is copied: it may differ, or the schema may still hold it.
       if (Object.is(judgement.value, given.content)) return given;
       return payloadOf(Value.encode(judgement.value, this.parts.core.message, judge.pathOf(topic)));
     } catch (error) {

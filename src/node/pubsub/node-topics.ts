@@ -10,20 +10,20 @@ import type { GroupMessaging } from "../group-messaging.ts";
 import type { NodeParts } from "../parts.ts";
 import { tablesFull } from "../table-room.ts";
 
-/** What a subscription counts against `limits.tableBytes`, besides its topic. */
+/** The memory that one subscription counts against `limits.tableBytes`, excluding its topic name. */
 const SUBSCRIPTION_BYTES = 768;
 
-/** Who gets what is said in a topic. */
+/** A local recipient of a topic's messages. */
 export interface Subscriber {
   readonly process: LocalProcess;
-  /** Validates a message for all subscribers that share this function. Undefined: it is invalid. */
+  /** Validates a message once for all subscribers that share this function. Returns undefined if the message is invalid. */
   readonly read: (topic: string, message: Payload) => Payload | undefined;
 }
 
 /**
- * The topics of one name, on one node. A topic is a group: of one process for each node that has subscribers, whose only purpose
- * is to be a member. Who subscribes is known to their own node alone, so a million of them burden nobody else; and what comes for
- * the group goes to them directly, in the order of everything else that comes for them.
+ * The topics of one pub-sub name on one node. A topic is a group with one proxy member per node that has subscribers. Subscribers
+ * are known only to their own node, so a million of them cost other nodes nothing. Group messages are forwarded to them
+ * synchronously, which keeps them in order with their other messages.
  */
 export class NodeTopics {
   readonly groups: string;
@@ -38,7 +38,7 @@ export class NodeTopics {
     this.#messaging = messaging;
   }
 
-  /** @throws LimitExceededError, and then nothing has happened */
+  /** Spawns the proxy member if it does not exist. @throws LimitExceededError, without side effects */
   makeReady(): void {
     const { processes, pump } = this.#parts.core;
     if (this.#member !== undefined) return;
@@ -55,7 +55,7 @@ export class NodeTopics {
     if (!core.machine.budgets.tables.hasRoom(SUBSCRIPTION_BYTES + 2 * topic.length)) throw tablesFull(core);
   }
 
-  /** After `makeReady`. */
+  /** Adds a subscriber. Call `makeReady` first. */
   add(topic: string, subscriber: Subscriber): void {
     const { counts, machine, pump } = this.#parts.core;
     machine.budgets.tables.take(SUBSCRIPTION_BYTES + 2 * topic.length);
@@ -75,7 +75,7 @@ export class NodeTopics {
     this.tidy();
   }
 
-  /** Without subscribers there is no need for a member. */
+  /** Ends the proxy member if there are no subscribers left. */
   tidy(): void {
     if (this.#subscriptions.size > 0 || this.#member === undefined) return;
     const member = this.#member;

@@ -7,17 +7,17 @@ import type { NodeCore } from "../core.ts";
 import type { ScopeGroups } from "../scope-groups.ts";
 
 /**
- * Of how many topics that nobody watches the table is kept, those that were read last. Each takes about as much again as the
- * members of the topic's group; who reads more topics than these in turn has each built anew, at the cost of all its members.
+ * The size of the LRU cache of tables for unwatched topics. Each table takes about as much memory as the members of its group. A
+ * reader that cycles through more topics than this rebuilds a table from all members on each read.
  */
 export const KEPT_TABLES = 1_000;
 
-/** The tables of topics that somebody watches or has read: all who do so share one, however many they are. */
+/** The presence tables of topics that are watched or were read. All readers and watchers of a topic share one table. */
 export class PresenceTables {
   readonly #core: NodeCore;
   readonly #groups: ScopeGroups;
   readonly #byGroup = new Map<string, TopicTable>();
-  /** Those that nobody watches, the one that was read last at the end. */
+  /** The unwatched topics, least recently read first. */
   readonly #unwatched = new Set<string>();
 
   constructor(core: NodeCore, groups: ScopeGroups) {
@@ -25,7 +25,7 @@ export class PresenceTables {
     this.#groups = groups;
   }
 
-  /** Undefined: nobody is there. */
+  /** Returns the topic's table. Undefined if there is no cached table and the group is empty. */
   read(group: string): PresenceTable | undefined {
     const known = this.#byGroup.get(group);
     if (known === undefined && this.#groups.count(group) === 0) return undefined;
@@ -37,7 +37,7 @@ export class PresenceTables {
 
   watch(group: string, signal: AbortSignal | undefined): WatchIterator<PresenceEvent> {
     const topic = this.#byGroup.get(group) ?? this.#begin(group);
-    // Else what has changed at this moment would show in the first state, and once more in a diff.
+    // Otherwise pending changes would appear both in the initial state and in a diff.
     topic.flush();
     try {
       return topic.streams.open(undefined, signal);
@@ -48,10 +48,10 @@ export class PresenceTables {
   }
 
   /**
-   * Whoever reads in the middle of a step, as a logger may, gets a table that is not kept; and one that a watch begins there is
-   * looked through when the step is over:
-   * 1. A process ends in a step; that it has gone is the next input. 2. A reader has a table made, which still has the process.
-   * 3. That somebody wants to be told of changes is the input after that, so this one is told to nobody.
+   * True outside a step of the state machine. A read during a step (by a logger, for example) gets an uncached table, and a table
+   * that a watch creates during a step is reconciled afterwards. Otherwise:
+   * 1. A process ends in a step, and its exit is the next input. 2. A reader builds a table, which still has the process.
+   * 3. The interest in changes is the input after that, so the exit is never reported to the table.
    */
   get #isAtRest(): boolean {
     let isAtRest = false;
@@ -76,12 +76,12 @@ export class PresenceTables {
   }
 
   #makeCertain(group: string, topic: TopicTable): void {
-    // It may have been dropped since, or the node has closed.
+    // The table may have been dropped in the meantime, or the node may have closed.
     if (topic.isCertain || this.#byGroup.get(group) !== topic) return;
     topic.catchUp(this.#groups.members(group));
   }
 
-  /** Of a topic that nobody watches. One without anybody is not worth it. */
+  /** Caches the table of an unwatched topic, unless it is empty, and evicts the least recently read table if needed. */
   #keep(group: string, topic: TopicTable): void {
     this.#unwatched.delete(group);
     if (topic.table.isEmpty) {
@@ -106,13 +106,13 @@ class TopicTable implements Watcher<GroupEvent> {
   readonly table: PresenceTable;
   readonly streams: EventStreams<PresenceEvent>;
   isWatched = false;
-  /** Nothing can have happened, since it was made, that it was not told of. */
+  /** True if the table cannot have missed a change since it was built. */
   isCertain = false;
   readonly #core: NodeCore;
   readonly #changes = new PresenceChanges();
   readonly #onTurn: () => void;
 
-  /** @param onTurn somebody watches now, or nobody any more; or nobody watches, and nobody is there any more */
+  /** @param onTurn called when the first watcher arrives or the last one leaves, or when an unwatched table becomes empty */
   constructor(core: NodeCore, table: PresenceTable, onTurn: () => void) {
     this.#core = core;
     this.table = table;
@@ -120,7 +120,7 @@ class TopicTable implements Watcher<GroupEvent> {
     this.streams = new EventStreams<PresenceEvent>({
       quota: core.watchQuota,
       watchQueue: core.limits.watchQueue,
-      // As all have been told so far: what has changed at this moment is in the diff that follows, for this reader, too.
+      // The state as of the last emitted diff. Pending changes reach this reader in the next diff, like all other readers.
       snapshot: (kind) => ({ kind, presences: this.#changes.undoneIn(this.table).presences }),
       onInterest: (watched) => {
         this.isWatched = watched;
@@ -137,7 +137,7 @@ class TopicTable implements Watcher<GroupEvent> {
     else if (this.table.isEmpty) this.#onTurn();
   }
 
-  /** @param members all that there are: what it has not been told of shows by them */
+  /** Reconciles the table with the group, to apply missed changes. @param members all current members */
   catchUp(members: readonly Member[]): void {
     this.isCertain = true;
     const present = new Map(members.map((member) => [member.pid, member]));
@@ -165,7 +165,7 @@ class TopicTable implements Watcher<GroupEvent> {
   #note(...change: Parameters<PresenceChanges["note"]>): void {
     const isFirst = this.#changes.isEmpty;
     this.#changes.note(...change);
-    // All that one step brings about is one diff: the end of a node takes thousands along.
+    // Batch all changes of one step into one diff, because a node that goes down can remove thousands of entries.
     if (isFirst) this.#core.pump.afterwards(() => this.flush());
   }
 }

@@ -4,83 +4,81 @@ import type { InputOf, OutputOf, StandardSchema, TopicSchemas } from "../../pubs
 import type { PidLike, WatchIterator, WatchOptions } from "../../runtime/types.ts";
 
 export interface PubSubOptions {
-  /** Those of one name in one cluster reach each other. 1 to 64 letters, digits, dashes and underscores; default `default`. */
+  /** Pub-subs with the same name in a cluster share topics. 1 to 64 letters, digits, dashes and underscores. Default: `default`. */
   readonly name?: string | undefined;
   /**
-   * What messages have to be: looked at where one is sent, and again where it arrives, so that a node with other schemas does no
-   * harm. Who receives is given what the schema makes of it. All nodes should be given the same. A schema is given a copy, which it
-   * may change; one that throws, or makes what cannot be sent, is an error of who sends.
+   * Message schemas. A message is validated when it is sent and again when it arrives, so a node with different schemas does no
+   * harm. Subscribers receive the schema's output. All nodes should use the same schemas. A schema gets a copy of the message,
+   * which it may mutate. If it throws, or its output cannot be sent, the sender gets an error.
    */
   readonly messages?: TopicSchemas | undefined;
 }
 
-/** With one schema for all topics: what it takes, and what it gives. */
+/** Options with one schema for all topics. `Input` and `Output` are the schema's input and output types. */
 export interface TypedPubSubOptions<Input, Output> extends PubSubOptions {
   readonly messages: StandardSchema<Input, Output>;
 }
 
-/** With a schema for each of some topics. */
+/** Options with a separate schema per topic. Topics that are not listed have no schema. */
 export interface PubSubOptionsByTopic<Schemas> extends PubSubOptions {
   readonly messages: Schemas & Readonly<Record<string, StandardSchema>>;
 }
 
-/** What a listener is told besides the message. */
+/** The second argument of a listener. */
 export interface ListenerContext {
   readonly topic: string;
-  /** Who sent it, if it said so: with `broadcastFrom`, and a process. */
+  /** The sender, if the message was sent with `broadcastFrom` and a process. */
   readonly from?: Pid | undefined;
-  /** How many messages were dropped between the last one and this, because as many waited as may: its `mailbox`. */
+  /** How many messages were dropped since the previous one, because the listener's `mailbox` was full. */
   readonly missed: number;
 }
 
-/** Called with one message at a time; a promise that it gives is waited for before the next. */
+/** Called with one message at a time. If it returns a promise, the next message waits until that promise settles. */
 export type Listener<Message = unknown> = (message: Message, context: ListenerContext) => unknown;
 
 export interface SubscribeOptions {
-  /** Aborting it ends the subscription. */
+  /** Aborting this signal ends the subscription. */
   readonly signal?: AbortSignal | undefined;
-  /** How many messages may wait for a listener, 1 to 10,000,000. Default: `limits.mailbox`. A process has its own. */
+  /** The listener's queue size, 1 to 10,000,000. Default: `limits.mailbox`. A subscribed process uses its own mailbox. */
   readonly mailbox?: number | undefined;
 }
 
-/** Ends by `unsubscribe`, by its signal, and with its process. */
+/** A subscription to a topic. It ends on `unsubscribe`, when its signal aborts, or when its process exits. */
 export interface Subscription extends Disposable {
   readonly topic: string;
-  /**
-   * Nothing comes any more. A listener is not called even with what waits for it; a process handles what has come into its
-   * mailbox. Idempotent.
-   */
+  /** Stops delivery. A listener's queued messages are discarded; a process still handles the messages in its mailbox. Idempotent. */
   unsubscribe(): void;
 }
 
 /**
- * Topics, for any number of subscribers: at most once, and in order between one sender and one subscriber, together with what
- * they say to each other otherwise. A message costs at most one bus message for each node with subscribers. After Phoenix.PubSub.
+ * Topics with any number of subscribers, modelled on Phoenix.PubSub. Delivery is at most once, and in order between one sender
+ * and one subscriber, also relative to their other messages. A message costs at most one bus message per node with subscribers.
  */
 export interface PubSub<Input = unknown, Output = Input> {
   readonly name: string;
   /**
-   * A process, which gets the messages as if they were sent to it, or a function. Who subscribes twice gets everything twice.
+   * Subscribes a listener function, or a process, which receives the messages as if they were sent to it. Subscribing twice
+   * delivers every message twice.
    *
    * @throws NotLocalError, NoSuchProcessError, LimitExceededError (`subscriptions`; `processes`, for a listener)
    */
   subscribe(topic: string, to: PidLike | Listener<Output>, options?: SubscribeOptions): Subscription;
   /**
-   * To all subscribers.
+   * Sends a message to all subscribers. If this throws, no subscriber receives it.
    *
-   * @throws InvalidArgumentError when the message does not fit its schema, or that does what no schema should (its `path` begins with
-   * `messages`); LimitExceededError as `publish` does. Then nobody gets it
+   * @throws InvalidArgumentError if the message does not match its schema, or if the schema itself misbehaves (the `path` then
+   * starts with `messages`); LimitExceededError like `publish`
    */
   broadcast(topic: string, message: Input): void;
-  /** To all but that process of this node, or that subscription. */
+  /** Sends a message to all subscribers except `from`, which is a process of this node or a subscription. */
   broadcastFrom(from: PidLike | Subscription, topic: string, message: Input): void;
-  /** To those of this node. */
+  /** Sends a message to the subscribers on this node. */
   localBroadcast(topic: string, message: Input): void;
-  /** To those of that node; to nobody, if it is not known. */
+  /** Sends a message to the subscribers on the given node. Does nothing if that node is unknown. */
   directBroadcast(node: NodeId, topic: string, message: Input): void;
 }
 
-/** A pub-sub with a schema for each of some topics: topics that are written out have the types of theirs, others take anything. */
+/** A pub-sub with per-topic schemas. A topic given as a string literal has its schema's types; other topics accept any message. */
 export interface PubSubByTopic<Schemas> extends PubSub {
   subscribe<Topic extends string>(
     topic: Topic,
@@ -98,23 +96,23 @@ export interface PubSubByTopic<Schemas> extends PubSub {
 }
 
 /**
- * Who is there, by topic: processes, each under one or more keys, with metadata. It stands on groups: a node that is down takes
- * its presences along, and brings them back if it was not dead. After Phoenix.Presence.
+ * Tracks which processes are present in each topic, under one or more keys and with metadata. Modelled on Phoenix.Presence. It is
+ * built on groups: when a node goes down its presences disappear, and they return if the node was only unreachable.
  */
 export interface Presence {
   /**
-   * Makes a process of this node present, until it ends.
+   * Tracks a process of this node in a topic, until the process exits.
    *
-   * @param meta a plain object. Its fields may be whatever can be sent
-   * @throws InvalidArgumentError; AlreadyTrackedError for a process that is there under this key; NotLocalError, NoSuchProcessError, and
-   * LimitExceededError (`metadataBytes`, for all that one process says in one topic)
+   * @param meta a plain object. Its fields may hold any value that can be sent
+   * @throws InvalidArgumentError; AlreadyTrackedError if the process is already tracked under this key; NotLocalError,
+   * NoSuchProcessError; LimitExceededError (`metadataBytes`, for all metadata of one process in one topic)
    */
   track(pid: PidLike, topic: string, key: string, meta?: object): PresenceMeta;
   /**
-   * Replaces all of the metadata; a function is given the present ones. The new has another `phx_ref`, and the old one's as
-   * `phx_ref_prev`.
+   * Replaces the whole metadata. If `meta` is a function, it receives the current metadata. The result has a new `phx_ref`, and
+   * the old ref as `phx_ref_prev`.
    *
-   * @throws NotTrackedError, and what `track` throws
+   * @throws NotTrackedError, and the errors of `track`
    */
   update(
     pid: PidLike,
@@ -122,13 +120,13 @@ export interface Presence {
     key: string,
     meta: object | ((meta: PresenceMeta) => object),
   ): PresenceMeta;
-  /** From one key, one topic or all. Nothing when it is not there. */
+  /** Stops tracking a process under one key, in one topic, or in all topics. Does nothing if it is not tracked. */
   untrack(pid: PidLike, topic?: string, key?: string): void;
   list<Meta = unknown>(topic: string): Presences<Meta>;
   getByKey<Meta = unknown>(topic: string, key: string): readonly (PresenceMeta & Meta)[];
   /**
-   * Who is there first, as a `state` event, then diffs: what changed at one moment in one of them. A reader that falls behind gets a
-   * `resync`.
+   * Yields the current presences as a `state` event, then one diff for each batch of simultaneous changes. A reader that falls
+   * behind gets a `resync` event.
    */
   watch(topic: string, options?: WatchOptions): WatchIterator<PresenceEvent>;
 }

@@ -8,18 +8,18 @@ import type { HeldLease } from "./lease.ts";
 import { BACKSTOP_MS } from "./limits.ts";
 import type { StrictHolder } from "./types.ts";
 
-/** What a command needs to know of those that it is among. */
+/** The table of pending lease commands, as seen by one command. */
 export interface CommandTable {
   readonly waits: Waits;
-  /** It has ended. */
+  /** Removes a command that has settled. */
   forget(command: number): void;
-  /** Nobody waits for it any more. */
+  /** Cancels a command whose caller no longer waits for it. */
   withdraw(command: number): void;
-  /** Why a command whose time is over came to nothing. */
+  /** Returns the error for a command that timed out. */
   overdue(options: WaitOptions): Error;
 }
 
-/** Somebody who waits for lease servers. */
+/** A pending request to the lease servers. */
 abstract class LeaseCommand<T> extends Wait<T> {
   readonly id: number;
   readonly key: string;
@@ -60,10 +60,10 @@ export interface Registering {
   readonly onLost: "exit" | "notify";
 }
 
-/** A `register` under way. */
+/** A pending `register` of a strict name. */
 export class RegisterCommand extends LeaseCommand<HeldLease> {
   readonly of: Registering;
-  /** Whether the machine knows of it. */
+  /** True once the command has been passed to the quorum machine. */
   hasBegun = false;
 
   constructor(table: CommandTable, id: number, key: string, options: WaitOptions, of: Registering) {
@@ -72,7 +72,7 @@ export class RegisterCommand extends LeaseCommand<HeldLease> {
     this.hold(memoryOfRequest(key, of.meta));
   }
 
-  /** The process has ended, or takes no more names. */
+  /** Cancels and rejects the command, because its process has exited or may not take new names. */
   abandon(error: Error = new NoSuchProcessError(this.of.process.pid)): void {
     if (this.settled) return;
     this.gaveUp();
@@ -80,5 +80,5 @@ export class RegisterCommand extends LeaseCommand<HeldLease> {
   }
 }
 
-/** A `lookup` under way. */
+/** A pending `lookup` of a strict name. */
 export class LookupCommand extends LeaseCommand<StrictHolder | undefined> {}

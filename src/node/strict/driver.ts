@@ -7,7 +7,7 @@ import { QuorumMachine } from "../../lease/quorum/machine.ts";
 import type { HoldingQuestion, LeaseEffect, LeaseInput, Quorum } from "../../lease/quorum/types.ts";
 import { Pump } from "../../runtime/pump.ts";
 
-/** What the servers do not take care of. */
+/** The effects that the driver passes to its owner instead of handling them itself. */
 export type TellingEffect = Exclude<LeaseEffect, { kind: "send" | "warning" }>;
 
 interface LeaseDriverOptions {
@@ -16,16 +16,16 @@ interface LeaseDriverOptions {
   readonly clock: Clock;
   readonly random: Random;
   carryOut(effect: TellingEffect): void;
-  /** Runs code of users, when the machine is at rest. */
+  /** Runs user code once the state machine is idle. */
   afterwards(run: () => void): void;
   onWarning(server: string, message: string): void;
-  /** Names that are asked for have to wait, as too few servers take part. */
+  /** Reports that requests for strict names are delayed, because too few servers can vote. */
   onHeldUp(reason: string): void;
-  /** A rule of this library was broken. */
+  /** Reports an internal error of Rollcall. */
   onBug(error: unknown, input: LeaseInput): void;
 }
 
-/** How long too few servers may take part before it is said why: they are reached by then, if they can be. */
+/** How long a quorum may be missing before the reason is logged. Reachable servers have connected by then. */
 const EXPLAIN_AFTER_MS = 500;
 
 /** Feeds the quorum machine, and connects it to the lease servers and to time. */
@@ -38,7 +38,7 @@ export class LeaseDriver {
   #closed = false;
   #cancelExplaining: Cancel | undefined;
   #requests = 0;
-  /** When it was last known that every name is held, and for how long from then. */
+  /** When all leases were last known to be valid, and how long they stay valid from that time. */
   #lookedAt: Now = { monotonicMs: 0, wallMs: 0 };
   #heldForMs = Number.POSITIVE_INFINITY;
 
@@ -68,12 +68,12 @@ export class LeaseDriver {
     return this.#links !== undefined;
   }
 
-  /** Requests sent to lease servers. */
+  /** The number of requests sent to lease servers. */
   get requests(): number {
     return this.#requests;
   }
 
-  /** Begins to connect, and goes on until `close`. */
+  /** Starts connecting to the lease servers, and keeps reconnecting until `close`. */
   open(): void {
     const { clock, random, self, store } = this.#options;
     this.#links ??= store.open({
@@ -87,7 +87,7 @@ export class LeaseDriver {
     });
   }
 
-  /** Now, behind what was gathered. */
+  /** Feeds an input immediately, after any batched inputs. */
   feed(input: LeaseInput): void {
     this.#feedGathered();
     this.#pump.feed(input);
@@ -95,21 +95,21 @@ export class LeaseDriver {
   }
 
   /**
-   * By the end of this turn of the event loop, together with others: ten thousand names that are registered at once would else be
-   * thirty thousand requests, before which no renewal is carried out.
+   * Adds an input to a batch that is fed at the end of this event-loop turn. Without batching, 10,000 simultaneous registrations
+   * would make 30,000 requests, and session renewals would queue behind them.
    */
   gather(input: LeaseInput): void {
     if (this.#gathered.push(input) === 1) this.#options.clock.endOfTurn(() => this.#feedGathered());
   }
 
-  /** Has users' code run when the inputs that are in line are done with. */
+  /** Runs user code after all queued inputs have been processed. */
   afterwards(run: () => void): void {
     this.#pump.afterwards(() => this.#options.afterwards(run));
   }
 
   /**
-   * To be called before anything of users runs that counts on leases: after the event loop stood still no timer has fired yet, and
-   * what was lost meanwhile must be told first. Costs two looks at clocks; nothing while no name is held.
+   * Expires overdue leases. Call it before any user code that relies on leases: after an event-loop stall no timer has fired yet,
+   * and lost leases must be reported first. It costs two clock reads, or nothing while no name is held.
    */
   look(): void {
     if (this.#heldForMs === Number.POSITIVE_INFINITY) return;
@@ -124,12 +124,12 @@ export class LeaseDriver {
   }
 
   holds(question: HoldingQuestion): boolean {
-    // Its release may be among them.
+    // The batched inputs may include the release of this lease.
     this.#feedGathered();
     return !this.#closed && this.#machine.holds(question, this.#options.clock.now());
   }
 
-  /** Undefined: enough servers take part. */
+  /** Returns an error if too few servers can vote, otherwise undefined. */
   noQuorum(operation: string): NoQuorumError | undefined {
     const quorum = this.quorum();
     if (quorum.reached >= quorum.needed) return undefined;
@@ -160,7 +160,10 @@ export class LeaseDriver {
     if (inputs.some(({ kind }) => kind === "acquire")) this.#explainSoon();
   }
 
-  /** A server that was started keeps out for longer than most callers wait: silence would look like a fault of theirs. */
+  /**
+   * Schedules a warning if there is no quorum. A new server's guard period outlasts most timeouts, and callers would suspect
+   * their own code.
+   */
   #explainSoon(): void {
     if (this.#closed || this.#cancelExplaining !== undefined || this.noQuorum("") === undefined) return;
     this.#cancelExplaining = this.#options.clock.after(EXPLAIN_AFTER_MS, () => {

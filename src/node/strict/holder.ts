@@ -5,7 +5,7 @@ import { ownerOf, type Vote } from "../../lease/requests.ts";
 import { bytes, defineMessages, pid as pidField } from "../../wire/schema.ts";
 import type { StrictHolder } from "./types.ts";
 
-/** What lease servers keep with a vote, for whoever asks who holds the name. */
+/** The value that lease servers store with a vote, so that a lookup can identify the holder. */
 const votes = defineMessages({ holder: [1, { pid: pidField, meta: bytes }] });
 
 export function encodeHolder(pid: Pid, meta: Value): Uint8Array {
@@ -13,9 +13,9 @@ export function encodeHolder(pid: Pid, meta: Value): Uint8Array {
 }
 
 /**
- * The holder that a vote tells of.
+ * Decodes the holder that is stored in a vote.
  *
- * @throws MalformedError when somebody else than a node has written it
+ * @throws MalformedError if the vote was not written by a Rollcall node
  */
 export function readHolder(vote: Pick<Vote, "session" | "token" | "value">): StrictHolder {
   const [told] = votes.decodeAll(vote.value);

@@ -5,14 +5,14 @@ export interface ScopedName {
 }
 
 /**
- * What lease servers know a name by: they know nothing of scopes. The length keeps apart what would read the same, such as name
- * `b:c` of scope `a` and name `c` of scope `a:b`.
+ * Returns a name's key on the lease servers, which have no scopes. The length prefix prevents collisions, such as between name
+ * `b:c` in scope `a` and name `c` in scope `a:b`.
  */
 export function keyOf(scope: string, name: string): string {
   return `${scope.length}:${scope}:${name}`;
 }
 
-/** @param key one that `keyOf` made */
+/** The inverse of `keyOf`. @param key a key that `keyOf` returned */
 export function nameOfKey(key: string): ScopedName {
   const start = key.indexOf(":") + 1;
   const end = start + Number.parseInt(key, 10);

@@ -12,8 +12,8 @@ interface Known {
 export type HolderChange = Extract<StrictNameEvent, { kind: "registered" | "unregistered" }>;
 
 /**
- * Who held each name when this node heard of it last. What is held here is known for as long as it is; of others there are hints, in
- * the order in which they were heard, and past `HOLDERS_KEPT` the oldest is forgotten without a word: nobody has given it back.
+ * Caches the last known holder of each strict name. Names held on this node stay cached while they are held. Other entries are
+ * hints: beyond `HOLDERS_KEPT`, the oldest is evicted without an event, because its name was not released.
  */
 export class KnownHolders {
   readonly #onChange: (scope: string, change: HolderChange) => void;
@@ -28,7 +28,7 @@ export class KnownHolders {
     return this.#heldHere.get(key) ?? this.#hints.get(key);
   }
 
-  /** Of one scope, or of one name in it. */
+  /** Returns the known holders of all names in a scope, or of one name. */
   of(scope: string, name: string | undefined): ReadonlyMap<string, StrictHolder> {
     const holders = new Map<string, StrictHolder>();
     if (name !== undefined) {
@@ -45,7 +45,7 @@ export class KnownHolders {
     return holders;
   }
 
-  /** It holds the name: news, unless somebody is known who holds it with a higher token. */
+  /** Records the holder of a name, unless a holder with a higher token is already known. */
   heard(key: string, holder: StrictHolder, atMs: number, isHeldHere = false): void {
     const before = this.get(key);
     if (before !== undefined && before.holder.token > holder.token) return;
@@ -58,7 +58,7 @@ export class KnownHolders {
     forgetOldest(this.#hints, HOLDERS_KEPT);
   }
 
-  /** Nobody holds it, or not with this token. */
+  /** Records that a name is free. With `token`, removes the cached holder only if it has that token. */
   free(key: string, token?: bigint): void {
     const known = this.get(key);
     if (known === undefined || (token !== undefined && known.holder.token !== token)) return;

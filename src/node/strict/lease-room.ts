@@ -6,10 +6,10 @@ import type { NodeCore } from "../core.ts";
 import { tablesFull } from "../table-room.ts";
 import type { Registering } from "./commands.ts";
 
-/** A lease with its state in the machine and its rows in the tables. */
+/** The memory of one lease, including its state in the quorum machine and its table entries. */
 const LEASE_BYTES = 1_024;
 
-/** So many strict names are possible however full the tables are: objects and singletons need some. */
+/** This many strict names are allowed even if the tables are full, because objects and singletons need some. */
 const RESERVED_LEASES = 2_048;
 
 /** Checks the limits on strict names, and counts those that are requested or held against `limits.tableBytes`. */
@@ -28,7 +28,7 @@ export class LeaseRoom {
   }
 
   /**
-   * @param leases those that are held or requested
+   * @param leases the number of leases that are held or requested
    * @throws LimitExceededError
    */
   checkRegister(request: Registering, leases: number, waiters: number): void {
@@ -49,7 +49,7 @@ export class LeaseRoom {
     this.#core.machine.budgets.tables.take(memoryOf(request));
   }
 
-  /** Whether or not it was granted. */
+  /** Releases the memory counted for a request, whether or not it was granted. */
   requestEnded(request: Registering): void {
     this.#core.machine.budgets.tables.release(memoryOf(request));
   }

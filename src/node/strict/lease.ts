@@ -2,10 +2,10 @@ import type { Pid } from "../../kernel/ids.ts";
 import { abortInEmptyContext } from "../../kernel/user-code.ts";
 import type { Lease } from "./types.ts";
 
-/** What a lease needs of its node. */
+/** The operations that a lease needs from its node. */
 export interface LeaseHost {
   remainingMs(key: string, claim: number): number;
-  /** Ends what has run out, if anything has. */
+  /** Ends all leases that have expired. */
   look(): void;
   release(lease: HeldLease): Promise<void>;
 }
@@ -33,7 +33,7 @@ export class HeldLease implements Lease {
   readonly #host: LeaseHost;
   #controller: AbortController | undefined;
   #ended = false;
-  /** Why the signal is aborted. Made only if somebody has the signal: an error with its stack is a large part of a release. */
+  /** Creates the abort reason. It is lazy, because an error with a stack trace is a large part of the cost of a release. */
   #reason: (() => Error) | undefined;
   #released: Promise<void> | undefined;
 
@@ -49,7 +49,7 @@ export class HeldLease implements Lease {
   }
 
   get signal(): AbortSignal {
-    // Ten thousand names need no more signals than somebody looks at.
+    // Created lazily, so that ten thousand leases do not allocate signals that are never read.
     this.#controller ??= new AbortController();
     this.#abort();
     return this.#controller.signal;
@@ -62,7 +62,7 @@ export class HeldLease implements Lease {
   remainingMs(): number {
     if (this.#ended) return 0;
     const leftMs = this.#host.remainingMs(this.key, this.claim);
-    // So that nobody sees a lease that is not held and a signal that is not aborted.
+    // Expire the lease now, so that the caller never sees an expired lease whose signal is not aborted.
     if (leftMs <= 0) this.#host.look();
     return leftMs;
   }
@@ -76,12 +76,12 @@ export class HeldLease implements Lease {
     return this.release();
   }
 
-  /** It is not held from here on. */
+  /** Marks the lease as no longer held. */
   end(): void {
     this.#ended = true;
   }
 
-  /** Lets everyone know. Users' code runs here. */
+  /** Aborts the lease's signal. This runs user code. */
   announceEnd(reason: () => Error): void {
     this.#reason ??= reason;
     this.#abort();

@@ -44,7 +44,7 @@ export interface LeasesOptions {
   onChange(scope: string, change: HolderChange): void;
 }
 
-/** The leases of one node: those that its processes hold, and what is under way about others. */
+/** Manages one node's strict names: the leases that its processes hold, and pending registrations, lookups and releases. */
 export class Leases implements LeaseHost, CommandTable {
   readonly known: KnownHolders;
   readonly #options: LeasesOptions;
@@ -53,21 +53,21 @@ export class Leases implements LeaseHost, CommandTable {
   readonly #registering = new HashTable<number, RegisterCommand>();
   readonly #askedFor = new SetsByKey<Pid, RegisterCommand>();
   readonly #lookups = new Map<number, LookupCommand>();
-  /** Who waits until a release is through. */
+  /** The resolve functions of pending releases, by command id. */
   readonly #releasing = new HashTable<number, () => void>();
   readonly #held = new HashTable<string, HeldLease>();
   readonly #byPid = new SetsByKey<Pid, HeldLease>();
-  /** Who was asked what. */
+  /** The node that each pending `leaseAsk` was sent to, by question id. */
   readonly #questions = new Map<number, NodeId>();
   #waiters = 0;
-  /** Those of them that the machine is to be told of when others are through. */
+  /** Registrations that have not started, because `ASKED_AT_ONCE` others are in flight. */
   readonly #queue = new Set<RegisterCommand>();
-  /** Those that it was told of, but for those that stand in line. */
+  /** The number of registrations in flight, excluding those with `wait`. */
   #asking = 0;
-  /** Many end together, and those behind them are about to: no turn is given away. */
+  /** True while a batch of registrations is cancelled. No queued registration starts, since it may be cancelled next. */
   #isAbandoning = false;
   #lastCommand = 0;
-  /** Lost, and not told of. */
+  /** Lost leases whose processes have not been notified yet. */
   #lost: HeldLease[] = [];
   #closing: Promise<void> | undefined;
   readonly counts = { granted: 0, lost: 0, released: 0, noQuorum: 0, warnings: 0 };
@@ -104,7 +104,7 @@ export class Leases implements LeaseHost, CommandTable {
     return this.#options.store.settings;
   }
 
-  /** The node has joined. */
+  /** Connects to the lease servers when the node joins, unless the store connects on first use. */
   open(): void {
     if (this.#options.store.opensLate !== true) this.#driver.open();
   }
@@ -138,7 +138,7 @@ export class Leases implements LeaseHost, CommandTable {
     return command.promise;
   }
 
-  /** The token by which a process holds a name now. */
+  /** Returns the fencing token if the process currently holds the name, otherwise undefined. */
   tokenOf(process: LocalProcess, key: string): bigint | undefined {
     const lease = this.#held.get(key);
     return lease?.pid === process.pid && lease.isHeld() ? lease.token : undefined;
@@ -148,7 +148,7 @@ export class Leases implements LeaseHost, CommandTable {
     return this.#held.get(key)?.isHeld() === true;
   }
 
-  /** Before a handler runs: whatever was lost while the event loop stood still is told first. */
+  /** Called before a handler runs, so that leases lost during an event-loop stall are reported first. */
   beforeHandler(): void {
     this.#driver.look();
   }
@@ -165,19 +165,19 @@ export class Leases implements LeaseHost, CommandTable {
     return this.#release([lease], "The lease was released.");
   }
 
-  /** What it held is free at once, and what it was to be given is not asked for any more. */
+  /** Releases the process's leases immediately, and cancels its pending registrations. */
   processExited(pid: Pid): void {
     this.#abandon([...this.#askedFor.get(pid)]);
     const leases = this.#byPid.get(pid);
     if (leases.size > 0) void this.#release([...leases], `The process ${pid} has ended.`);
   }
 
-  /** Takes no more names. */
+  /** Rejects all pending registrations. */
   refuseAll(error: RollcallError): void {
     this.#abandon(this.#registering.values(), error);
   }
 
-  /** Gives back everything, by as few requests as possible; resolves when that is through, or after `RELEASE_MS`. */
+  /** Releases all leases with as few requests as possible. Resolves when that is done, or after `RELEASE_MS`. */
   async releaseAll(error: RollcallError): Promise<void> {
     this.refuseAll(error);
     const leases = this.#held.values();
@@ -191,7 +191,7 @@ export class Leases implements LeaseHost, CommandTable {
     return this.#closing;
   }
 
-  /** Another node, which is up, says this. */
+  /** Handles a lease message from another live node. */
   receive(from: NodeId, message: LeaseMessage): void {
     switch (message.kind) {
       case "leaseAsk": {
@@ -252,7 +252,7 @@ export class Leases implements LeaseHost, CommandTable {
   }
 
   withdraw(command: number): void {
-    // The machine has not heard of it.
+    // The command is still queued, so the quorum machine has nothing to cancel.
     if (this.#registering.get(command)?.hasBegun === false) return;
     this.#driver.gather({ kind: "cancel", command });
   }
@@ -370,7 +370,7 @@ export class Leases implements LeaseHost, CommandTable {
     const holder = this.#read(key, vote);
     if (holder instanceof Error) return holder;
     this.#heard(key, holder);
-    // In line it would wait for itself.
+    // Do not suggest `wait` to the holder itself: it would wait for its own lease.
     const isOwn = holder.pid === asker;
     const remedy = isOwn
       ? "This is the process that you tried to register."
@@ -418,7 +418,7 @@ export class Leases implements LeaseHost, CommandTable {
     if (this.#lost.push(lease) === 1) this.#driver.afterwards(() => this.#tellLost());
   }
 
-  /** All signals first: when the first process ends, or is told, nobody may count on any of these any more. */
+  /** Aborts all signals first, so that no code still relies on a lost lease when the first process is ended or notified. */
   #tellLost(): void {
     const { core, log } = this.#options;
     const lost = this.#lost;

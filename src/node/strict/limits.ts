@@ -1,26 +1,31 @@
 /**
- * Names whose last known holder is remembered, besides those that are held here. Past that the one that was heard of longest ago is
- * forgotten: it is a hint only.
+ * The maximum number of cached holders, excluding names held on this node. Beyond it, the oldest entry is evicted, which is safe
+ * because entries are only hints.
  */
 export const HOLDERS_KEPT = 10_000;
 
-/** Questions to other nodes whose answers are let in, the latest ones. More are not under way in a sixth of a `ttlMs`. */
+/** The number of most recent `leaseAsk` questions whose answers are accepted. No more than this are sent in a sixth of `ttlMs`. */
 export const QUESTIONS_KEPT = 10_000;
 
-/** How long the stop of a node waits for the lease servers, in milliseconds. Who does not hear of it sees the leases run out. */
+/**
+ * How long a stopping node waits for the lease servers, in milliseconds. A server that misses the release lets the leases expire.
+ */
 export const RELEASE_MS = 1_000;
 
 /**
- * How much longer than the caller said a command is waited for, in milliseconds. The machine gives up in time, and knows why; if
- * this comes first, the event loop stood still before the machine was told, or something is broken.
+ * Extra time added to a lease command's timeout, in milliseconds. Normally the quorum machine times out first, and reports the
+ * reason. This backstop fires only if the event loop stalled before the machine got the command, or after a bug.
  */
 export const BACKSTOP_MS = 100;
 
 /**
- * Names that a node asks for at once, but for those it stands in line for: some 50 ms of work. Were there more, answers would come
- * when they are not waited for any more, and all would be asked for again. The others wait here until these are through.
+ * The maximum number of strict registrations in flight, excluding those with `wait`: about 50 ms of work. With more, replies
+ * would arrive after their timeouts, and all requests would be retried. Further registrations are queued.
  */
 export const ASKED_AT_ONCE = 512;
 
-/** Before a message is sent anew, because who was thought to hold its name does not: doubled from the first to the last. */
+/**
+ * The initial and maximum backoff before a call is retried because its recipient did not hold the strict name. It doubles each
+ * time.
+ */
 export const RETRY_MS = { first: 10, last: 250 } as const;

@@ -13,23 +13,23 @@ import { keyOf } from "./key.ts";
 import type { Leases } from "./leases.ts";
 import type { Lease, StrictHolder, StrictNameEvent, StrictNames, StrictRegisterOptions } from "./types.ts";
 
-/** How often a watched name is looked up within a `ttlMs`. */
+/** How many times a watched name is looked up per `ttlMs`. */
 const LOOKS_PER_TTL = 3;
 
 /**
- * How many times `ttlMs` are waited for at least. Servers that are new, or that all nodes have left alone, keep out for a little more
- * than one; and whoever stands in line may do so behind a holder that has crashed, besides.
+ * The minimum default timeout, in multiples of `ttlMs`. A server that is new, or that no node was connected to, sits out a guard
+ * period of a little over one `ttlMs`. A request with `wait` may also have to wait for the lease of a crashed holder to expire.
  */
 const PATIENCE = { asking: 1.5, inLine: 3 } as const;
 
-/** The strict names of one scope, for users. */
+/** The public `StrictNames` of one scope. */
 export class ScopeStrictNames implements StrictNames {
   readonly #core: NodeCore;
   readonly #scope: string;
   readonly #leases: Leases | undefined;
   readonly #deadlines: Deadlines;
   readonly #polled = new Set<string>();
-  /** Those who watch: what this node hears of holders goes here. */
+  /** The open watches, which receive the holder changes that this node learns of. */
   readonly streams: EventStreams<StrictNameEvent>;
 
   constructor(core: NodeCore, scope: string, leases: Leases | undefined, deadlines: Deadlines) {
@@ -80,7 +80,7 @@ export class ScopeStrictNames implements StrictNames {
     const known = leases.known.get(key);
     if (known === undefined) return undefined;
     const ageMs = leases.isHeldHere(key) ? 0 : monotonicNow(this.#core.clock) - known.atMs;
-    // Metadata that cannot be frozen is made anew at each access: a copy of the property would lose that.
+    // Copy the descriptors: metadata that cannot be frozen is a getter that decodes on each access, which a spread would lose.
     return Object.defineProperties({} as StrictHolder & { readonly ageMs: number }, {
       ...Object.getOwnPropertyDescriptors(known.holder),
       ageMs: { value: Math.max(0, ageMs), enumerable: true },
@@ -96,7 +96,7 @@ export class ScopeStrictNames implements StrictNames {
     return watch;
   }
 
-  /** Looks the name up, again and again, until nobody watches it. What comes of it is told by `Leases.known`. */
+  /** Polls a name until it has no watchers. `Leases.known` emits the resulting changes. */
   #poll(leases: Leases, name: string): void {
     const everyMs = leases.settings.ttlMs / LOOKS_PER_TTL;
     const look = new Deadline(this.#deadlines, () => {

@@ -13,15 +13,15 @@ import { keyOf, type ScopedName } from "./key.ts";
 import type { Leases } from "./leases.ts";
 import { RETRY_MS } from "./limits.ts";
 
-/** Who calls. */
+/** The calling process, and the chain of calls that led to this call. */
 export interface Caller {
   readonly from: Pid | undefined;
   readonly chain: CallChain | undefined;
 }
 
-/** How messages go to a process, once it is known which. */
+/** Sends to a pid, once the strict name has been resolved. */
 interface PidMessaging {
-  /** False: it is known that nobody will get it. */
+  /** Returns false if the message is known to be undeliverable. */
   deliver(to: Pid, value: Value, from: Pid | undefined, holding: ScopedName): boolean;
   call(to: Pid, value: Value, caller: Caller, wait: WaitOptions, holding: ScopedName): Promise<unknown>;
 }
@@ -31,19 +31,19 @@ interface Queued {
   readonly from: Pid | undefined;
 }
 
-/** The memory of a queued message, besides its bytes. */
+/** The memory overhead of one queued message. */
 const QUEUED_BYTES = 192;
 
 export function isStrict(to: Address): to is StrictNameAddress {
   return typeof to === "object" && to !== null && !("pid" in to) && "strictName" in to;
 }
 
-/** What processes say to whoever holds a strict name. */
+/** Sends messages and calls to the holder of a strict name. */
 export class StrictMessaging {
   readonly #core: NodeCore;
   readonly #leases: Leases | undefined;
   readonly #messaging: PidMessaging;
-  /** Messages whose addressee is being looked up, by the key of its name. */
+  /** Messages that wait for the lookup of their recipient, by the key of the strict name. */
   readonly #queued = new Map<string, Queued[]>();
   #queuedBytes = 0;
 
@@ -60,7 +60,7 @@ export class StrictMessaging {
     return name;
   }
 
-  /** @throws LimitExceededError when the outbound queue, or what waits for a lookup, is too much */
+  /** @throws LimitExceededError if the outbound queue, or the queue of messages that wait for a lookup, is full */
   send(to: ScopedName, value: Value, from: Pid | undefined): void {
     const key = keyOf(to.scope, to.name);
     const queue = this.#queued.get(key);
@@ -83,7 +83,7 @@ export class StrictMessaging {
     }
   }
 
-  /** Looks the name up until its holder takes the call, or nobody holds it, or the time is over. */
+  /** Calls the holder. Repeats the lookup until a holder accepts the call, the name has no holder, or the call times out. */
   async call(
     to: ScopedName,
     value: Value,
@@ -106,7 +106,7 @@ export class StrictMessaging {
       try {
         return { pid: holder, value: await this.#messaging.call(holder, value, caller, left(), to) };
       } catch (error) {
-        // It is the holder to be, whose `register` has not returned, or was the holder a moment ago.
+        // Retry if the process is not the holder yet (its `register` has not returned), or has just lost the name.
         if (!(error instanceof NotHolderError)) throw error;
       }
       holder = undefined;
@@ -127,7 +127,7 @@ export class StrictMessaging {
     }
   }
 
-  /** Its `send` has returned: where there is no room for it on the way, that can only be counted. */
+  /** Delivers a queued message. Its `send` has already returned, so a full outbox can only be counted, not thrown. */
   #deliverLate(pid: Pid, queued: Queued, to: ScopedName): void {
     try {
       this.#deliver(pid, queued, to);
@@ -145,7 +145,7 @@ export class StrictMessaging {
     return this.#leases.lookup(key, wait);
   }
 
-  /** As long as it was heard of within a `ttlMs`, and can be reached. */
+  /** Returns the cached holder, if the entry is younger than `ttlMs` and the holder's node is up. */
   #holderHeardOf(key: string): Pid | undefined {
     const { clock, machine, self } = this.#core;
     const known = this.#leases?.known.get(key);
@@ -158,7 +158,7 @@ export class StrictMessaging {
   }
 }
 
-/** A wait whose end is its time. */
+/** A sleep: a wait that resolves instead of rejecting at its timeout. */
 class Pause extends Wait<void> {
   override expire(): void {
     this.resolve();

@@ -1,31 +1,31 @@
 import type { NodeId, Pid } from "../../kernel/ids.ts";
 import type { PidLike, WaitingOptions, WatchIterator, WatchOptions } from "../../runtime/types.ts";
 
-/** Who holds a strict name, and with which token. */
+/** The holder of a strict name, with its fencing token. */
 export interface StrictHolder {
   readonly pid: Pid;
-  /** That of the process. */
+  /** The node of the holding process. */
   readonly node: NodeId;
-  /** The fencing token of this holding. Per name it only goes up, over all holders, for ever. */
+  /** The fencing token of this lease. The tokens of a name always increase, across all its holders. */
   readonly token: bigint;
   readonly meta: unknown;
 }
 
 export interface StrictRegisterOptions extends WaitingOptions {
-  /** Any value, over `limits.metadataBytes` not. Default: undefined. It stays as it is for as long as the lease is held. */
+  /** Metadata: any value of at most `limits.metadataBytes`. Default: undefined. It cannot change while the lease is held. */
   readonly meta?: unknown;
-  /** Stand in line while somebody holds the name, until `timeoutMs` have passed. Default: false. */
+  /** Waits in a queue while the name is held, for up to `timeoutMs`. Default: false. */
   readonly wait?: boolean | undefined;
   /**
-   * What becomes of the process when the lease is lost: it ends with reason `leaseLost` (`exit`, the default), or lives on and is
-   * told so (`notify`, by `SpawnOptions.onNotice`).
+   * What happens to the process when the lease is lost. With `exit` (the default), it ends with reason `leaseLost`. With
+   * `notify`, it stays alive and gets a notice through `SpawnOptions.onNotice`.
    */
   readonly onLost?: "exit" | "notify" | undefined;
 }
 
 /**
- * What a watch of strict names tells. `registered`: somebody holds the name, who did not before as far as this node knew.
- * `unregistered`: `holder` holds it no more.
+ * An event of `strictNames.watch`. `registered` means that this node learned of a new holder of the name. `unregistered` means
+ * that `holder` no longer holds it.
  */
 export type StrictNameEvent =
   | { readonly kind: "state" | "resync"; readonly holders: ReadonlyMap<string, StrictHolder> }
@@ -36,73 +36,74 @@ export type StrictNameEvent =
     };
 
 /**
- * A strict name that a process of this node was granted. It is held until it is released, its process ends, or a majority of the
- * lease servers cannot be reached for so long that somebody else might be granted the name; then it is lost for good.
- * Disposing of it releases it.
+ * A strict name granted to a process of this node. The lease lasts until it is released or its process exits. It is permanently
+ * lost if a majority of the lease servers is unreachable for long enough that another process could get the name. Disposing of
+ * the lease releases it.
  */
 export interface Lease extends AsyncDisposable {
   readonly name: string;
   readonly pid: Pid;
   /**
-   * The fencing token: higher than that of every earlier holder of the name. Send it along with whatever the name protects, and
-   * have that refuse lower ones than it has seen: this is what keeps you safe where clocks misbehave.
+   * The fencing token, higher than that of every earlier holder of the name. Send it with each request to the protected resource,
+   * which should reject tokens lower than the highest it has seen. This keeps you safe when clocks misbehave.
    */
   readonly token: bigint;
   /**
-   * Aborted when the lease ends, before the name can be granted to anybody else. After the event loop stood still: on waking,
-   * before any handler runs. Its reason is a `LeaseLostError` if it was lost, and else an `AbortError`.
+   * Aborted when the lease ends, before the name can be granted to another process. After an event-loop stall, it is aborted
+   * before any handler runs. The reason is a `LeaseLostError` if the lease was lost, otherwise an `AbortError`.
    */
   readonly signal: AbortSignal;
-  /** Whether it is held, judged now by this node's clocks: the truth, whatever timers have had no chance to fire. */
+  /** True if the lease is still held. It reads this node's clocks, so it is correct even if timers have not fired yet. */
   isHeld(): boolean;
-  /** For how many milliseconds it is held if the lease servers answer no more; 0: it is not. */
+  /** Returns how many milliseconds the lease stays valid without further renewals, or 0 if it is not held. */
   remainingMs(): number;
   /**
-   * Gives the name back: `signal` is aborted and `isHeld()` false before the servers are asked. Resolves when a majority has
-   * taken note, or has not within a sixth of `ttlMs`: then the name is free when the lease has run out. Never rejects.
+   * Releases the name. `signal` is aborted and `isHeld()` is false before the servers are contacted. Resolves when a majority has
+   * acknowledged, or after a sixth of `ttlMs`; in that case the name is free once the lease expires. Never rejects.
    */
   release(): Promise<void>;
 }
 
 /**
- * Names that are consistent (CP): held by a lease that a majority of independent servers granted (`NodeOptions.leases`), by one
- * process at a time. Without a majority nothing is registered or looked up.
+ * Strongly consistent (CP) names. One process at a time holds a name, through a lease granted by a majority of independent
+ * servers (`NodeOptions.leases`). Without a majority, names cannot be registered or looked up.
  *
- * Every method throws, or rejects with, `NoLeasesError` on a node that was given no `leases`. Waits time out after
- * `limits.registerMs` or 1.5 times `ttlMs`, whichever is longer (`register` with `wait`: 3 times), unless `timeoutMs` says otherwise.
+ * On a node without `leases`, every method throws or rejects with `NoLeasesError`. Unless `timeoutMs` is set, methods time out
+ * after `limits.registerMs` or 1.5 times `ttlMs` (3 times for `register` with `wait`), whichever is longer.
  */
 export interface StrictNames {
   /**
-   * Takes the name for a process of this node, as Chubby and ZooKeeper's lock recipe do. A name that this very process holds is
-   * taken as well: release it first.
+   * Acquires the name for a process of this node, like a lock in Chubby or ZooKeeper's lock recipe. It is not reentrant: a
+   * process that already holds the name must release it first.
    *
-   * @throws NameTakenError when somebody holds it, and `wait` is not set
-   * @throws NoQuorumError when a majority of the lease servers cannot be reached: after a third of `ttlMs`; with `wait`, after
-   *   `timeoutMs`. Servers that answer but keep out are waited for, if it is known that they do for less than `timeoutMs`.
-   * @throws IndeterminateError when the votes do not tell whether somebody holds it, within `timeoutMs`
-   * @throws TimeoutError when its turn has not come within `timeoutMs`
-   * @throws NotLocalError for a process of another node, NoSuchProcessError for one that has ended, also meanwhile
+   * @throws NameTakenError if the name is held and `wait` is not set
+   * @throws NoQuorumError if a majority of the lease servers is unreachable for a third of `ttlMs` (with `wait`: `timeoutMs`).
+   *   It waits for servers in their guard period, if that period is known to end within `timeoutMs`.
+   * @throws IndeterminateError if the votes do not show within `timeoutMs` whether the name is held
+   * @throws TimeoutError if the request is still queued after `timeoutMs`
+   * @throws NotLocalError for a process of another node, NoSuchProcessError if the process has exited or exits while waiting
    * @throws LimitExceededError over `limits.metadataBytes`, `limits.leases` or `limits.leaseWaiters`
-   * @throws BusClosedError when the node drains
+   * @throws BusClosedError if the node is draining
    */
   register(name: string, pid: PidLike, options?: StrictRegisterOptions): Promise<Lease>;
   /**
-   * Who holds it? Linearizable: asks a majority, and tells of a moment between call and answer. A holder may show whose
-   * `register` has not returned yet.
+   * Resolves with the holder of the name, or undefined. Linearizable: it asks a majority, and the result was true at some moment
+   * during the call. It may return a holder whose `register` has not returned yet.
    *
-   * @throws NoQuorumError when a majority cannot be reached: after a third of `ttlMs`, as with `register`
-   * @throws IndeterminateError when the votes do not tell, and who may hold it does not answer. Never a guess.
+   * @throws NoQuorumError if a majority is unreachable for a third of `ttlMs`, as with `register`
+   * @throws IndeterminateError if the votes are inconclusive and the possible holder's node does not reply. It never guesses.
    */
   lookup(name: string, options?: WaitingOptions): Promise<StrictHolder | undefined>;
   /**
-   * Who held it when this node heard of it last, `ageMs` milliseconds ago: a hint. Local; it never waits. What processes of this node
-   * hold is always known; of all others the 10,000 that were heard of last.
+   * Returns the last holder that this node learned of, `ageMs` milliseconds ago. This is a hint from a local cache, and never
+   * waits. The cache has all names held on this node, and the 10,000 most recently seen other names.
    */
   whereis(name: string): (StrictHolder & { readonly ageMs: number }) | undefined;
   /**
-   * What this node knows, as a `state` event, then each change that it hears of: hints, like `whereis`. Of one name: it is looked
-   * up three times in each `ttlMs` for as long as somebody watches. Of all: only what this node registers and looks up; and when a
-   * hint of somebody on another node is forgotten (see `whereis`), no event tells. A reader that falls behind gets a `resync`.
+   * Yields the known holders as a `state` event, then each change that this node learns of. Like `whereis`, these are hints. With
+   * a name, that name is polled three times per `ttlMs` while it is watched. Without a name, the watch sees only this node's
+   * registrations and lookups, and evicting a remote holder from the cache (see `whereis`) emits no event. A reader that falls
+   * behind gets a `resync` event.
    */
   watch(name?: string, options?: WatchOptions): WatchIterator<StrictNameEvent>;
 }

@@ -1,14 +1,14 @@
 import type { BusConnection, BusConnectOptions } from "../../bus/port.ts";
 import { BusClosedError } from "../../kernel/errors.ts";
 
-/** What a connection asks of its network. */
+/** The operations that a connection needs from its network. */
 export interface Carrier {
   readonly maxPayload: number;
   add(subscription: MemorySubscription): void;
   remove(subscription: MemorySubscription): void;
   publish(from: MemoryConnection, subject: string, data: Uint8Array): void;
   probe(from: MemoryConnection, subject: string): void;
-  /** Calls back when everything before has been taken. */
+  /** Calls back when the bus has accepted everything published so far. */
   flush(from: MemoryConnection, taken: () => void): void;
   left(connection: MemoryConnection): void;
 }
@@ -21,12 +21,12 @@ export interface MemorySubscription {
 
 /** One node's connection to a `MemoryNetwork`. The network drops, revives, pauses and ends it. */
 export class MemoryConnection implements BusConnection {
-  /** Its name in the network, by which faults are addressed. */
+  /** The connection's name in the network, which faults refer to. */
   readonly name: string;
   readonly clientName: string;
-  /** Goes up at each drop: what was under way before is lost. */
+  /** Incremented at each drop, so that frames that were in flight before it are lost. */
   drops = 0;
-  /** How many frames it has published, and how many of these the bus has confirmed: those are not lost with the connection. */
+  /** How many frames were published, and how many of them the bus has confirmed. Confirmed frames survive a drop. */
   published = 0;
   confirmed = 0;
   serverId: string;
@@ -36,10 +36,10 @@ export class MemoryConnection implements BusConnection {
   readonly #subscriptions = new Map<string, MemorySubscription>();
   readonly #flushes = new Set<(error: Error) => void>();
   #isUp = true;
-  /** Whether the node has been told of the last drop. */
+  /** True if the node has been notified of the last drop. */
   #knowsOfDrop = false;
   #hasEnded = false;
-  /** What came while the node was paused. */
+  /** Callbacks buffered while the node is paused. */
   #kept: (() => void)[] | undefined;
 
   constructor(name: string, serverId: string, carrier: Carrier, options: BusConnectOptions) {
@@ -50,12 +50,12 @@ export class MemoryConnection implements BusConnection {
     this.#options = options;
   }
 
-  /** What the node believes: a drop may not have been noticed yet. */
+  /** The state as the node sees it: a drop may not have been noticed yet. */
   get connected(): boolean {
     return (this.#isUp || !this.#knowsOfDrop) && !this.#hasEnded;
   }
 
-  /** What is so. */
+  /** The actual state of the connection. */
   get isUp(): boolean {
     return this.#isUp && !this.#hasEnded;
   }
@@ -85,7 +85,7 @@ export class MemoryConnection implements BusConnection {
 
   publish(subject: string, data: Uint8Array): boolean {
     if (!this.connected || data.length > this.maxPayload) return false;
-    // An empty message is a probe that asks for no answer: nobody is told. Before a drop is noticed all is lost without a word.
+    // An empty message is a probe that wants no reply, so it is not delivered. Until a drop is noticed, frames are silently lost.
     if (data.length > 0 && this.#isUp) this.#carrier.publish(this, subject, data);
     return true;
   }
@@ -108,7 +108,7 @@ export class MemoryConnection implements BusConnection {
     });
   }
 
-  /** What it has sent still arrives. */
+  /** Closes the connection. Frames that were already sent still arrive. */
   close(): Promise<void> {
     if (!this.#hasEnded) {
       this.end();
@@ -138,7 +138,7 @@ export class MemoryConnection implements BusConnection {
     this.noticeDrop();
   }
 
-  /** Drops, and the node has no idea: what it publishes is taken, and lost. */
+  /** Drops the connection without notifying the node. Its publishes still succeed, but are lost. */
   lose(): void {
     if (!this.isUp) return;
     this.#isUp = false;
@@ -166,7 +166,7 @@ export class MemoryConnection implements BusConnection {
     this.#tell(() => this.#options.onStatus({ kind: "connected", epoch, serverId }));
   }
 
-  /** Gone, without a word to its own node. */
+  /** Ends the connection permanently, without notifying its own node. */
   end(): void {
     if (this.#hasEnded) return;
     this.#hasEnded = true;

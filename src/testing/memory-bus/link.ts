@@ -6,11 +6,11 @@ export interface DelayRange {
   readonly max: number;
 }
 
-/** One way from one connection to another. What goes in first comes out first, each thing after a delay of its own. */
+/** A one-way FIFO channel between two connections. Each frame gets its own random delay. */
 export class Link {
-  /** The share of the frames that each fault keeps from arriving. */
+  /** The loss rate of each active fault on this link. */
   readonly lossy: number[] = [];
-  /** How many faults make everything arrive twice. */
+  /** The number of active faults that duplicate frames. */
   repeating = 0;
   slowerByMs = 0;
   readonly #clock: Clock;
@@ -27,12 +27,12 @@ export class Link {
     this.#delayMs = delayMs;
   }
 
-  /** When the last thing sent arrives, on the clock's monotonic reading. */
+  /** The arrival time of the last frame sent, on the monotonic clock. */
   get lastAtMs(): number {
     return this.#lastAtMs;
   }
 
-  /** Whether the next frame is taken away. */
+  /** Decides at random whether the next frame is lost. */
   losesNext(): boolean {
     return this.lossy.some((share) => fraction(this.#losses) < share);
   }
@@ -44,7 +44,7 @@ export class Link {
     const at = Math.max(now + delay, this.#lastAtMs, notBeforeMs);
     this.#lastAtMs = at;
     this.#underWay.push(arrive);
-    // Each timer lets the first one in line out, so that the order stands even where timers of one moment fire in another.
+    // Each timer delivers the oldest frame, so that order is kept even if timers with the same due time fire out of order.
     this.#clock.after(at - now, () => this.#underWay.shift()?.());
   }
 }

@@ -404,7 +404,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/scope-names.ts",
-        find: "this.resolve(event.registration);\n  }\n\n  /** The stop of the node ends it as a wait. */\n  end(): void {}\n\n  protected override forget(): void {\n    this.#streams.remove(this, this.#name);",
+        find: "this.resolve(event.registration);\n  }\n\n  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */\n  end(): void {}\n\n  protected override forget(): void {\n    this.#streams.remove(this, this.#name);",
         replace:
           "this.resolve(event.registration);\n  }\n\n  end(): void {}\n\n  protected override forget(): void {\n    void this.#streams;\n    void this.#name;",
       },

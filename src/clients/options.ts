@@ -4,8 +4,9 @@ import { withoutCommon } from "../kernel/strict-object.ts";
 import { valueAt } from "../kernel/unknown-fields.ts";
 
 /**
- * Checks the options of a bus. The first thing wrong is thrown as an `InvalidArgumentError` whose path starts with `owner`.
- * @param takes what each option takes, as a sentence's end
+ * Validates the options of a bus or store. Throws the first problem as an `InvalidArgumentError` whose path starts with `owner`.
+ *
+ * @param takes describes the valid values of each option, for error messages
  * @param secret options whose values must not be shown, not even in an error
  */
 export function checkBusOptions<T>(
@@ -20,7 +21,7 @@ export function checkBusOptions<T>(
   const issue = result.error.issues[0];
   if (issue?.code === "unrecognized_keys") {
     const option = issue.keys[0] ?? "";
-    // The value may be a password under a wrong name.
+    // Hide the value, which may be a password under a misspelled option name.
     throw unknownOption(`${owner}.${option}`, "(hidden)", {
       option,
       owner: `${owner}()`,
@@ -45,14 +46,14 @@ export function checkBusOptions<T>(
   throw new InvalidArgumentError(path, value, takes[name] ?? issue.message);
 }
 
-/** What is wrong with the URL of a server may be a character in its password. */
+/** True if the value may be a URL with a password, which errors must not show. */
 function mayHoldPassword(value: unknown): boolean {
   return Array.isArray(value)
     ? value.some(mayHoldPassword)
     : typeof value === "string" && value.includes("@");
 }
 
-/** Not the value: the URL of a server may hold a password. */
+/** Describes only the type of a value, because the value may be a URL with a password. */
 function kindOf(value: unknown): string {
   if (Array.isArray(value)) return "an array";
   return value === null ? "null" : `a ${typeof value}`;

@@ -5,24 +5,24 @@ import { domainToASCII } from "node:url";
 export interface ServerAddress {
   readonly host: string;
   readonly port: number;
-  /** Host and port, as the client takes it and as errors show it: without any password. */
+  /** `host:port` without credentials, for the client and for error messages. */
   readonly text: string;
   readonly tls: boolean;
   readonly user: string | undefined;
   readonly pass: string | undefined;
 }
 
-/** What is wrong with an address, as what it should have had. */
+/** An invalid address. The message describes the expected form. */
 export class AddressFault extends Error {}
 
 const DEFAULT_PORT = 4222;
 const SCHEME = /^([a-z][a-z0-9+.-]*):\/\//i;
 const SCHEMES: ReadonlySet<string> = new Set(["nats", "tls", "tcp"]);
 const NAME = /^[a-z0-9_](?:[a-z0-9._-]*[a-z0-9_])?\.?$/i;
-/** IPv6 with a port is in brackets. */
+/** Matches `host[:port]`. An IPv6 address with a port must be in brackets. */
 const PLACE = /^(\[[^\]]*\]|[^:]*)(?::(\d*))?$/;
 
-/** Undefined for what is no such address. */
+/** Parses a server address. Returns undefined if it is invalid. */
 export function parseAddress(text: string): ServerAddress | undefined {
   try {
     return readAddress(text);
@@ -33,12 +33,12 @@ export function parseAddress(text: string): ServerAddress | undefined {
 }
 
 /**
- * One address or several with commas in between, as NATS's own clients take them in one text. Empty ones are left out.
+ * Parses one address or a comma-separated list, as the official NATS clients do. Skips empty entries.
  *
  * @throws AddressFault
  */
 export function readAddresses(text: string): readonly ServerAddress[] {
-  // A password may have a comma too, but then there is one `@` for all.
+  // A password may contain a comma too, so first try a string with at most one `@` as a single address.
   const isOne = text.split("@").length <= 2 ? parseAddress(text) : undefined;
   if (isOne !== undefined) return [isOne];
   const parts = text.split(",").filter((part) => part.trim() !== "");
@@ -59,7 +59,7 @@ function readAddress(text: string): ServerAddress {
   const rest = scheme === undefined ? trimmed : trimmed.slice(scheme.length + "://".length);
   const at = rest.lastIndexOf("@");
   const credentials = at <= 0 ? undefined : readCredentials(rest.slice(0, at));
-  // A path means nothing here, but is often left behind a server's address.
+  // Ignore a trailing path. It has no meaning, but is often left in server URLs.
   const [place = ""] = rest.slice(at + 1).split(/[/?#]/, 1);
   const { host, port } = readPlace(place);
   return {

@@ -1,11 +1,11 @@
 import { hasMethod, loose } from "../../kernel/unknown-fields.ts";
 
 /**
- * What we use of a NATS connection, as far as package `nats` (version 2) and `@nats-io/transport-node` (version 3) have it in
- * common, so that a user may hand us either. Neither package is needed for the other.
+ * The subset of a NATS connection that Rollcall uses. Package `nats` (version 2) and `@nats-io/transport-node` (version 3) both
+ * provide it, so users can pass a connection of either without installing the other.
  */
 export interface NatsClient {
-  /** Of the connection as it is now: undefined while there is none, and another object after each reconnect. */
+  /** The server's INFO for the current connection. Undefined while disconnected, and a new object after each reconnect. */
   readonly info?: NatsServerInfo | undefined;
   publish(subject: string, data?: Uint8Array, options?: { reply?: string }): void;
   subscribe(subject: string, options: { callback: NatsCallback }): NatsSubscription;
@@ -24,7 +24,7 @@ export interface NatsServerInfo {
   readonly headers?: boolean | undefined;
   readonly tls_required?: boolean | undefined;
   readonly tls_available?: boolean | undefined;
-  /** To be signed by who has a key. */
+  /** The challenge that a client signs to log in with an NKey. */
   readonly nonce?: string | undefined;
 }
 
@@ -41,18 +41,18 @@ export interface NatsMessage {
 
 export type NatsCallback = (error: Error | null, message: NatsMessage) => void;
 
-/** What happens to a client's connection. */
+/** A status event of a client's connection. */
 export type NatsEvent =
   | { readonly kind: "dropped" }
   | { readonly kind: "dialing" }
   | { readonly kind: "reconnected" }
   | { readonly kind: "stopping" }
-  /** The server does not like something, and says so in these words. */
+  /** The server reported an error. `words` is its message. */
   | { readonly kind: "refused"; readonly words: string }
-  /** Something on our side is not as it should be. */
+  /** A problem on the client's side. `words` describes it. */
   | { readonly kind: "troubled"; readonly words: string };
 
-/** Tells what the client of a user tells through `status()`, until it is told to stop. */
+/** Forwards the `status()` events of a user's client to a callback. Returns a function that stops forwarding. */
 export function followStatuses(client: NatsClient, take: (event: NatsEvent) => void): () => void {
   const statuses = client.status();
   let isOver = false;
@@ -65,7 +65,7 @@ export function followStatuses(client: NatsClient, take: (event: NatsEvent) => v
   })();
   return () => {
     isOver = true;
-    // `return()` would wait for the next event; the queue behind has `stop()`.
+    // `return()` would wait for the next event, so use the underlying queue's `stop()`.
     if (hasMethod(statuses, "stop")) statuses.stop();
   };
 }
@@ -90,7 +90,10 @@ function readStatus(status: unknown, client: NatsClient): NatsEvent | undefined 
   }
 }
 
-/** Version 3 gives an error. Version 2 gives a code, and keeps the words to itself, but for those about permissions. */
+/**
+ * Extracts the server's error message. Client version 3 gives an Error. Version 2 gives only a code, except for permission
+ * errors.
+ */
 function readWords(status: unknown, client: NatsClient): string {
   const { error, permissionContext, data } = loose<"error" | "permissionContext" | "data">(status);
   if (error instanceof Error) return error.message;
@@ -111,7 +114,7 @@ export interface Permission {
   readonly subject: string;
 }
 
-/** What the server forbids: undefined when its words are about something else. */
+/** Parses a permission violation from a server's error message. Returns undefined for other errors. */
 export function readPermission(words: string): Permission | undefined {
   const [, operation, subject] = PERMISSION.exec(words) ?? [];
   if (operation === undefined || subject === undefined) return undefined;
@@ -131,17 +134,17 @@ const UNAUTHORIZED_CLASSES: ReadonlySet<unknown> = new Set([
   "UserAuthenticationExpiredError",
 ]);
 
-/** What a server said with `-ERR`, in its own words. */
+/** An `-ERR` from the server, with the server's message. */
 export class ServerRefusal extends Error {
   override readonly name = "ServerRefusal";
 }
 
-/** There is nothing to log in with: what gives the credentials has thrown. */
+/** The credentials are unavailable, because the authenticator threw. */
 export class LoginError extends Error {
   override readonly name = "LoginError";
 }
 
-/** True for the errors that say that the server does not take these credentials: ours, and those of either package. */
+/** True if the error means that the credentials were rejected. Recognises Rollcall's errors and those of both client packages. */
 export function isUnauthorized(error: unknown): boolean {
   if (error instanceof ServerRefusal) return /authori[sz]ation|authentication/i.test(error.message);
   if (error instanceof LoginError) return true;
@@ -149,7 +152,7 @@ export function isUnauthorized(error: unknown): boolean {
   return UNAUTHORIZED_CODES.has(code) || UNAUTHORIZED_CLASSES.has(name);
 }
 
-/** Each connection to a server has a number of its own there: equal means that nothing was dropped in between. */
+/** True if both INFOs belong to the same connection, so that there was no reconnect. A server gives each connection its own id. */
 export function isSameLink(left: NatsServerInfo, right: NatsServerInfo): boolean {
   return left === right || (left.client_id === right.client_id && left.server_id === right.server_id);
 }

@@ -4,10 +4,10 @@ import { certificateNameOf, type ServerAddress } from "./address.ts";
 import { authenticatorFor, type NatsSettings } from "./options.ts";
 import { explainTls, isHandshakeFirst, negotiateTls, tlsOptionsFor } from "./tls.ts";
 
-/** A server that has just sent its INFO line. Package `nats` cannot abort a connect, so ask `readGreeting` first. */
+/** A server that has just sent its INFO line. Package `nats` cannot abort a connect, so probe with `readGreeting` first. */
 export interface GreetedServer {
   readonly address: ServerAddress;
-  /** Undefined with `tls.handshakeFirst`: such a server says nothing before the handshake. */
+  /** Undefined with `tls.handshakeFirst`, because such a server sends nothing before the handshake. */
   readonly info: Readonly<Record<string, unknown>> | undefined;
 }
 
@@ -24,7 +24,7 @@ export async function connectTo(
 ): Promise<NatsConnection> {
   const authenticator = authenticatorFor(settings, address.text);
   const isEncrypted = isHandshakeFirst(settings.tls) || negotiateTls(settings.tls, info);
-  // The package passes all TLS options on to Node.js, and `null` declines TLS. Its types know neither.
+  // The package passes all TLS options on to Node.js, and `null` disables TLS. Its types declare neither.
   const tls: unknown = isEncrypted ? await tlsOptionsFor(settings.tls, [certificateNameOf(address)]) : null;
   try {
     return await connect({

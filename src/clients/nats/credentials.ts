@@ -5,8 +5,9 @@ import { decodeSettingsFile } from "../../kernel/decode-text.ts";
 const BLOCK = /(-{3,}\s*BEGIN[A-Z\s]*-{3,})(.*?)(-{3,}\s*END[A-Z\s]*-{3,})/gs;
 
 /**
- * For the content of a `.creds` file. Package `nats` takes only the exact layout that `nsc` writes, so that is restored first:
- * editors add blanks, mail wraps the JWT, and environment variables turn line breaks into spaces or a literal `\n`.
+ * Creates an authenticator from the content of a `.creds` file. Package `nats` accepts only the exact layout that `nsc` writes,
+ * so that is restored first: editors add blanks, mail wraps the JWT, and environment variables turn line breaks into spaces or a
+ * literal `\n`.
  */
 export function credentialsOf(content: string | Uint8Array): Authenticator {
   const text = decodeSettingsFile(content)
@@ -17,13 +18,13 @@ export function credentialsOf(content: string | Uint8Array): Authenticator {
 
 interface CredentialsFile {
   readonly authenticator: Authenticator;
-  /** Why the file could not be read at the last login, if so. */
+  /** Returns why the file could not be read at the last login, or undefined if it could. */
   trouble(): string | undefined;
 }
 
 /**
- * Reads the file at each login, so that a renewed one is picked up. One that cannot be read, or is half written, is about to be
- * replaced: then the last that could be read will do.
+ * Reads the file at each login, so that renewed credentials are picked up. If the file is unreadable or half written, it is
+ * assumed to be in the middle of an update, and the last good content is used.
  */
 export function credentialsIn(file: string): CredentialsFile {
   let last: Authenticator | undefined;

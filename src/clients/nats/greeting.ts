@@ -6,13 +6,13 @@ import { NOT_NATS, ServerReader, type ServerSink } from "./server-reader.ts";
 
 type Greeting =
   | { readonly kind: "greeted"; readonly info: Readonly<Record<string, unknown>> }
-  /** Nobody listens, or the way there is closed. */
+  /** Nothing is listening, or the address is unreachable. */
   | { readonly kind: "refused"; readonly error: Error }
-  /** Connected, but nothing was said, or the connection was not made, in the time given. */
+  /** The connection attempt or the wait for the INFO line timed out. */
   | { readonly kind: "silent"; readonly error: Error }
-  /** A server that says why it does not take this client: it has as many as it may, say. */
+  /** The server rejected this client with an error, for example because it has reached its connection limit. */
   | { readonly kind: "turnedAway"; readonly error: Error }
-  /** Something listens that is not NATS. */
+  /** Something other than a NATS server is listening. */
   | { readonly kind: "foreign"; readonly error: Error };
 
 interface GreetingRequest {
@@ -24,9 +24,9 @@ interface GreetingRequest {
 }
 
 /**
- * Asks who listens at an address, by waiting for the INFO line that a NATS server says first, and leaves nothing behind,
- * whatever is there. The client of package `nats` cannot be asked: it leaves its socket open when the other side is silent, and
- * cannot be aborted. Resolves with the kind "refused" when the signal aborts.
+ * Probes an address by waiting for the INFO line that a NATS server sends first, and always closes the socket afterwards. The
+ * client of package `nats` is unsuitable for this: it leaves its socket open if the peer is silent, and cannot be aborted.
+ * Resolves with the kind "refused" when the signal aborts.
  */
 export function readGreeting(request: GreetingRequest): Promise<Greeting> {
   const { host, port, signal } = request;
@@ -35,7 +35,7 @@ export function readGreeting(request: GreetingRequest): Promise<Greeting> {
     const settle = (greeting: Greeting): void => {
       cancel();
       signal.removeEventListener("abort", onAbort);
-      // It may still report an error, which nobody needs any more; unheard, it would be thrown.
+      // Ignore later errors. Without a listener, they would be thrown.
       socket.removeAllListeners().on("error", () => undefined);
       socket.destroy();
       resolve(greeting);
@@ -46,7 +46,7 @@ export function readGreeting(request: GreetingRequest): Promise<Greeting> {
     });
     signal.addEventListener("abort", onAbort, { once: true });
     if (signal.aborted) return onAbort();
-    // A host name with several addresses gives one error for all of them, with a code and no words.
+    // A host name with several addresses gives one aggregate error, which has a code but no message.
     socket.on("error", (error: NodeJS.ErrnoException) => {
       const worded = error.message === "" ? new Error(error.code ?? "no answer", { cause: error }) : error;
       settle({ kind: "refused", error: worded });
@@ -68,7 +68,7 @@ export function readGreeting(request: GreetingRequest): Promise<Greeting> {
   });
 }
 
-/** What a server says first. One that has enough connections greets before it says so. */
+/** Collects a server's first lines. A server at its connection limit sends INFO before its error. */
 class FirstWords implements ServerSink {
   greeting: Greeting | undefined;
 

@@ -11,51 +11,55 @@ import type { TlsSetting } from "./tls.ts";
 
 export interface NatsBusOptions {
   /**
-   * One or more servers, as `host`, `host:port` or `nats://host:port`, in an array or with commas between them. A user and password
-   * (or a token) in the URL are used.
-   * Default `nats://127.0.0.1:4222`. The other servers of a NATS cluster are learnt from it.
+   * One or more servers, as `host`, `host:port` or `nats://host:port`, in an array or separated by commas. A user and password
+   * (or a token) in the URL are used. The other servers of a NATS cluster are discovered automatically. Default
+   * `nats://127.0.0.1:4222`.
    */
   readonly servers?: string | readonly string[] | undefined;
   /** The content of a `.creds` file (a JWT and its seed). */
   readonly credentials?: string | Uint8Array | undefined;
-  /** The path of a `.creds` file. It is read again at each reconnect, so a renewed file is picked up; while it cannot be read, what it held last is used. */
+  /**
+   * The path of a `.creds` file. It is read again at each reconnect, so a renewed file is picked up. While it is unreadable, its
+   * last content is used.
+   */
   readonly credentialsFile?: string | undefined;
   /** An NKey seed: it starts with `SU`. */
   readonly nkeySeed?: string | undefined;
   readonly token?: string | undefined;
   readonly user?: string | undefined;
   readonly pass?: string | undefined;
-  /** As package `nats` has them. It is called at each connect. */
+  /** An authenticator of package `nats`. It is called at each connect. */
   readonly authenticator?: Authenticator | undefined;
   /**
-   * As package `nats` has them. `{}` requires TLS with the system's certificate authorities. `false` or `null` declines TLS that a
-   * server only offers. Default: TLS is required for `tls://`, and otherwise used if the server offers it.
+   * The TLS options of package `nats`. `{}` requires TLS with the system's certificate authorities. `false` or `null` declines
+   * TLS that a server only offers. Default: TLS is required for `tls://`, and otherwise used if the server offers it.
    */
   readonly tls?: TlsOptions | false | null | undefined;
   /**
-   * A connection you made, of package `nats` 2.x or `@nats-io/transport-node` 3.x, in place of the options above. It is used,
-   * never closed. Make it with `maxReconnectAttempts: -1` and `ignoreAuthErrorAbort: true`, or ten failures, or two refusals
-   * however far apart, end it, and the node, for good. Made with `noEcho` it is for one node.
+   * An existing connection of package `nats` 2.x or `@nats-io/transport-node` 3.x, instead of the options above. Rollcall never
+   * closes it. Create it with `maxReconnectAttempts: -1` and `ignoreAuthErrorAbort: true`. Otherwise ten failed reconnects, or
+   * two rejected logins however far apart, permanently close the connection and stop the node. A connection with `noEcho` can
+   * serve only one node.
    */
   readonly connection?: NatsClient | undefined;
   /**
-   * A subject on which the disconnect advisories of this account come, such as `$SYS.ACCOUNT.APP.DISCONNECT` or what an import
-   * maps it to. With them a killed node is known in milliseconds, whoever looks.
+   * The subject of this account's disconnect advisories, such as `$SYS.ACCOUNT.APP.DISCONNECT` or the subject that an import maps
+   * it to. With advisories, every node detects a killed node within milliseconds.
    */
   readonly advisories?: string | undefined;
-  /** Replies come under this subject, for permissions to allow: `_INBOX_rc` allows `_INBOX_rc.>`. Default `_INBOX_rc`. */
+  /** The subject prefix for replies, which NATS permissions must allow: `_INBOX_rc` needs `_INBOX_rc.>`. Default `_INBOX_rc`. */
   readonly inboxPrefix?: string | undefined;
-  /** How long one server may take to greet at the first connect and at each dial, in milliseconds. Default 3,000. */
+  /** How long to wait for one server's greeting at the first connect and at each reconnect, in milliseconds. Default 3,000. */
   readonly dialTimeoutMs?: number | undefined;
 }
 
 export interface NatsSettings {
   readonly servers: readonly ServerAddress[];
-  /** For every server that has none of its own. */
+  /** The default login, for servers without an entry in `logins`. */
   readonly authenticator: Authenticator | undefined;
-  /** What the URLs of servers say about who we are, by the server's `text`. */
+  /** Logins taken from server URLs, by `host:port`. */
   readonly logins: ReadonlyMap<string, Authenticator>;
-  /** Why the credentials of the last login are not those of the file, if so. */
+  /** Returns why the last login could not use the current credentials file, if it could not. */
   readonly credentialsTrouble: (() => string | undefined) | undefined;
   readonly tls: TlsSetting;
   readonly connection: NatsClient | undefined;
@@ -89,7 +93,7 @@ export const TAKES = {
 const MALFORMED_FILE =
   "the path of a .creds file with a user JWT and an NKey seed, each between a BEGIN and an END line";
 export const SECRET: ReadonlySet<string> = new Set(["credentials", "nkeySeed", "token", "pass"]);
-/** Each is a way to say who we are; two of them would contradict each other. */
+/** The authentication options. They are mutually exclusive. */
 const IDENTITIES = ["credentials", "credentialsFile", "nkeySeed", "token", "user", "authenticator"] as const;
 
 const subject = z
@@ -121,8 +125,10 @@ const schema: z.ZodType<NatsBusOptions> = z.strictObject({
 });
 
 /**
- * @param owner what errors call the options
- * @throws InvalidArgumentError for the first option that is wrong, or contradicts another
+ * Validates the NATS options and applies their defaults.
+ *
+ * @param owner the function name to use in error messages
+ * @throws InvalidArgumentError for the first option that is invalid or contradicts another
  */
 export function checkNatsOptions(input: unknown, owner = OWNER): NatsSettings {
   const options = checkBusOptions(owner, schema, input, TAKES, SECRET);
@@ -166,7 +172,7 @@ function readServers(given: string | readonly string[], owner: string): readonly
     } catch (error) {
       if (!(error instanceof AddressFault)) throw error;
       const path = typeof given === "string" ? "servers" : `servers[${index}]`;
-      // What is wrong may be a character in a password.
+      // Hide a URL with credentials, because the invalid part may be in the password.
       throw new InvalidArgumentError(
         `${owner}.${path}`,
         text.includes("@") ? "(hidden)" : text,
@@ -207,7 +213,7 @@ function chooseAuthenticator(options: NatsBusOptions, owner: string): Authentica
   return user === undefined ? undefined : asUser(withoutFileMarks(user), withoutFileMarks(pass));
 }
 
-/** Those in the URLs of servers, by what the server is called. */
+/** Returns the logins found in server URLs, by `host:port`. */
 function loginsOf(servers: readonly ServerAddress[]): ReadonlyMap<string, Authenticator> {
   return new Map(
     servers.flatMap(({ text, user, pass }) => (user === undefined ? [] : [[text, asUser(user, pass)]])),
@@ -219,7 +225,7 @@ function asUser(user: string, pass: string | undefined): Authenticator {
   return () => (pass === undefined ? { auth_token: user } : { user, pass });
 }
 
-/** Says now what would otherwise be found out at the first login. */
+/** Runs the authenticator once, so that bad credentials are reported now and not at the first login. */
 function tryOut(
   owner: string,
   option: keyof typeof TAKES,

@@ -1,7 +1,7 @@
-/** What a server says, as it is read. Bodies are views, valid for as long as they are kept: nothing is written over them. */
+/** Receives parsed protocol messages from a server. Bodies are views into buffers that are never reused, so they may be kept. */
 export interface ServerSink {
   onInfo(json: string): void;
-  /** `body` holds the headers first, `headerBytes` of them. */
+  /** The first `headerBytes` bytes of `body` are the headers. */
   onMessage(subject: string, sid: string, headerBytes: number, body: Buffer): void;
   onPing(): void;
   onPong(): void;
@@ -15,10 +15,10 @@ interface Announced {
   readonly bytes: number;
 }
 
-/** A line end follows each body. */
+/** Each message body is followed by CRLF. */
 const TAIL_BYTES = 2;
 const LF = 10;
-/** The longest line is INFO: it lists the members of a cluster of servers. */
+/** Maximum length of a protocol line. The longest is INFO, which lists all servers of a cluster. */
 const LONGEST_LINE = 1_048_576;
 /** `MSG subject sid [reply] bytes`, and `HMSG subject sid [reply] headerBytes bytes`. */
 const MESSAGE_LINE = /^MSG ([^ ]+) ([^ ]+) (?:[^ ]* )?()(\d+)$/;
@@ -27,14 +27,14 @@ const ERROR_LINE = /^-ERR\s+'?(.*?)'?\s*$/is;
 const INFO_LINE = /^INFO\s+(.+?)\s*$/is;
 export const NOT_NATS = "this is not a NATS server";
 
-/** Reads the server's side of the NATS protocol from chunks split anywhere. */
+/** Streaming parser for the server's side of the NATS protocol. Chunks may be split at any byte. */
 export class ServerReader {
   readonly #sink: ServerSink;
-  /** The beginning of a line whose end has not come, as latin1: a chunk may end inside a character of UTF-8. */
+  /** An incomplete line, kept as latin1 because a chunk may end inside a UTF-8 character. */
   #line = "";
-  /** The message whose body comes next. */
+  /** The parsed MSG or HMSG line whose body comes next. */
   #announced: Announced | undefined;
-  /** Of a body that comes in several chunks: what has come. */
+  /** Buffer for a body that spans several chunks. */
   #body: Buffer | undefined;
   #filled = 0;
   #isClosed = false;
@@ -43,12 +43,12 @@ export class ServerReader {
     this.#sink = sink;
   }
 
-  /** Nothing more is read, also not of the present chunk. */
+  /** Stops parsing, including the rest of the current chunk. */
   close(): void {
     this.#isClosed = true;
   }
 
-  /** @throws Error when this is not what a NATS server says */
+  /** @throws Error if the data is not valid NATS protocol */
   push(chunk: Buffer): void {
     let at = 0;
     while (at < chunk.length && !this.#isClosed) {

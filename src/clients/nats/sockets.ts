@@ -1,10 +1,10 @@
 import { hasMethod, loose } from "../../kernel/unknown-fields.ts";
 
 /**
- * Closes the socket that a client of package `nats` 2.29.3, the last of its line, leaves behind when it ends: that of a peer which
- * no longer takes what is written to it stays for a quarter of an hour (nats-io/nats.node#531), and that of a dial under way for
- * ever (nats-io/nats.js#64). It has no public way to reach them, so this reads its private fields, and does nothing where they are
- * not as expected. Only for clients that we made ourselves.
+ * Destroys the socket that a closed client of package `nats` 2.29.3, its final release, leaves open. A socket whose peer has
+ * stopped reading stays for 15 minutes (nats-io/nats.node#531), and one that is still connecting stays for ever
+ * (nats-io/nats.js#64). The package has no public access to them, so this reads its private fields, and does nothing if they look
+ * different. Use it only for clients that Rollcall created.
  */
 export class SocketSweeper {
   readonly #client: unknown;
@@ -13,7 +13,10 @@ export class SocketSweeper {
     this.#client = client;
   }
 
-  /** After the client's own close(). A dial that was still looking up a host name would go on, and end in a live connection. */
+  /**
+   * Call this after the client's `close()`. A connect that is still resolving a host name would otherwise end in a live
+   * connection.
+   */
   onClose(): void {
     this.#sweep();
     const dialing = this.#protocol().connectPromise;

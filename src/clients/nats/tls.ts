@@ -6,7 +6,7 @@ import { decodeSettingsFile } from "../../kernel/decode-text.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { loose } from "../../kernel/unknown-fields.ts";
 
-/** Options: TLS is required. `false`: it is declined. Undefined: it is used if the server offers it. */
+/** An options object requires TLS, `false` declines it, and undefined uses it if the server offers it. */
 export type TlsSetting = TlsOptions | false | undefined;
 
 /** The server is reachable, but TLS with it does not work. The message is a clause; `remedy` is a sentence. */
@@ -83,7 +83,7 @@ async function readPem(option: string, file: string): Promise<string> {
   }
 }
 
-/** By the codes of Node.js and OpenSSL. The first match counts. */
+/** Explanations of TLS failures, by Node.js or OpenSSL error code. The first match wins. */
 const FAILURES = [
   {
     code: /^ERR_SSL_.*ALERT_.*(?:CERTIFICATE|UNKNOWN_CA)/,

@@ -4,30 +4,30 @@ export interface RedisAddress {
   readonly port: number;
   /** The number of the logical database. Default 0. */
   readonly database: number;
-  /** Which addresses of the host are dialled. 0: all of them. */
+  /** The IP version to connect with, or 0 for either. */
   readonly family: 0 | 4 | 6;
   readonly tls: boolean;
   readonly user: string | undefined;
   readonly password: string | undefined;
-  /** Host, port and any database, as errors and logs show it: without any password. */
+  /** Host, port and database for errors and logs, without the password. */
   readonly text: string;
 }
 
 const DEFAULT_PORT = 6379;
-/** Those of a line in front of a URL; and host, port and database after it. */
+/** Patterns for the parts of a URL: its scheme, its `host:port/database`, and a valid host. */
 const SCHEME = /^(?:([a-z][a-z0-9+.-]*):)?\/\//i;
 const PLACE = /^(\[[^\]]*\]|[^:/]*)(?::([^/]*))?(?:\/(.*))?$/;
 const HOST = /^(?:\[[0-9a-f:.]+\]|(?!\d+$)[a-z0-9_](?:[a-z0-9._-]*[a-z0-9_])?\.?)$/i;
 
-/** Undefined for what is no such address. */
+/** Parses a Redis address. Returns undefined if it is invalid. */
 export function parseRedisAddress(text: string): RedisAddress | undefined {
   const read = readRedisAddress(text);
   return "wrong" in read ? undefined : read;
 }
 
-/** @returns or what is wrong with it, in words that show nothing of a password */
+/** @returns the address, or a description of the problem that never reveals the password */
 export function readRedisAddress(text: string): RedisAddress | { readonly wrong: string } {
-  // As in all URLs, line breaks mean nothing: a password that was read from a file ends in one.
+  // Ignore line breaks, as URL parsers do. A password that was read from a file often ends in one.
   const whole = text.replace(/[\t\r\n]/g, "").trim();
   if (/^(?:unix:|\/(?!\/))/i.test(whole))
     return { wrong: "Unix sockets cannot be used, because every machine has its own." };
@@ -35,7 +35,7 @@ export function readRedisAddress(text: string): RedisAddress | { readonly wrong:
   const [, tls] = /^(?:redis|valkey)(s?)$/i.exec(protocol) ?? [];
   if (tls === undefined) return { wrong: `It must start with redis:// or rediss://, not ${protocol}://.` };
   const rest = whole.slice(scheme.length);
-  // The last one: whatever stands before it belongs to the password.
+  // Split at the last `@`, because the password may contain one.
   const at = rest.lastIndexOf("@");
   const credentials = readCredentials(rest.slice(0, Math.max(0, at)));
   if ("wrong" in credentials) return credentials;
@@ -55,7 +55,7 @@ export function readRedisAddress(text: string): RedisAddress | { readonly wrong:
   const database = path === "" ? (options.get("db") ?? "0") : path;
   if (!/^\d{1,5}$/.test(database)) return { wrong: "The database must be a number." };
   const name = host.toLowerCase();
-  // With the dot that ends a full name or without, it is the same server.
+  // A fully qualified name refers to the same server with or without its trailing dot.
   const shown = `${name.replace(/\.$/, "")}:${Number(port)}`;
   return {
     host: name.startsWith("[") ? name.slice(1, -1) : name,
@@ -68,10 +68,10 @@ export function readRedisAddress(text: string): RedisAddress | { readonly wrong:
   };
 }
 
-/** A password alone is written `:password@`, as in all Redis URLs: what stands before the colon is a user. */
+/** Parses `user:password`. As in all Redis URLs, a password without a user is written `:password@`. */
 function readCredentials(text: string): Pick<RedisAddress, "user" | "password"> | { readonly wrong: string } {
   const colon = text.indexOf(":");
-  // A user without a password cannot log in, so something else was meant.
+  // A user cannot log in without a password, so this must be a mistake.
   if (text !== "" && colon < 0)
     return { wrong: "The user has no password. Write a password without a user as :password@host." };
   try {

@@ -7,22 +7,21 @@ import type { RedisAddress } from "./address.ts";
 /** An argument of a Redis command. */
 export type Argument = string | number | Uint8Array;
 
-/** How long a close waits for what is pending to be written, and then for the server to hang up too. A hung one must not hold it. */
+/** How long `close` waits for pending writes and for the server to hang up, so that a hung server cannot block it. */
 const CLOSE_MS = 1_000;
 
 export interface ConnectionSettings {
   readonly address: RedisAddress;
   readonly tls: ConnectionOptions | undefined;
-  /** Commands that get no answer for so long end the connection. */
+  /** The connection is closed if a command gets no reply for this long. */
   readonly silentMs: number;
-  /** The caller watches for silence itself, and `silentMs` only limits the dial. */
+  /** If true, the caller detects unresponsive servers itself, and `silentMs` is only the connect timeout. */
   readonly isWatched?: boolean;
 }
 
 /**
- * One TCP connection to one server, from dial to end. `ioredis` can reconnect, queue while it does, and send commands again that
- * it had no answer to. All of that is off, and a client is used for one connection only: what was sent on it is carried out
- * once, or not at all.
+ * A single TCP connection to one Redis server. `ioredis` can reconnect, queue commands while offline, and resend unanswered
+ * commands. All of that is disabled, and each client is used for one connection only, so every command runs at most once.
  */
 export class RedisConnection {
   readonly #client: Redis;
@@ -30,7 +29,7 @@ export class RedisConnection {
   #lastError: string | undefined;
   #isGathering = false;
 
-  /** @param onOpen the server took the connection; nothing has been said yet */
+  /** @param onOpen called when the server has accepted the connection, before anything is sent */
   constructor(settings: ConnectionSettings, onOpen: () => void, onEnd: (reason: string) => void) {
     const { address, silentMs, tls } = settings;
     const serverName = isIP(address.host) === 0 ? { servername: address.host.replace(/\.$/, "") } : {};
@@ -40,7 +39,7 @@ export class RedisConnection {
       family: address.family,
       ...(address.tls ? { tls: { ...serverName, ...tls } } : {}),
       protocol: 2,
-      // The greeting is made by us, password included: the client would write to the console what it thinks of it.
+      // Rollcall does the handshake and login itself, because `ioredis` would print its warnings to the console.
       disableClientInfo: true,
       enableReadyCheck: false,
       enableOfflineQueue: false,
@@ -64,26 +63,26 @@ export class RedisConnection {
         onEnd(this.#lastError ?? "the server closed the connection");
       });
     });
-    // It rejects when the connection ends, which `end` tells too.
+    // The promise rejects when the connection ends, which the `end` event reports too.
     this.#client.connect().catch(() => undefined);
   }
 
-  /** Only to watch its socket and its queue. */
+  /** The `ioredis` client, exposed only to monitor its socket and command queue. */
   get client(): unknown {
     return this.#client;
   }
 
   /**
-   * Sends at once. Rejects with what the server says against it, or when the connection ends before the answer. Texts in the
-   * answer are bytes.
+   * Sends a command immediately. Rejects with the server's error, or if the connection ends before the reply. Strings in the
+   * reply are Buffers.
    */
   command(name: string, ...args: readonly Argument[]): Promise<unknown> {
     return this.#client.callBuffer(name, args as (string | Buffer | number)[]);
   }
 
   /**
-   * All that is sent in this turn of the event loop goes out in one piece. For many small commands at once: to write each by itself
-   * takes longer than all the rest.
+   * Batches all commands of this tick into one socket write. For many small commands, separate writes would cost more than
+   * everything else.
    */
   gather(): void {
     if (this.#isGathering) return;
@@ -96,7 +95,7 @@ export class RedisConnection {
     });
   }
 
-  /** Whether the connection keeps this OS process alive. It does at first. */
+  /** Sets whether the connection keeps the OS process alive. Initially it does. */
   hold(isNeeded: boolean): void {
     if (isNeeded) this.#client.stream.ref();
     else this.#client.stream.unref();
@@ -112,11 +111,14 @@ export class RedisConnection {
 interface Outcome {
   readonly answer?: unknown;
   readonly error?: string;
-  /** The error is an answer of the server; else the connection has ended, or is about to. */
+  /** True if the error is a reply from the server. Otherwise the connection has ended, or is about to. */
   readonly isAnswer?: boolean;
 }
 
-/** Never rejects. Only the message of an error is kept: the client puts the command beside it, password and all. */
+/**
+ * Converts a command's promise to a result, and never rejects. Keeps only an error's message, because `ioredis` attaches the
+ * command, including any password.
+ */
 export function outcome(answer: Promise<unknown>): Promise<Outcome> {
   return answer.then(
     (value): Outcome => ({ answer: value }),

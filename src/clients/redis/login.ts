@@ -1,14 +1,14 @@
 import type { RedisAddress } from "./address.ts";
 import { outcome, type RedisConnection } from "./connection.ts";
 
-/** What the server says against it, with what an operator can do. */
+/** The problems found during a login, each with advice for the operator. */
 export interface Login {
   readonly userError: string | undefined;
   readonly databaseError: string | undefined;
   readonly warning: string | undefined;
 }
 
-/** Logs in and selects the database. What is sent after it need not wait for it: the server answers in order. Never rejects. */
+/** Logs in and selects the database. Later commands need not wait for this, because the server replies in order. Never rejects. */
 export async function logIn(
   connection: RedisConnection,
   { database, password, user }: RedisAddress,

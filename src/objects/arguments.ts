@@ -4,9 +4,9 @@ import { Value } from "../kernel/value.ts";
 import type { ByteLimit } from "../kernel/value-walk.ts";
 
 /**
- * A copy of what a call is given: it may have to wait, and its maker may change them meanwhile.
+ * Copies the arguments of a call. The call may be queued, and the caller may change them in the meantime.
  *
- * @param call how errors name it
+ * @param call the name of the call in error messages
  * @throws InvalidArgumentError, LimitExceededError
  */
 export function copyArguments(args: readonly unknown[], limit: ByteLimit, call: string): Value {

@@ -1,12 +1,12 @@
 import type { Cancel, Clock } from "../kernel/clock.ts";
 import { type Answer, CIRCLE, type CircleSearch, type Link } from "./messages.ts";
 
-/** A call of another object that has waited for so long may wait for this very object. */
+/** Deadlock detection starts when a call from another object has been queued for this long. */
 const LOOK_MS = 250;
-/** Longer circles are not seen: the calls in them time out. */
+/** Longest call cycle that is detected. Calls in longer cycles time out. */
 const MOST_STEPS = 16;
 
-/** Asks the node of another object who waits there for whom. */
+/** Continues a cycle search on the node that owns the given object. */
 export type Probe = (type: string, key: string, search: CircleSearch) => Promise<readonly Link[] | undefined>;
 
 export interface QueuedCall {
@@ -14,17 +14,18 @@ export interface QueuedCall {
   refuse(answer: Answer): void;
 }
 
-/** An object that is running or starting, as the search for circles sees it. */
+/** A running or starting object, as seen by deadlock detection. */
 export interface Waiting {
   /** Queued calls, oldest first. */
   readonly turns: QueuedCall[];
-  /** The calls to other objects that the present turn waits for. */
+  /** Outgoing calls to other objects that the running call is waiting for. */
   readonly asked: ReadonlyMap<Link, readonly [type: string, key: string]> | undefined;
 }
 
 /**
- * Finds circles that have two beginnings: one caller has A ask B, another has B ask A, and both wait. No call can see that when it
- * comes, so those that wait look for it. Each finds the same circle, and the one with the highest name in it is refused.
+ * Detects deadlocks between separate call chains: one caller makes A call B, another makes B call A, and both wait. No call can
+ * see this on arrival, so queued calls search for the cycle. They all find the same one, and only the call with the highest pid
+ * and call number is refused.
  */
 export class CircleWatch {
   readonly #clock: Clock;
@@ -39,7 +40,7 @@ export class CircleWatch {
     this.#probe = probe;
   }
 
-  /** A call of another object waits for its turn. */
+  /** Schedules a search. Called when a call from another object is queued. */
   watch(): void {
     this.#cancel ??= this.#clock.after(LOOK_MS, () => {
       this.#cancel = undefined;
@@ -57,7 +58,7 @@ export class CircleWatch {
     const { asked, turns } = this.#waiting;
     const nested = turns.filter(({ chain }) => chain.length > 0);
     if (nested.length === 0) return;
-    // Whoever waits for nobody is busy, and will be done.
+    // An object without outgoing calls is merely busy, so it cannot be part of a deadlock.
     if (asked !== undefined) await Promise.all(nested.map((turn) => this.#lookFor(turn)));
     if (!this.#isStopped) this.watch();
   }
@@ -73,7 +74,7 @@ export class CircleWatch {
   }
 }
 
-/** @returns the calls of the circle that wait for their turn; undefined: there is none */
+/** Follows an object's outgoing calls in search of `goal`. @returns the queued calls of the cycle, or undefined if there is none */
 export async function follow(
   { asked }: Waiting,
   goal: Link,
@@ -89,7 +90,7 @@ export async function follow(
   return undefined;
 }
 
-/** For the node of an object that was asked: goes on from there. */
+/** Handles a probe from another node by continuing the cycle search from a local object. */
 export async function followFrom(
   waiting: Waiting,
   { by, goal, steps }: CircleSearch,

@@ -13,22 +13,22 @@ import type { ObjectCounts } from "./counts.ts";
 import type { ObjectMemory } from "./memory.ts";
 import type { StoreLimits } from "./stores/client/queue.ts";
 
-/** A node that runs objects of a type, as it tells the others. */
+/** A host of an object type, as advertised in the type's process group. */
 export interface HostView {
   readonly pid: Pid;
   readonly node: NodeId;
-  /** That of the node. */
+  /** The node's name. */
   readonly name: string;
   readonly meta: unknown;
 }
 
-/** The names that say who owns which shard. */
+/** The registry of names that record which node owns each shard. */
 export interface ShardNames {
   register(name: string, pid: Process, options: WaitingOptions & { readonly wait: true }): Promise<unknown>;
   unregister(name: string, options: { readonly pid: Process }): Promise<boolean>;
 }
 
-/** The same for strict objects. */
+/** The registry of strict names that record shard ownership for strict objects. */
 export interface ShardLeases {
   register(
     name: string,
@@ -49,7 +49,7 @@ export interface NodeChange {
   readonly node: { readonly id: NodeId; readonly name: string };
 }
 
-/** What objects need of their node. */
+/** The services of a node that the objects layer depends on. */
 export interface Cluster {
   readonly id: NodeId;
   readonly name: string;
@@ -64,7 +64,7 @@ export interface Cluster {
   readonly storeLimits: StoreLimits;
   readonly answerBytes: number;
   readonly mailboxBytes: number;
-  /** The memory of calls that this node has made. */
+  /** Memory budget for this node's outgoing calls. */
   readonly pending: ByteBudget;
   readonly callbacks: Callbacks;
   readonly runQueue: RunQueue;
@@ -80,25 +80,25 @@ export interface Cluster {
   update(group: string, process: Process, meta: unknown): void;
   leave(group: string, process: Process): void;
   hosts(group: string): readonly HostView[];
-  /** Runs after each change of the group's members. Returns what ends it. */
+  /** Calls `changed` after each change of the group's members. Returns a function that unsubscribes. */
   watch(group: string, changed: () => void): () => void;
-  /** Runs when a node comes up or goes down. Returns what ends it. */
+  /** Calls `onChange` when a node comes up or goes down. Returns a function that unsubscribes. */
   watchNodes(onChange: (change: NodeChange) => void): () => void;
-  /** Whether the node drains, and users' handlers, `onNotice` functions or singletons have not finished yet. */
+  /** True if the node is draining and user handlers, `onNotice` functions or singletons are still running. */
   isFinishingWork(): boolean;
-  /** Whether the bus takes what this node says. */
+  /** True if this node is connected to the bus. */
   isConnected(): boolean;
-  /** Whether it has lease servers at all. */
+  /** True if lease servers are configured. */
   readonly hasLeases: boolean;
-  /** Whether a majority of the lease servers answers. */
+  /** True if a majority of the lease servers is reachable. */
   canLease(): boolean;
-  /** Whether a call to it would be sent: if not, it has not begun for certain. */
+  /** True if a call to the node would be sent. Otherwise the call is certain not to start. */
   isUp(node: NodeId): boolean;
-  /** How often another node was met that had lost this one. */
+  /** How often this node has met another node that had declared it down. */
   rejoins(): number;
   /** How often this node has reconnected to the bus. */
   reconnects(): number;
   call(pid: Pid, message: unknown, options: WaitingOptions): Promise<unknown>;
-  /** Resolves when every node has applied what this one has written so far. */
+  /** Resolves when every node has applied this node's writes so far. */
   settled(): Promise<void>;
 }

@@ -1,27 +1,27 @@
-/** What happened to the objects of one node since its start. */
+/** Object counters of one node, since the node started. */
 export class ObjectCounts {
-  /** Objects that began and ended to run here. */
+  /** Objects that have started on this node, and objects that have stopped. */
   starts = 0;
   ends = 0;
-  /** Answers of stores: that they have saved a state, and that they have not, or none. */
+  /** Saves that the store confirmed, and save attempts that it rejected or did not answer. */
   saves = 0;
   failedSaves = 0;
-  /** Calls of this node that had to be sent on, because the object was no longer where they were sent. */
+  /** Calls from this node that had to be resent because the object was no longer on the node they were sent to. */
   sentOn = 0;
-  /** Starts that failed, or were refused because the last one had, or because of `maxObjects` or `limits.objectBytes`. */
+  /** Starts that failed, or were refused because of a recent failed start, `maxObjects` or `limits.objectBytes`. */
   refusedStarts = 0;
   /** Idle objects that were stopped before their `idleMs`, because of `limits.objectBytes`. */
   evictions = 0;
 }
 
-/** The objects of one node, in `NodeStats`: sizes now, and counts since the start. */
+/** Object statistics in `NodeStats`: current sizes, and counters since the node started. */
 export interface ObjectStats extends Readonly<ObjectCounts> {
-  /** Types that this node hosts. */
+  /** Object types that this node hosts. */
   readonly types: number;
-  /** Shards of these that it owns. */
+  /** Shards that this node owns, over all types. */
   readonly shards: number;
-  /** Objects that run here. */
+  /** Objects that are running on this node. */
   readonly active: number;
-  /** The memory that they count against `limits.objectBytes`. */
+  /** Bytes that this node's objects count against `limits.objectBytes`. */
   readonly bytes: number;
 }

@@ -22,8 +22,8 @@ const KNOWN: Readonly<Record<keyof ObjectDefinition<unknown, Calls<unknown>, Rea
 const REQUIRED = ["state", "calls"];
 
 /**
- * Defines a type of objects: state with a key, and the calls that change it. `node.host(type)` runs them, and
- * `node.object(type, key)` reaches one from any node.
+ * Defines an object type: keyed state, and the calls that change it. `node.host(type)` runs objects of the type, and
+ * `node.object(type, key)` calls one from any node.
  *
  * @throws InvalidArgumentError
  */
@@ -65,7 +65,7 @@ function checkMethods(
     const path = `definition.${kind}.${key}`;
     if (typeof method !== "function")
       throw new InvalidArgumentError(path, method, "a function whose first parameter is the object");
-    // `await node.object(…)` would call it.
+    // `await node.object(…)` would invoke a method named `then`.
     if (key === "then") throw new InvalidArgumentError(path, method, 'called something else than "then"');
     if (kind === "reads" && Object.hasOwn(definition.calls, key))
       throw new InvalidArgumentError(path, method, "called differently: there is a call of that name");
@@ -73,8 +73,8 @@ function checkMethods(
 }
 
 /**
- * A call whose input is checked by a schema (zod, valibot, arktype) before `run` gets it: for what comes from outside, such as
- * browsers. A misfit throws `InvalidArgumentError` in the call.
+ * Wraps a call so that a schema (zod, valibot, arktype) validates its input before `run` gets it. Use it for untrusted input,
+ * such as from browsers. Invalid input makes the call throw `InvalidArgumentError`.
  */
 export function checked<S, In, Value, Out>(
   schema: StandardSchema<In, Value>,
@@ -92,7 +92,10 @@ export function checked<S, In, Value, Out>(
   };
 }
 
-/** The type of that name, for a program that calls its objects without their code: `objectNamed<typeof List>("list")`. */
+/**
+ * Refers to an object type by name, for a program that calls its objects without having their code: `objectNamed<typeof
+ * List>("list")`.
+ */
 export function objectNamed<D extends AnyObjectType>(name: string): D {
   return { name: checkText(name, "name", 200), definition: { calls: {} } } as unknown as D;
 }

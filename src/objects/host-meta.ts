@@ -1,36 +1,39 @@
 import type { HostView } from "./cluster.ts";
 import { hasBit, SHARDS } from "./shards.ts";
 
-/** What a host tells everybody, as the metadata of its membership. Newer versions may add to it. */
+/** The metadata that a host advertises with its group membership. Newer versions may add fields. */
 export interface HostMeta {
-  /** Those that it owns: a bit for each. */
+  /** Bitmap of the shards that the host owns. */
   readonly shards: Uint8Array;
   readonly deployment: number;
   readonly strict: boolean;
-  /** Whether states outlive the nodes. */
+  /** True if the host uses a store, so that states outlive the nodes. */
   readonly isStored: boolean;
-  /** Whether it takes part: not while it leaves, and not while strict objects cannot reach their lease servers. */
+  /**
+   * True if the host can take shards. False while it is leaving, or if it hosts strict objects and cannot reach the lease
+   * servers.
+   */
   readonly isAble: boolean;
-  /** Whether its definition has `together`. Missing for nodes of earlier versions. */
+  /** True if the host's definition has `together`. Missing for nodes of earlier versions. */
   readonly hasTogether?: boolean;
-  /** Whether it has ever owned a shard. Missing for nodes of earlier versions. */
+  /** True if the host has ever owned a shard. Missing for nodes of earlier versions. */
   readonly hasServed?: boolean;
 }
 
 export const TOGETHER_DIFFERS =
   "The hosts of an object type disagree on together(), so they send calls back and forth. Give all of them the same definition.";
 
-/** The members of this group run the objects of a type. */
+/** Returns the name of the process group whose members host an object type. */
 export function groupOf(type: string): string {
   return `objects:${type}`;
 }
 
-/** Undefined: the group is another. */
+/** Returns the object type of a host group, or undefined for any other group. */
 export function typeOfGroup(group: string): string | undefined {
   return group.startsWith("objects:") ? group.slice("objects:".length) : undefined;
 }
 
-/** For people: how many shards, and not a bit for each. Undefined: the member is none that runs objects. */
+/** Returns host metadata for display, with a shard count instead of the bitmap. Undefined if the member is not a host. */
 export function shownHostMeta(group: string, meta: unknown): object | undefined {
   const host = typeOfGroup(group) === undefined ? undefined : hostMetaOf({ meta });
   if (host === undefined) return undefined;
@@ -40,7 +43,7 @@ export function shownHostMeta(group: string, meta: unknown): object | undefined 
   return { ...host, shards };
 }
 
-/** Undefined for what no host says. */
+/** Parses a group member's metadata. Returns undefined if it is not valid host metadata. */
 export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefined {
   if (typeof meta !== "object" || meta === null) return undefined;
   const { deployment, hasServed, hasTogether, isAble, isStored, shards, strict } = meta as Partial<HostMeta>;

@@ -1,13 +1,13 @@
 import { messageOf } from "../kernel/errors.ts";
 import type { Key } from "./store.ts";
 
-/** What a host tells whoever asks how it is. Newer versions may add to it. */
+/** The status report that a host sends on request. Newer versions may add fields. */
 export interface HostReport {
-  /** Objects that run there. */
+  /** Number of objects running on the host. */
   readonly active: number;
-  /** Shards that calls wait for, because another node holds them or a lease is not to be had, and how long the first has waited. */
+  /** Number of shards that calls are waiting for, because another node holds them or no lease is available, and the longest wait. */
   readonly awaited: { readonly shards: number; readonly forMs: number };
-  /** Objects whose last start has failed, not long ago: those first that have failed most often in a row. */
+  /** Objects whose last start failed recently, sorted by consecutive failures, most first. */
   readonly failing: readonly FailingObject[];
 }
 
@@ -17,7 +17,7 @@ export interface FailingObject {
   readonly reason: string;
 }
 
-/** So many of them are told, and so much of an error. */
+/** Limits on the number of failing objects in a report, and on the length of each error message. */
 export const MOST_FAILING = 10;
 const REASON_CHARS = 500;
 
@@ -25,7 +25,7 @@ export function reasonOf(error: unknown): string {
   return messageOf(error).slice(0, REASON_CHARS).toWellFormed();
 }
 
-/** Undefined for what is no report. */
+/** Parses a host's reply. Returns undefined if it is not a report. */
 export function readReport(answer: unknown): HostReport | undefined {
   if (!Array.isArray(answer) || typeof answer[1] !== "object" || answer[1] === null) return undefined;
   const { active, awaited, failing } = answer[1] as Partial<HostReport>;

@@ -4,18 +4,18 @@ import { LimitExceededError } from "../kernel/errors.ts";
 import type { ObjectCounts } from "./counts.ts";
 import { type Answer, FULL } from "./messages.ts";
 
-/** Parts of `limits.objectBytes`. */
+/** Thresholds, as fractions of `limits.objectBytes`. */
 const SHARE = {
-  /** Above this, idle objects are evicted. The rest is for objects that start while those stop. */
+  /** Above this, idle objects are evicted. The remainder lets new objects start while the evicted ones stop. */
   evict: 7 / 8,
   /** Objects without a store cannot be evicted. New ones are refused first, so that existing ones can still grow. */
   storelessStart: 3 / 4,
   storelessGrowth: 7 / 8,
-  /** A state that another node hands over has no other place. This fits the states of two full nodes. */
+  /** A handed-over state is lost if it is refused, so this limit fits the states of two full nodes. */
   handover: 3 / 2,
-  /** Answers and effects that wait for the saves of one object. */
+  /** Limit for the replies and effects that wait for the saves of one object. */
   backlog: 1 / 16,
-  /** States that are being loaded from one store. */
+  /** Limit for the states that are being loaded from one store. */
   loads: 1 / 4,
 } as const;
 
@@ -26,11 +26,11 @@ const RETRY_MS = 50;
 /** Starts wait for room until the node has been full for this long. From then on they are refused. */
 const FULL_MS = 1_000;
 
-/** An object with a store, in the list from the least to the most recently used. */
+/** An object with a store, as an entry of the LRU list. */
 export interface Evictable {
   older: Evictable | undefined;
   newer: Evictable | undefined;
-  /** Begins to stop the object, if nothing would be lost. @returns whether it has */
+  /** Starts to stop the object if that loses nothing. @returns true if the object is stopping */
   evict(): boolean;
 }
 
@@ -39,7 +39,10 @@ export class ObjectMemory {
   readonly #budget: ByteBudget;
   readonly #clock: Clock;
   readonly #counts: ObjectCounts;
-  /** The parts of the used bytes that are in no store, that a save will release, and that belong to evicted objects still stopping. */
+  /**
+   * Parts of the used bytes: held by objects without a store, released by pending saves, and held by evicted objects still
+   * stopping.
+   */
   storelessBytes = 0;
   unsavedBytes = 0;
   evictedBytes = 0;
@@ -47,7 +50,7 @@ export class ObjectMemory {
   #newest: Evictable | undefined;
   #starts: ((hasRoom: boolean) => void)[] = [];
   readonly #paused = new Set<() => void>();
-  /** Runs from the first start that had to wait until there is room again. */
+  /** Cancels the `FULL_MS` timer. Set from the first start that has to wait until there is room again. */
   #cancelPatience: Cancel | undefined;
   #refusesStarts = false;
   #isPassDue = false;
@@ -67,7 +70,7 @@ export class ObjectMemory {
     return this.#counted > this.#budget.allowed;
   }
 
-  /** Calls that could add to the unsaved changes have to wait until saves have released memory. */
+  /** True if calls that could add unsaved changes must wait until saves have released memory. */
   get pausesCalls(): boolean {
     return this.unsavedBytes > 0 && this.isFull;
   }
@@ -97,7 +100,7 @@ export class ObjectMemory {
     if (this.#mustEvict || this.#cancelPatience !== undefined || this.#paused.size > 0) this.#passSoon();
   }
 
-  /** For the start of an object with a store, while the node is full. False: it has to be refused. */
+  /** Waits for memory to start an object with a store. Resolves to false if the start must be refused. */
   untilRoom(): Promise<boolean> {
     if (this.#refusesStarts) return Promise.resolve(false);
     this.#cancelPatience ??= this.#clock.after(FULL_MS, () => {
@@ -107,7 +110,7 @@ export class ObjectMemory {
     return new Promise((resolve) => this.#starts.push(resolve));
   }
 
-  /** Calls `resume` once, when `pausesCalls` is over. */
+  /** Calls `resume` once, when `pausesCalls` becomes false. */
   pause(resume: () => void): void {
     this.#paused.add(resume);
   }
@@ -135,7 +138,7 @@ export class ObjectMemory {
     entry.newer = undefined;
   }
 
-  /** Handed-over states can exceed their share. They must not take the room of objects with a store. */
+  /** Used bytes, without those by which handed-over states exceed their share. These must not crowd out objects with a store. */
   get #counted(): number {
     return this.#budget.used - Math.max(0, this.storelessBytes - this.share("storelessStart"));
   }
@@ -155,7 +158,7 @@ export class ObjectMemory {
 
   #pass(): void {
     this.#evict();
-    // An object that is paused again goes to the end of the set, but then the loop is over.
+    // An object that pauses again is appended to the set, but `pausesCalls` then ends the loop.
     for (const resume of this.#paused) {
       if (this.pausesCalls) break;
       this.#paused.delete(resume);
@@ -173,7 +176,7 @@ export class ObjectMemory {
     for (let looked = 0; looked < PER_PASS && this.#mustEvict; looked += 1) {
       const entry = this.#oldest as Evictable;
       if (entry.evict()) this.#counts.evictions += 1;
-      // It is busy, which counts as a use.
+      // The object is busy, which counts as a use.
       else this.markUsed(entry);
       if (entry === last) break;
     }

@@ -3,38 +3,41 @@ import type { Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import type { Key, ObjectRecord } from "./store.ts";
 
-/** An object that waits for the answer to a call. `call` counts the calls that it has made. `isStopping`: its `onStop` made this one. */
+/**
+ * One link of a call chain: an object waiting for a reply. `call` numbers its outgoing calls. `isStopping` marks calls from
+ * `onStop`.
+ */
 export type Link = readonly [type: string, key: string, pid: Pid, call: number, isStopping?: boolean];
 
-/** To a call or a read. */
+/** A request to run a call or a read on an object. */
 export type CallQuestion = readonly [
   kind: typeof CALL,
   key: Key,
   method: string,
-  /** The bytes of a `Value` that is an array. */
+  /** The argument array, encoded as a `Value`. */
   args: Uint8Array,
   id: string | undefined,
-  /** Who waits for the answer, the first caller first. */
+  /** The objects that are waiting for the reply, outermost caller first. */
   chain: readonly Link[],
-  /** The line of calls in which its caller has sent it, and how many of that line it knows to have been sent back. */
+  /** The id of the caller's per-shard queue, and how many calls from that queue the caller knows were sent back. */
   line?: number | undefined,
   heard?: number | undefined,
 ];
 
-/** What the nodes say to a host. Newer versions may add to the end of each. */
+/** A request to the host of an object type. Newer versions may append elements to each tuple. */
 export type Question =
   | CallQuestion
-  /** States of a shard that the receiver is about to own, by the texts of their keys. */
+  /** Hands over the states of a shard that the receiver is about to own, each with its key string. */
   | readonly [
       kind: typeof HAND,
       shard: number,
       records: readonly (readonly [key: string, record: ObjectRecord])[],
     ]
-  /** Which process the object is just now. The answer's value is undefined if none runs, and this starts none. */
+  /** Looks up the object's pid without starting it. The reply's value is undefined if the object is not running. */
   | readonly [kind: typeof FIND, key: Key]
-  /** How the host is. The answer's value is a `HostReport`. */
+  /** Requests the host's status. The reply's value is a `HostReport`. */
   | readonly [kind: typeof REPORT]
-  /** Whom the calls of an object wait for. */
+  /** Continues a search for call cycles from an object. */
   | readonly [kind: typeof PROBE, key: Key, search: CircleSearch];
 
 export const CALL = 0;
@@ -43,35 +46,35 @@ export const FIND = 2;
 export const REPORT = 3;
 export const PROBE = 4;
 
-/** In place of a method: the object only has to start. Hosts that do not know it answer that there is no such method. */
+/** Special method name that only starts the object. Hosts that do not know it reply that there is no such method. */
 export const WAKE = "";
 
-/** Goes along the calls that objects wait for, until it comes back to the one that it began with. */
+/** A search for a deadlock. It follows the calls that objects are waiting for until it reaches `goal`, where it began. */
 export interface CircleSearch {
-  /** The call that led here. */
+  /** The call that the search followed to reach this object. */
   readonly by: Link;
   readonly goal: Link;
   readonly steps: number;
 }
 
-/** What a host answers to a call. What the call threw fails the call between the nodes instead. */
+/** A host's reply. An error thrown by the call is not a reply: it fails the underlying call to the host process. */
 export type Answer =
   | readonly [kind: typeof VALUE, value: unknown]
-  /** It has not begun: this node does not own the shard, whose number follows. Then, perhaps, how many of its line were sent back. */
+  /** Not started: this node does not own `shard`. `sentBack` counts the calls sent back to the caller's queue. */
   | readonly [kind: typeof NOT_MINE, shard: number, sentBack?: number]
-  /** It has not begun: the object could not be started. */
+  /** Not started: the object could not be activated. */
   | readonly [kind: typeof NOT_STARTED, cause: unknown]
-  /** It has not begun: too many calls wait, or too many objects are active. */
+  /** Not started: too many calls are waiting, or too many objects are active. */
   | readonly [kind: typeof FULL, limit: string, allowed: number]
-  /** It has not begun, for it would wait for itself. */
+  /** Not started: the call would wait for itself and deadlock. */
   | readonly [kind: typeof CIRCLE, chain: readonly Link[]]
-  /** Another node has taken the object over, or it had to end before its state was saved. `isFinal`: also for a named call. */
+  /** Another node took the object over, or it stopped before its state was saved. `isFinal` forbids a retry even with an `id`. */
   | readonly [kind: typeof MOVED, outcome: Outcome, isFinal?: boolean | undefined]
-  /** It has not begun: the type has no call or read of that name. */
+  /** Not started: the type has no call or read of that name. */
   | readonly [kind: typeof NO_METHOD, known: readonly string[]]
-  /** What a call returned, as the bytes of a `Value`. */
+  /** The call's return value, encoded as a `Value`. */
   | readonly [kind: typeof RETURNED, answer: Uint8Array]
-  /** It threw this after it had saved a part of its changes. */
+  /** The call threw after it had saved some of its changes. */
   | readonly [kind: typeof PARTLY_SAVED, cause: unknown];
 
 export const VALUE = 0;
@@ -85,7 +88,7 @@ export const RETURNED = 7;
 export const PARTLY_SAVED = 8;
 
 /**
- * Only its outline: the rest is what callers and objects agree between themselves.
+ * Validates the outer shape of a request. Its contents are a matter between the caller and the object.
  *
  * @throws MalformedError
  */

@@ -32,10 +32,10 @@ const MOST_OBJECTS = 10_000_000;
 const DEFAULT_OBJECTS = 1_000_000;
 const HOSTING = keysOf<HostOptions>({ store: true, maxObjects: true, deployment: true });
 const CALLING = keysOf<ObjectCallOptions>({ timeoutMs: true, signal: true, id: true });
-/** How long it may take to find out who waits for whom. */
+/** Timeout for one probe of the deadlock detection. */
 const PROBE_MS = 2_000;
 
-/** The objects of one node: those that it runs, and those that it calls. */
+/** The entry point for objects on one node. It hosts object types, and makes calls to objects on any node. */
 export class Objects {
   readonly #cluster: Cluster;
   readonly #hosts = new Map<string, TypeHost>();
@@ -49,9 +49,9 @@ export class Objects {
   }
 
   /**
-   * The node has stopped.
+   * Fails all waiting calls, because the node has stopped.
    *
-   * @param fail makes the error of one call, which is told what is known of that call
+   * @param fail creates a new error for each call, because each error gets that call's `outcome`
    */
   close(fail: () => unknown): void {
     for (const routes of this.#routes.values()) routes.close(fail);
@@ -92,7 +92,7 @@ export class Objects {
     caller?: Caller,
   ): Remote<D> {
     const { definition, name } = checkType(type);
-    // A copy, because the caller may change its array, and so may `together`.
+    // Copy the key, because both the caller and `together` could mutate the array.
     const key = typeof checkKey(givenKey) === "string" ? givenKey : Object.freeze([...givenKey]);
     const { id } = checkKeys(options, "object", CALLING) ?? {};
     if (id !== undefined) checkText(id, "id");
@@ -114,8 +114,8 @@ export class Objects {
   }
 
   /**
-   * @param args an array
-   * @param shard may turn out to be another, where only the hosts know which keys live together
+   * @param args the encoded argument array
+   * @param shard may be corrected by the host, because the caller may not know the type's `together` function
    */
   call(
     settings: CallSettings,
@@ -128,18 +128,18 @@ export class Objects {
     return new ObjectCall(this.#cluster, this.#routesTo(type), shard, settings, question).promise;
   }
 
-  /** The process that the object is just now. Undefined: it does not run, and this does not start it. */
+  /** Looks up the object's current pid without starting it. Undefined if the object is not running. */
   find(type: string, key: Key, signal: AbortSignal): Promise<Pid | undefined> {
     return new Search(this.#cluster, this.#routesTo(type), shardOf(type, key), key, signal).run();
   }
 
   /**
-   * Where the calls of another object lead. Past the lines of calls, which it would hold up: it has no answer until the next host
-   * has one, and that may wait for this very line. Whatever goes wrong, it is looked again soon.
+   * Sends a deadlock probe to an object's owner. It bypasses the call queues, which it could block: its reply depends on the next
+   * host, and that host may be waiting for the same queue. After a failure, the search is soon repeated.
    */
   readonly probe: Probe = async (type, text, search) => {
     const key = keyOfText(text);
-    // Where keys live together, only their hosts know: they say so.
+    // With `together`, only the hosts know the right shard. They reply with it, hence the second try.
     let shard = shardOf(type, key);
     for (let tries = 0; tries < 2; tries += 1) {
       const owner = this.#routes.get(type)?.ownerOf(shard);
@@ -157,7 +157,7 @@ export class Objects {
     return this.#hosts.values();
   }
 
-  /** In a drain: resolves when no host takes new shards any more. */
+  /** During a drain, resolves when every host has stopped taking new shards. */
   untilLastShards(): Promise<unknown> {
     return Promise.all([...this.#hosts.values()].map((host) => host.lastStops));
   }
@@ -200,7 +200,10 @@ export class Objects {
     return routes;
   }
 
-  /** Else there would be two sets of owners, or states that some nodes keep and others do not. */
+  /**
+   * Requires the same settings as on other hosts. Otherwise there would be two sets of owners, or states that only some nodes
+   * store.
+   */
   #checkLikeOthers(type: string, strict: boolean, isStored: boolean): void {
     for (const host of this.#cluster.hosts(groupOf(type))) {
       const meta = hostMetaOf(host);

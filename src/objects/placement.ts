@@ -3,12 +3,12 @@ import type { HostView } from "./cluster.ts";
 import { hostMetaOf } from "./host-meta.ts";
 import { assign, hasBit, SHARDS } from "./shards.ts";
 
-/** Where the objects of one type are, and where they should be, as this node sees it. */
+/** This node's view of the shards of one type: which host owns each shard, and which host should. */
 export class Placement {
   readonly #type: string;
   #hosts: readonly HostView[] = [];
   #owners: readonly (HostView | undefined)[] | undefined;
-  /** Whom each shard should belong to, and what that follows from. */
+  /** A fingerprint of the eligible hosts, and the shard assignment computed from them. */
   #candidates = "";
   #assigned: readonly (HostView | undefined)[] = [];
 
@@ -16,7 +16,7 @@ export class Placement {
     this.#type = type;
   }
 
-  /** @returns whether some shards should belong to others than before */
+  /** @returns true if the eligible hosts have changed, so that shards were reassigned */
   update(hosts: readonly HostView[]): boolean {
     this.#hosts = hosts;
     this.#owners = undefined;
@@ -34,18 +34,18 @@ export class Placement {
     return true;
   }
 
-  /** Whom the shard should belong to. */
+  /** Returns the host that should own the shard. */
   assignedTo(shard: number): HostView | undefined {
     return this.#assigned[shard];
   }
 
-  /** Whom to ask for its objects: who says that it has the shard, or else who should take it. */
+  /** Returns the host to send calls to: the one that advertises the shard, or else the one it is assigned to. */
   ownerOf(shard: number): HostView | undefined {
     this.#owners ??= this.#readOwners();
     return this.#owners[shard] ?? this.#assigned[shard];
   }
 
-  /** Who says that it has the shard, apart from `owner`. */
+  /** Returns a host other than `owner` that advertises the shard. */
   rivalOf(shard: number, owner: Pid): Pid | undefined {
     return this.#hosts.find((host) => {
       const shards = hostMetaOf(host)?.shards;

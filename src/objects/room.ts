@@ -1,6 +1,6 @@
 /**
- * Whether one more may stand in a line of at most `most`. A full one is refused without looking through it, unless nobody waits for
- * the first any more: callers mostly give up in the order in which they came. Then all who have make way.
+ * True if a queue limited to `most` entries has room for one more. A full queue is purged of abandoned entries only if its first
+ * entry is abandoned. This avoids most scans, because callers usually give up in arrival order.
  */
 export function hasRoom<T>(
   line: T[],

@@ -4,15 +4,15 @@ import { quote } from "../kernel/quote.ts";
 import { syncResult } from "../kernel/user-code.ts";
 import type { Key } from "./store.ts";
 
-/** Into how many parts the keys of each type are divided. Part of the protocol, as is `shardOf`: all nodes must agree. */
+/** Number of shards per object type. This and `shardOf` are part of the protocol, so all nodes must agree on them. */
 export const SHARDS = 1_024;
 
-/** Keys: so many bytes of UTF-8 at most, all texts together. */
+/** Maximum size of a key in UTF-8 bytes, summed over all its strings. */
 const KEY_BYTES = 512;
-/** Empty texts take no bytes, so a list needs a limit of its own. */
+/** Maximum number of strings in an array key. Empty strings take no bytes, so the byte limit is not enough. */
 const KEY_PARTS = 512;
 
-/** No node gets more than this times its equal share. Without a bound some would have half as much again as others. */
+/** No node gets more than this multiple of an equal share. Without a bound, some nodes would get 50% more shards than others. */
 const MOST_OF_SHARE = 1.1;
 
 /** @throws InvalidArgumentError */
@@ -29,7 +29,7 @@ export function checkKey(key: unknown, path = "key"): Key {
   );
 }
 
-/** One text for each key, and no two keys with the same one: a string that looks like JSON is written as JSON. */
+/** Returns a unique string for each key. Arrays, and strings that look like JSON, are written as JSON. */
 export function textOfKey(key: Key): string {
   return typeof key === "string" && !/^["[]/.test(key) ? key : JSON.stringify(key);
 }
@@ -38,12 +38,12 @@ export function keyOfText(text: string): Key {
   return /^["[]/.test(text) ? (JSON.parse(text) as Key) : text;
 }
 
-/** @param near what `together` made of the key */
+/** @param near the object's key, or the result of `together` for it */
 export function shardOf(type: string, near: Key): number {
   return hashText(textOfKey(near), hashText(type)) % SHARDS;
 }
 
-/** The shard of an object, where its definition is known. @throws what `together` throws; InvalidArgumentError if it gives no text */
+/** Returns an object's shard, applying `together`. @throws what `together` throws; InvalidArgumentError if it returns no string */
 export function shardOfObject(
   type: string,
   { together }: { readonly together?: ((key: Key) => unknown) | undefined },
@@ -55,16 +55,16 @@ export function shardOfObject(
   throw new InvalidArgumentError(`definition.together(${quote(key)})`, near, "a string");
 }
 
-/** A node that runs objects of a type. */
+/** A host that is eligible to own shards. */
 export interface Candidate {
-  /** Its name: that of the node before it, if it was restarted, so that it gets the same shards again. */
+  /** The node's name. It is the same after a restart, so the node gets the same shards again. */
   readonly name: string;
   readonly deployment: number;
 }
 
 /**
- * Who should own each shard: the node with the highest weight (rendezvous hashing) that has not got its part yet. Of the candidates
- * only those with the highest deployment count. When a node comes or goes, little else moves.
+ * Assigns each shard to the node with the highest weight (rendezvous hashing) that has not reached its quota. Only candidates
+ * with the highest `deployment` take part. When a node joins or leaves, few other shards move.
  *
  * @returns for each shard an index into `candidates`; empty if there are none
  */
@@ -95,7 +95,7 @@ export function assign(type: string, candidates: readonly Candidate[]): readonly
   });
 }
 
-/** A set of shards, as a host tells it: a bit for each. */
+/** Encodes a set of shards as the bitmap that a host advertises. */
 export function bitsOf(shards: Iterable<number>): Uint8Array {
   const bits = new Uint8Array(SHARDS / 8);
   for (const shard of shards) bits[shard >> 3] = (bits[shard >> 3] ?? 0) | (1 << (shard & 7));

@@ -1,28 +1,28 @@
-/** Texts in an array are kept apart: nobody can make up the key of another with a separator. */
+/** An object's key. The strings of an array key are never joined, so a separator inside one cannot forge another object's key. */
 export type Key = string | readonly string[];
 
-/** Which object, for a store. */
+/** Identifies an object in a store. */
 export interface ObjectId {
   readonly type: string;
   readonly key: Key;
-  /** Follows from type and key. Alarms are looked up by it. */
+  /** Derived from the type and key. Alarms are looked up by shard. */
   readonly shard: number;
 }
 
-/** What is kept of an object. */
+/** The data that a store keeps for one object. */
 export interface ObjectRecord {
-  /** Of the state's form, as its definition has it. */
+  /** The `version` of the definition that wrote the state. */
   readonly version: number;
-  /** When its alarm is due, in milliseconds since 1970. */
+  /** When the object's alarm is due, in milliseconds since 1970. */
   readonly alarmMs?: number | undefined;
-  /** At most 64 MiB. A store only keeps it. */
+  /** The encoded state, at most 64 MiB. Opaque to the store. */
   readonly state: Uint8Array;
 }
 
 export interface Claimed {
-  /** Nobody had this number before for the object. Only saves with the latest one are accepted. */
+  /** The claim number, which was never issued before for this object. Only saves with the latest `turn` are accepted. */
   readonly turn: bigint;
-  /** Undefined: it has no state. */
+  /** Undefined if the object has no stored state. */
   readonly record?: ObjectRecord | undefined;
 }
 
@@ -40,22 +40,26 @@ export interface StoreRequest {
 }
 
 /**
- * Keeps the states of objects, and decides whose saves count: also when two nodes think that an object is theirs, that is all that
- * its state depends on. `memoryObjects`, `fileObjects`, `redisObjects`, `postgresObjects`, `s3Objects`, or one of your own.
+ * Stores the states of objects, and fences their saves. If two nodes both think that they own an object, the store alone decides
+ * whose saves count. Use `memoryObjects`, `fileObjects`, `redisObjects`, `postgresObjects`, `s3Objects`, or your own
+ * implementation.
  *
- * Any method may reject when the store cannot be reached. Then nobody knows whether it has happened, and it may happen later.
+ * Any method may reject if the store is unreachable. The operation may then have happened, or may still happen later.
  */
 export interface ObjectStore {
   /**
-   * Takes the object over and reads it, in one step: from then on no save with an earlier `turn` is accepted.
+   * Atomically takes over the object and reads its record. From then on, saves with an earlier `turn` are rejected.
    *
-   * @param token of the lease under which strict objects run. `superseded`: somebody has claimed it with a higher one
+   * @param token the fencing token of a strict object's lease. The result is `superseded` if the object was claimed with a higher
+   * one
    */
   claim(id: ObjectId, token: bigint | undefined, request?: StoreRequest): Promise<Claimed | "superseded">;
   /**
-   * @param seq counts the saves of one turn, from 1. One with a lower number than the last is `superseded`; the same one again is
-   *   accepted, so that a save can be repeated
-   * @param record undefined: the object has no state any more. Its next `turn` is higher all the same
+   * Writes an object's record. The result is `superseded` if `turn` is not that of the latest claim.
+   *
+   * @param seq numbers the saves of one `turn`, from 1. A lower number than the last is `superseded`. The same number is accepted
+   * again, so that a save can be retried
+   * @param record undefined deletes the state. The object's next `turn` must still be higher
    */
   save(
     id: ObjectId,
@@ -64,7 +68,7 @@ export interface ObjectStore {
     record: ObjectRecord | undefined,
     request?: StoreRequest,
   ): Promise<"saved" | "superseded">;
-  /** The objects of a shard whose alarm is due before that time, the earliest first. */
+  /** Returns the objects of a shard whose alarm is due before `beforeMs`, earliest first. */
   due(
     type: string,
     shard: number,
@@ -73,8 +77,8 @@ export interface ObjectStore {
     request?: StoreRequest,
   ): Promise<readonly { readonly key: Key; readonly atMs: number }[]>;
   /**
-   * The shards of a type that have an alarm due before that time. It may name too many, but never too few. Without this method,
-   * `due` is called for each of the 1,024 shards.
+   * Returns the shards of a type that have an alarm due before `beforeMs`. It may return extra shards, but must not miss any.
+   * Without this method, `due` is called for each of the 1,024 shards.
    */
   dueShards?(type: string, beforeMs: number, request?: StoreRequest): Promise<readonly number[]>;
 }

@@ -6,44 +6,47 @@ import type { Answer, Link } from "./messages.ts";
 import type { ObjectId } from "./store.ts";
 import type { Self } from "./types.ts";
 
-/** Something that is to be done with the object, alone: a call, or its alarm. */
+/** An entry in an object's queue: a call or a hook, such as `onAlarm`. It runs with exclusive access to the object. */
 export interface Turn {
-  /** The call or hook of the definition that it runs. */
+  /** The name of the method or hook to run. */
   readonly name: string;
-  /** Undefined: it is a hook, and not a call. */
+  /** Undefined for a hook. */
   readonly caller?: BlockedCall | undefined;
-  /** Names the call: its answer is kept with the state. */
+  /** The call's idempotency key. Its result is saved with the state under this id. */
   readonly id?: string | undefined;
-  /** The size of its arguments. */
+  /** The size of the encoded arguments. */
   readonly bytes?: number;
-  /** Who waits for its answer. */
+  /** The objects that are waiting for this call's result. */
   readonly chain: readonly Link[];
   run(self: Self<unknown>): unknown;
-  /** Whether anybody still waits for it. */
+  /** True if the caller is still waiting. */
   isAwaited(): boolean;
-  /** It has run, and waits for a save: its arguments can be released. */
+  /** Called when the call has run and is waiting for a save, so that its arguments can be released. */
   awaitSave?(): void;
-  /** It is done, and saved. */
+  /** Replies with the result, once the call's changes are saved. */
   answer(value: Value): void;
-  /** It threw this. `hasSaved`: what it had changed when it last called `self.save()` stays. */
+  /** Reports that the call threw. `hasSaved` means that its changes up to its last `self.save()` are kept. */
   fail(error: unknown, hasSaved: boolean): void;
-  /** Its changes were not saved, or may not have been. `isFinal`: it would not help to name it and call again. */
+  /**
+   * Reports that the call's changes were not saved, or may not have been. `isFinal` means that a retry with an `id` would not
+   * help.
+   */
   lose(outcome: Outcome, isFinal?: boolean): void;
-  /** It has not begun. */
+  /** Rejects the call without running it. */
   refuse(answer: Answer): void;
 }
 
-/** For whom a call to an object is made. */
+/** Hooks of an object that is calling another object. */
 export interface Caller {
-  /** Resolves when the call may leave. */
+  /** Resolves when the call may be sent. */
   ready(): Promise<void>;
-  /** It does. @throws ObjectMovedError if it could never be answered */
+  /** Registers the outgoing call, and returns its call chain. @throws ObjectMovedError if it could never be answered */
   begin(callee: Pick<ObjectId, "key" | "type">): { readonly chain: readonly Link[]; end(): void };
 }
 
 const nothing = (): void => undefined;
 
-/** A turn for a hook of the definition, which no caller waits for. */
+/** Creates a queue entry for a hook of the definition. No caller waits for it. */
 export function hookTurn(name: string, parts: Pick<Turn, "run" | "fail"> & Partial<Turn>): Turn {
   return {
     name,
@@ -56,7 +59,7 @@ export function hookTurn(name: string, parts: Pick<Turn, "run" | "fail"> & Parti
   };
 }
 
-/** How warnings name a call or hook of an object. */
+/** Returns the name of an object's call or hook for use in warnings. */
 export function callbackName({ key, type }: ObjectId, name: string): CallbackName {
   return { callback: `${type}.${name}`, subject: `key ${quote(key)}`, details: { object: type, key } };
 }

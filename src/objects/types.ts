@@ -3,36 +3,36 @@ import type { StandardSchema } from "../pubsub/schema.ts";
 import type { WaitingOptions } from "../runtime/types.ts";
 import type { Key, ObjectStore } from "./store.ts";
 
-/** What each call is given first: the object, for as long as the call runs. */
+/** The first argument of every call and hook: the object itself. Valid only while the call runs. */
 export interface Self<S> {
-  /** Change it in place, or replace it. It is saved after the call; if the call throws, it is as it was before. */
+  /** The object's state. Change it in place or replace it. It is saved after the call, or rolled back if the call throws. */
   state: S;
   readonly key: Key;
-  /** That of this activation: it can join groups, hold names and be monitored. */
+  /** The pid of this activation. It can join groups, hold names and be monitored. */
   readonly pid: Pid;
-  /** Strict objects: the fencing token of their owner, for what they write elsewhere. */
+  /** The owner's fencing token, for writes to other systems. Undefined unless the object is strict. */
   readonly token: bigint | undefined;
   /** Aborted when the object has to stop. */
   readonly signal: AbortSignal;
-  /** Milliseconds since 1970; virtual in a simulation. */
+  /** The current time in milliseconds since 1970. In a simulation, this is virtual time. */
   readonly nowMs: number;
-  /** When the alarm is due, by `nowMs`. */
+  /** When the alarm is due, on the same clock as `nowMs`. Undefined if no alarm is set. */
   readonly alarmMs: number | undefined;
-  /** Sets the object's one alarm, or clears it. Saved with the state. */
+  /** Sets the object's only alarm to fire in `afterMs`, or clears it with `undefined`. The alarm is saved with the state. */
   alarm(afterMs: number | undefined): void;
   /**
-   * Runs when the state is saved, and is given it as it was at the end of this call: for broadcasts and messages, so that nobody
-   * hears of what is not saved.
+   * Runs `effect` once the state is saved, with the state as this call left it. Use it for broadcasts and messages, so that they
+   * never announce unsaved changes.
    */
   after(effect: (state: Readonly<S>) => void): void;
   /**
-   * Saves the state as it is now, for example before something that cannot be taken back. If the call throws later, this is kept.
-   * A named call that breaks off after it is not begun again: its caller is told `unknown`.
+   * Saves the state now, for example before an action that cannot be undone. The saved state is kept even if the call throws
+   * later. A call with an `id` that is interrupted after this is not run again: its caller gets the outcome `unknown`.
    */
   save(): Promise<void>;
-  /** Another object. A call that comes back to this one is refused. */
+  /** Returns a handle to another object. A call that cycles back to this object is refused. */
   object<D extends AnyObjectType>(type: D, key: Key, options?: ObjectCallOptions): Remote<D>;
-  /** Ends the activation after this call. With `forget` its state is deleted. */
+  /** Stops the object after this call. With `forget`, also deletes its state. */
   end(options?: EndOptions): void;
 }
 
@@ -43,40 +43,46 @@ export interface EndOptions {
 export type Calls<S> = Record<string, (self: Self<S>, ...args: never[]) => unknown>;
 export type Reads<S> = Record<string, (state: Readonly<S>, ...args: never[]) => unknown>;
 
-/** Why an activation ends in good order. */
+/** The reason why an object stops gracefully, as passed to `onStop`. */
 export type StopReason = "idle" | "moved" | "drained" | "ended";
 
 export interface ObjectDefinition<S, C extends Calls<S>, R extends Reads<S>> {
-  /** The state of an object that has none yet. Stands first, so that TypeScript knows it in what follows. */
+  /**
+   * Creates the initial state of an object. Put it first in the definition, so that TypeScript can infer the state's type for the
+   * rest.
+   */
   readonly state: (key: Key) => S | PromiseLike<S>;
-  /** Run one at a time, in order. */
+  /** Methods that may change the state. They run one at a time, in order. */
   readonly calls: C;
-  /** Answer from the state that was saved last, and never wait for a call. */
+  /** Read-only methods. They see the last saved state, and never wait for a call. */
   readonly reads?: R;
-  /** Checks each state that is loaded or saved. A call that leaves a state which does not fit fails. */
+  /** Validates each state that is loaded or saved. A call that leaves an invalid state fails. */
   readonly schema?: StandardSchema<unknown, S> | undefined;
-  /** Of the state's form: a whole number, 1 by default. `upgrade` makes the state of an older one into this one. */
+  /** The version of the state's format: a whole number, 1 by default. `upgrade` converts states of older versions to this one. */
   readonly version?: number | undefined;
   readonly upgrade?: ((state: unknown, from: number) => S | PromiseLike<S>) | undefined;
-  /** One owner at any instant, by leases. Default: false, and each side of a network split has one. */
+  /** If true, leases guarantee at most one owner at any instant. Default: false, so each side of a network split has an owner. */
   readonly strict?: boolean | undefined;
-  /** An object that nobody calls for so long is put away. Default: 60,000. */
+  /** An object is deactivated after this many milliseconds without a call. Default: 60,000. */
   readonly idleMs?: number | undefined;
-  /** Objects whose keys give the same text live on one node. */
+  /** Objects whose keys map to the same string run on the same node. */
   readonly together?: ((key: Key) => string) | undefined;
-  /** Without a store: makes one state of two, when the sides of a network split meet. Default: the one that is called goes on. */
+  /**
+   * Without a store, combines an object's two states when a network split heals. Default: the object keeps one and drops the
+   * other.
+   */
   readonly merge?: ((mine: S, theirs: S) => S | PromiseLike<S>) | undefined;
   readonly onStart?: ((self: Self<S>) => unknown) | undefined;
-  /** If it throws, it runs again later. */
+  /** Runs when the alarm is due. If it throws, it is retried later. */
   readonly onAlarm?: ((self: Self<S>) => unknown) | undefined;
-  /** Not called after a crash. */
+  /** Runs after the object's last call, before it is deactivated. Not called after a crash. */
   readonly onStop?: ((self: Self<S>, why: StopReason) => unknown) | undefined;
 }
 
-/** As the nodes that run its objects see it. */
+/** An object definition without its specific types, as hosts use it. */
 export type AnyDefinition = ObjectDefinition<unknown, Calls<unknown>, Reads<unknown>>;
 
-/** What `defineObject` gives. */
+/** An object type, as returned by `defineObject`. */
 export interface ObjectType<S, C extends Calls<S>, R extends Reads<S>> {
   readonly name: string;
   readonly definition: ObjectDefinition<S, C, R>;
@@ -84,13 +90,13 @@ export interface ObjectType<S, C extends Calls<S>, R extends Reads<S>> {
 
 export interface ObjectCallOptions extends WaitingOptions {
   /**
-   * Names this call. Then it is repeated until the time is up, and changes the state once: the object keeps the answers to its last
-   * 64 named calls with its state.
+   * An idempotency key. A call with an `id` is retried until its timeout, and changes the state only once. The object saves the
+   * results of its last 64 such calls with its state.
    */
   readonly id?: string | undefined;
 }
 
-/** Any type that was defined. */
+/** Any object type, whatever its state and methods. */
 export interface AnyObjectType {
   readonly name: string;
   // biome-ignore lint/suspicious/noExplicitAny: their parameters may be anything
@@ -103,12 +109,12 @@ type Method<F> = F extends (first: never, ...args: infer Args) => infer Out
   ? (...args: Args) => Promise<Awaited<Out>>
   : never;
 
-/** An object, as its callers see it: its calls and reads, without their first parameter. */
+/** A handle to an object: its calls and reads as async methods, without their first parameter. */
 export type Remote<D extends AnyObjectType> = Methods<D["definition"]["calls"]> &
   Methods<Defined<D["definition"]["reads"]>>;
 
 export interface HostOptions {
-  /** Where the states are kept. Default: in memory only. Then they move along when a node drains, and are lost in a crash. */
+  /** Where states are kept. Default: in memory only, so that they are handed over when a node drains but lost in a crash. */
   readonly store?: ObjectStore | undefined;
   /** How many objects of the type may be active on this node at once, 1 to 10,000,000. Default: 1,000,000. */
   readonly maxObjects?: number | undefined;
@@ -116,8 +122,8 @@ export interface HostOptions {
   readonly deployment?: number | undefined;
 }
 
-/** One node's part in running the objects of a type. */
+/** Runs the objects of one type on this node. Returned by `node.host()`. */
 export interface ObjectHost extends AsyncDisposable {
-  /** Hands the objects over to other nodes. Resolves when none runs here any more. */
+  /** Hands the objects over to other nodes. Resolves when none of them is running on this node any more. */
   close(): Promise<void>;
 }

@@ -3,12 +3,15 @@ import { quote } from "../../kernel/quote.ts";
 import type { Key } from "../store.ts";
 import type { AnyObjectType } from "../types.ts";
 
-/** What test runners and loggers look for in any value. With `socket` or `setHeader`, pino takes it for an HTTP request or response. */
+/**
+ * Properties that test runners and loggers probe on any value. pino treats a value with `socket` or `setHeader` as an HTTP
+ * request or response.
+ */
 const PROBED = new Set(["inspect", "asymmetricMatch", "toISOString", "getMonth", "socket", "setHeader"]);
 
 /**
- * What `node.object()` returns. Any property is a call, because a program need not have the type's code. The exceptions are those that
- * awaiting, printing and serialising use, unless the type defines them.
+ * Creates the proxy that `node.object()` returns. Every property is a remote call, because the program may not have the type's
+ * code. Properties used for awaiting, printing and serialising are exempt, unless the type defines them.
  */
 export function makeHandle(
   { definition, name }: AnyObjectType,
@@ -17,7 +20,7 @@ export function makeHandle(
 ): object {
   const isDefined = (method: string): boolean =>
     Object.hasOwn(definition.calls ?? {}, method) || Object.hasOwn(definition.reads ?? {}, method);
-  // Without the type's code, `inspect` may well be one of its calls.
+  // Without the type's definition, `inspect` could be one of its methods.
   const isReserved = (method: string): boolean =>
     method in ObjectHandle.prototype ||
     (PROBED.has(method) && ("state" in definition || method !== "inspect"));
@@ -27,7 +30,7 @@ export function makeHandle(
       if (typeof method === "string" && (!isReserved(method) || isDefined(method)))
         return (...args: readonly unknown[]) => {
           const answer = call(method, args);
-          // Some other library may be probing the handle, and would not await the refusal.
+          // Another library may be probing the handle, and would leave the rejection unhandled.
           if ("state" in definition && !isDefined(method)) answer.catch(() => undefined);
           return answer;
         };

@@ -3,15 +3,15 @@ import { forgetOldest } from "../../kernel/forget-oldest.ts";
 import type { Process } from "../../runtime/types.ts";
 import type { Cluster } from "../cluster.ts";
 
-/** The members of this group say which types their nodes have called in vain: no node hosts them. */
+/** Members of this group list the object types that their node has called but that no node hosts. */
 export const MISSED_GROUP = "objects-missed";
 
 const LOOK_MS = 1_000;
-/** How long and how many are told of. Their names may come from outside. */
+/** How long a type stays listed, and how many are listed. Both are bounded because type names may come from outside input. */
 const KEPT_MS = 300_000;
 const MOST = 16;
 
-/** Types that this node has called lately and that nobody hosts. Operators see it: else only the callers would know. */
+/** Publishes the types that this node called recently but that no node hosts, so that operators see the problem too. */
 export class MissedTypes {
   readonly #cluster: Cluster;
   readonly #missedAtMs = new Map<string, number>();
@@ -49,7 +49,7 @@ export class MissedTypes {
     try {
       this.#tell([...this.#missedAtMs.keys()].sort());
     } catch {
-      // The node is leaving, and has nothing more to tell.
+      // The node is shutting down, so there is nothing more to publish.
       return;
     }
     if (this.#missedAtMs.size > 0) this.#lookLater();

@@ -44,7 +44,7 @@ export interface CallSettings {
   readonly id: string | undefined;
 }
 
-/** The memory of a call besides its arguments: promises, closures and its place in a queue. */
+/** Estimated memory of a call besides its arguments: promises, closures and its queue entry. */
 const CALL_BYTES = 1_024;
 
 function memoryOf(question: Question): number {
@@ -53,12 +53,12 @@ function memoryOf(question: Question): number {
 
 const NO_QUESTION: Question = [REPORT];
 
-/** What errors call it. */
+/** Returns the name of a call for error messages, such as `list("home").add()`. */
 export function nameOfCall({ key, method, type }: Pick<CallSettings, "key" | "method" | "type">): string {
   return `${type}(${quote(key)}).${method}()`;
 }
 
-/** One call to an object: from the caller's question to an answer, over however many owners. */
+/** One call to an object, on the caller's side. It lasts from the request to the reply, across any changes of owner. */
 export class ObjectCall implements RoutedCall {
   shard: number;
   corrections = 0;
@@ -71,12 +71,15 @@ export class ObjectCall implements RoutedCall {
   readonly #endsAtMs: number;
   #resolve: (value: unknown) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
-  /** What it counts against `limits.pendingBytes` while it waits for an owner. Once it is sent, the call to the host counts instead. */
+  /**
+   * Bytes counted against `limits.pendingBytes` while the call waits for an owner. Once sent, the request to the host counts
+   * instead.
+   */
   #bytes = 0;
   #isOver = false;
-  /** It may have begun. */
+  /** True if the call was sent, and so may have started. */
   #wasSent = false;
-  /** It may have begun where it was sent before, as only named calls do. */
+  /** True if an earlier attempt may have started. Only calls with an `id` are retried in that case. */
   #wasRepeated = false;
   #cancelTimer: Cancel | undefined;
 
@@ -98,7 +101,7 @@ export class ObjectCall implements RoutedCall {
       return;
     }
     routes.submit(this);
-    // Most are under way by now, and have their end from there.
+    // Most calls have been sent by now, and the request to the host handles their timeout and abort.
     if (!this.#wasSent && !this.#isOver) this.#wait();
   }
 
@@ -125,7 +128,7 @@ export class ObjectCall implements RoutedCall {
     switch (answer[0]) {
       case VALUE:
         this.#end();
-        // A copy that is its caller's own, as the types say.
+        // The caller gets its own mutable copy, as the types promise.
         this.#resolve(thawed(answer[1]));
         break;
       case RETURNED:
@@ -185,7 +188,7 @@ export class ObjectCall implements RoutedCall {
     return nameOfCall(this.#settings);
   }
 
-  /** As the caller knows the call. Between the nodes it is one to the process that hosts the type. */
+  /** Rewrites an error to name the object call. The original names the underlying call to the host process. */
   #named(error: unknown): unknown {
     if (error instanceof CallFailedError) return new CallFailedError(error.callee, error.cause, this.#name);
     if (error instanceof TimeoutError)
@@ -209,13 +212,13 @@ export class ObjectCall implements RoutedCall {
   fail(error: unknown, outcome: Outcome = this.#wasSent ? "unknown" : "none"): void {
     if (this.#isOver) return;
     this.#end();
-    // Whoever refuses it knows nothing of where it was sent before.
+    // A host that refuses the call does not know about earlier attempts, which may have run.
     const value = outcome === "none" && this.#wasRepeated ? "unknown" : outcome;
     if (error instanceof RollcallError) Object.defineProperty(error, "outcome", { value, enumerable: true });
     this.#reject(error);
   }
 
-  /** It is named, so that it changes the state once, however often it is sent. */
+  /** Sends the call again. It has an `id`, so it changes the state only once. */
   #again(): void {
     this.#wasRepeated = true;
     this.#wait();
@@ -243,7 +246,7 @@ export class ObjectCall implements RoutedCall {
   #end(): void {
     this.#isOver = true;
     this.#stopWaiting();
-    // The call may stay in a queue for some more seconds. Its arguments must not.
+    // The call may stay in a queue for a few more seconds, so release its arguments now.
     this.question = NO_QUESTION;
   }
 
@@ -268,7 +271,7 @@ const FULL_OF: Readonly<Record<string, string>> = {
   maxObjects: "Too many objects are active on their node",
 };
 
-/** What is known of a call that ended with this error, when it was under way. */
+/** Returns the outcome of a call that was sent and then failed with this error. */
 function outcomeOf(error: unknown): Outcome {
   if (error instanceof CallFailedError) return isUnsentAnswer(error.cause) ? "unknown" : "unsaved";
   return error instanceof InvalidArgumentError || error instanceof LimitExceededError ? "none" : "unknown";

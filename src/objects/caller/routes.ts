@@ -7,61 +7,61 @@ import { type Answer, CALL, NOT_MINE, type Question } from "../messages.ts";
 import { Placement } from "../placement.ts";
 import { hasRoom } from "../room.ts";
 
-/** After a host has said that a shard is not its own, somebody tells who has it. Should that get lost, it is asked again. */
+/** Retry interval after a host replies that it does not own a shard. It covers the loss of the update that names the new owner. */
 const AGAIN_MS = 100;
-/** So many lines of a node can be told apart. */
+/** Spacing between the random starting points of queue ids, so that the ids of different nodes do not overlap. */
 const LINES = 0x10_0000;
-/** How often those are forgotten who wait for an owner no more. */
+/** How often finished and abandoned calls are removed from the queues. */
 const SWEEP_MS = 5_000;
 
-/** A call on its way to whoever owns its object. */
+/** A call that is being routed to the owner of its object. */
 export interface RoutedCall {
-  /** Set by `Routes`: calls of one node to one shard begin in this order. */
+  /** Sequence number, set by `Routes`. Calls from one node to one shard start in this order. */
   order?: number;
-  /** May turn out to be another, where only the host knows which keys live together. */
+  /** The host may correct this, because the caller may not know the type's `together` function. */
   shard: number;
-  /** How often a host has said that it is in another shard. More than once: the hosts disagree on `together`. */
+  /** How often a host has corrected `shard`. More than once means that the hosts disagree on `together`. */
   corrections?: number;
   readonly question: Question;
-  /** Its caller has given up, or has an answer. */
+  /** True if the caller has given up or already has a reply. */
   isOver(): boolean;
   remainingMs(): number;
   readonly signal: AbortSignal | undefined;
-  /** It was sent, so that it may have begun. */
+  /** Called when the call is sent. From then on it may have started. */
   sent(): void;
-  /** It has not begun where it was sent, and waits again. */
+  /** Called when the host sends the call back without starting it. The call is queued again. */
   sentBack(): void;
   answered(answer: Answer, by: Pid): void;
-  /** @returns whether it may be sent once more */
+  /** @returns true if the call may be retried */
   failed(error: unknown): boolean;
-  /** It will not be sent any more. */
+  /** Fails the call without a retry. */
   fail(error: unknown): void;
 }
 
 interface Line {
-  /** Not sent, or to be sent again. */
+  /** Calls that are waiting to be sent or resent. */
   waiting: RoutedCall[];
-  /** How many are under way to `owner`: until they are back no other one is asked, so that calls stay in order. */
+  /** Number of calls in flight to `owner`. No other owner is used until they complete, which keeps calls in order. */
   sent: number;
   owner: Pid | undefined;
-  /** Has said that it is not the owner, and nothing since. */
+  /** The host that replied that it is not the owner. Cleared at the next host update or retry. */
   refused: Pid | undefined;
-  /** What the owner knows the line by, and how many calls have come back from it: see `Refusals`. */
+  /** The id by which the owner knows this queue, and how many sent-back calls have arrived here. See `Refusals`. */
   id: number;
   heard: number;
-  /** How many the owner says that it has sent back, and how many calls ended without an answer: these may be among them. */
+  /** How many calls the owner says it sent back, and how many ended without a reply. The latter may be among the former. */
   told: number;
   unanswered: number;
 }
 
 interface RoutesListener {
-  /** Nobody hosts the type, and nobody waits: whoever made up its name is not to be remembered for ever. */
+  /** Called when no node hosts the type and no call is waiting, so that made-up type names do not leak memory. */
   onUseless(): void;
-  /** A call has waited in vain, for nobody hosts the type. */
+  /** Called when a call timed out because no node hosts the type. */
   onMissed(): void;
 }
 
-/** Brings calls to the nodes that own the objects of one type. */
+/** Routes calls for one object type to the nodes that own the objects. */
 export class Routes {
   readonly #cluster: Cluster;
   readonly #type: string;
@@ -86,17 +86,17 @@ export class Routes {
     this.#unwatch = cluster.watch(this.#group, () => this.#changed());
   }
 
-  /** Whether any node runs objects of the type, as far as this one knows. */
+  /** True if this node knows of any host of the type. */
   get hasHosts(): boolean {
     return this.#cluster.hosts(this.#group).length > 0;
   }
 
-  /** Whom to ask for the objects of a shard. */
+  /** Returns the host that should get calls for a shard. */
   ownerOf(shard: number): Pid | undefined {
     return this.#placement.ownerOf(shard)?.pid;
   }
 
-  /** The time of a call is up. @returns whether that is because no node hosts the type */
+  /** Reports that a call timed out. @returns true if the reason is that no node hosts the type */
   expired(): boolean {
     if (this.hasHosts) return false;
     this.#listener.onMissed();
@@ -124,7 +124,7 @@ export class Routes {
     this.#send(call.shard);
   }
 
-  /** Who waits is told so, and nothing is sent any more. */
+  /** Fails all waiting calls and stops sending. */
   close(fail: () => unknown): void {
     this.#unwatch();
     this.#cancelAgain?.();
@@ -219,7 +219,7 @@ export class Routes {
     );
   }
 
-  /** Only when no call is under way, or a later one could get ahead of it. */
+  /** Gives the queue a new id. Only safe with no call in flight, or a later call could overtake an earlier one. */
   #renew(line: Line): void {
     this.#lastId += 1;
     line.id = this.#lastId;
@@ -238,7 +238,7 @@ export class Routes {
       call.corrections = (call.corrections ?? 0) + 1;
       if (call.corrections === 1) this.#send(shard);
       else {
-        // It is retried slowly until its timeout: during a deploy, the hosts with the old definition are about to leave.
+        // Retry the call slowly until its timeout: during a deploy, the hosts with the old definition are about to leave.
         this.#cluster.logger.warn({ object: this.#type }, TOGETHER_DIFFERS);
         this.#sendAgain();
       }

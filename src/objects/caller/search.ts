@@ -7,12 +7,12 @@ import { type Answer, FIND, type Question, VALUE } from "../messages.ts";
 import type { Key } from "../store.ts";
 import type { RoutedCall, Routes } from "./routes.ts";
 
-/** How often it is looked whether any node hosts the type still. */
+/** How often to check that some node still hosts the type. */
 const LOOK_MS = 1_000;
 
 /**
- * Finds out which process an object is just now, and starts none. It goes the way of calls: what those before it have started is
- * found.
+ * Looks up the current pid of an object without starting it. The lookup is routed like a call, so it finds objects that earlier
+ * calls have started.
  */
 export class Search implements RoutedCall {
   shard: number;
@@ -32,7 +32,7 @@ export class Search implements RoutedCall {
     this.signal = signal;
   }
 
-  /** Never settles when the signal aborts, or the node stops. */
+  /** Resolves with the pid, or undefined if the object is not running. Never settles if the signal aborts or the node stops. */
   run(): Promise<Pid | undefined> {
     this.#look();
     if (!this.isOver()) this.#routes.submit(this);
@@ -55,13 +55,13 @@ export class Search implements RoutedCall {
     this.#end(kind === VALUE ? (value as Pid | undefined) : undefined);
   }
 
-  /** The next owner knows, if this one does not answer. */
+  /** If this owner does not reply, the lookup is retried with the next owner. */
   failed(error: unknown): boolean {
     if (error instanceof BusClosedError) this.#isOver = true;
     return !this.isOver();
   }
 
-  /** The node has stopped, and with it everybody who waits for this. */
+  /** Called when the node has stopped. No caller is left to notify. */
   fail(): void {
     this.#isOver = true;
   }

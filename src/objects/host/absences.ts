@@ -4,25 +4,25 @@ import type { NodeId } from "../../kernel/ids.ts";
 import type { Cluster, HostView, NodeChange } from "../cluster.ts";
 import { hostMetaOf } from "../host-meta.ts";
 
-/** As many hosts as can own objects of a type. */
+/** Limit on remembered hosts and nodes. Equal to the number of shards, as no more hosts can own objects of a type. */
 const KEPT = 1_024;
-/** A host that is lost this soon after a reconnect may have left while this node was without the bus. */
+/** A host that is lost this soon after a reconnect may have left while this node was disconnected from the bus. */
 const AFTER_RECONNECT_MS = 30_000;
 
 /**
- * Notices that hosts which were lost come back, or the next nodes of their names: they may have been on the other side of a network
- * split, and have run the same objects there until they ended. So may a host that is new here, but has already owned shards.
+ * Detects that a network split may have healed. The sign is that a lost host returns, or a new node with its name appears: it may
+ * have run the same objects on the other side. So may a host that is new to this node but has already owned shards.
  *
- * A lost host that never comes back looks like a crash. It is taken for a split if any other node returns from being down, or if this
- * node was without the bus.
+ * A lost host that never returns looks like a crash. That is treated as a split if any other node returns from being down, or if
+ * this node was disconnected from the bus.
  */
 export class Absences {
   readonly #cluster: Cluster;
   #present: readonly HostView[] = [];
-  /** By the names of their nodes. */
+  /** Node names of the lost hosts. */
   readonly #lost = new Map<string, true>();
   readonly #down = new Map<NodeId, true>();
-  /** When a host was last lost, unless the objects were reloaded since. */
+  /** When a host was last lost. Cleared when the objects are reloaded. */
   #lostAtMs: number | undefined;
   #reconnects: number;
   #reconnectedAtMs = Number.NEGATIVE_INFINITY;
@@ -32,7 +32,7 @@ export class Absences {
     this.#reconnects = cluster.reconnects();
   }
 
-  /** @returns whether the node may come from the side of a lost host */
+  /** Records a node going up or down. @returns true if the node may come from a lost host's side of a split */
   noteNode({ kind, node }: NodeChange): boolean {
     if (kind === "down") {
       this.#down.set(node.id, true);
@@ -43,7 +43,7 @@ export class Absences {
     return this.#lost.has(node.name) || (isBack && this.#lostAtMs !== undefined);
   }
 
-  /** Whether this node has reconnected to the bus after it lost a host, or shortly before. */
+  /** True if this node reconnected to the bus after it lost a host, or shortly before. */
   wasCutOff(): boolean {
     const reconnects = this.#cluster.reconnects();
     if (reconnects !== this.#reconnects) this.#reconnectedAtMs = this.#nowMs;
@@ -55,10 +55,10 @@ export class Absences {
     this.#lostAtMs = undefined;
   }
 
-  /** @returns whether one is here again */
+  /** Records the current hosts. @returns true if one of them may be returning from a split */
   note(hosts: readonly HostView[]): boolean {
     const present = new Set(hosts.map(({ pid }) => pid));
-    // Whoever leaves in good order does so before its node.
+    // A host that shuts down cleanly leaves the group while its node is still up.
     for (const { name, node, pid } of this.#present) {
       if (present.has(pid) || this.#cluster.isUp(node)) continue;
       this.#lost.set(name, true);

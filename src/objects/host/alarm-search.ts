@@ -6,27 +6,27 @@ import { readDue, readDueShards } from "../stores/client/replies.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
 import { NEAR_MS } from "./activation/alarm.ts";
 
-/** Each shard is searched this often: sooner than a far alarm becomes near. */
+/** How often each shard is searched. Shorter than `NEAR_MS`, so that every alarm is found before it is due. */
 const ALARMS_MS = 30_000;
 const ALARMS_AT_ONCE = 1_000;
 const LOOK_MS = 1_000;
 
 /**
- * Each look starts a few requests, and only a success starts more. So a healthy store soon has `most` at once (1,024 shards take 1 s at
- * 50 ms each), and a store that is down gets one per look.
+ * Each polling round starts a few requests, and only a success starts more. So a healthy store soon has `most` in flight (1,024
+ * shards take 1 s at 50 ms each), and a store that is down gets one per round.
  */
 const REQUESTS = { perLook: 4, perLookWhileFailing: 1, perSuccess: 4, most: 64 } as const;
 
 /** Failures are reported at most this often. */
 const REPORT_MS = 30_000;
 
-/** What the search needs of the host whose shards it looks through. */
+/** The services that the alarm search needs from its host. */
 export interface AlarmSearchOwner {
   readonly clock: Clock;
-  /** The shards that it should own. */
+  /** The shards that are assigned to this host. */
   readonly assigned: ReadonlySet<number>;
   ownerOf(shard: number): Pid | undefined;
-  /** Starts these objects: their alarms ring by themselves. */
+  /** Starts these objects, which then run their own alarm timers. */
   wake(shard: number, keys: readonly Key[]): void;
   /** Called every second, before the search decides which shards are due. */
   beforeSearch?(): void;
@@ -39,17 +39,17 @@ interface Seen {
   readonly owner: Pid | undefined;
 }
 
-/** Finds the objects of one type that do not run, and whose alarm is due soon. */
+/** Polls the store for inactive objects of one type whose alarm is due soon. */
 export class AlarmSearch {
   readonly #owner: AlarmSearchOwner;
   readonly #type: string;
   readonly #client: StoreClient;
   readonly #seen = new Map<number, Seen>();
-  /** Shards that wait for `due`. */
+  /** Shards that are waiting for a `due` request. */
   readonly #queued = new Set<number>();
   /** Shards whose last `due` failed, oldest failure first, each with its number of timeouts. */
   readonly #failed = new Map<number, number>();
-  /** The failed shards that this look may still retry. They come after the queued ones. */
+  /** Failed shards that may still be retried in this polling round, after the queued ones. */
   #retries: number[] = [];
   readonly #running = new Set<number>();
   #isListing = false;
@@ -62,7 +62,7 @@ export class AlarmSearch {
     this.#client = client;
   }
 
-  /** Goes on until the signal aborts. Never rejects. */
+  /** Polls until the signal aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       await pause(this.#owner.clock, LOOK_MS, signal);
@@ -75,7 +75,7 @@ export class AlarmSearch {
     this.#seen.delete(shard);
   }
 
-  /** The same for all shards. */
+  /** Searches all shards again within a second. */
   lookAgainAll(): void {
     this.#seen.clear();
   }
@@ -93,7 +93,9 @@ export class AlarmSearch {
     this.#start(this.#isFailing ? REQUESTS.perLookWhileFailing : REQUESTS.perLook, signal);
   }
 
-  /** Marks them as seen before the store is asked: its reply may miss what is set meanwhile. */
+  /**
+   * Returns the shards that need a search. Their time is recorded before the request, as its reply may miss alarms set meanwhile.
+   */
   #takeStale(): readonly number[] {
     const atMs = monotonicNow(this.#owner.clock);
     const stale: number[] = [];
@@ -109,7 +111,7 @@ export class AlarmSearch {
     return stale;
   }
 
-  /** Queues the shards that have due alarms. If the store cannot say which, queues all: only one of them may be damaged. */
+  /** Queues the shards that have due alarms. If `dueShards` fails, queues all of them, since the cause may be one damaged shard. */
   async #list(shards: readonly number[], signal: AbortSignal): Promise<void> {
     this.#isListing = true;
     const asked = await this.#ask(

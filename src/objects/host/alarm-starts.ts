@@ -8,14 +8,14 @@ import type { ObjectId } from "../store.ts";
 import { WAKE_AHEAD_MS } from "./activation/alarm.ts";
 import type { Errand } from "./starting.ts";
 
-/** How long until a start that failed is tried again. */
+/** Retry backoff for failed starts. */
 const RETRY_MS = { first: 500, last: 30_000 } as const;
 /** How many objects can wait for a retry. The next search for alarms finds the others. */
 const MOST_RETRIES = 10_000;
-/** How many objects are loaded for their alarms at once, and how many can wait for that. The next search finds the others. */
+/** Limits on objects being loaded for their alarms, and on those queued for loading. The next search finds any others. */
 const MOST_LOADING = 256;
 const MOST_QUEUED = 250_000;
-/** The memory of the timer that starts an evicted object. */
+/** Estimated memory of the timer that restarts an evicted object. */
 const TIMER_BYTES = 512;
 
 const FAILED =
@@ -24,7 +24,7 @@ const FAILED =
 interface AlarmStartsOwner {
   /** Whether objects of the shard may start on this node. */
   mayStart(shard: number): boolean;
-  /** Whether the object runs, or is being started. */
+  /** True if the object is running or starting. */
   has(id: ObjectId): boolean;
   bring(id: ObjectId, errand: Errand): void;
 }
@@ -33,13 +33,13 @@ interface AlarmStartsOwner {
 export class AlarmStarts {
   readonly #cluster: Cluster;
   readonly #owner: AlarmStartsOwner;
-  /** What cancels each retry, by the text of the key. */
+  /** Cancel functions of the scheduled retries, by key string. */
   readonly #retries = new Map<string, () => void>();
-  /** The timers of evicted objects, by shard and the text of the key. */
+  /** Restart timers of evicted objects, by shard and key string. */
   readonly #timers = new Map<number, Map<string, { readonly id: ObjectId; readonly cancel: Cancel }>>();
   readonly #loading = new Set<string>();
   readonly #queued = new Map<string, ObjectId>();
-  /** Kept between reads: a new iterator would have to skip all deleted entries. */
+  /** Iterator over `#queued`. It is reused, because a new one would have to skip all deleted entries. */
   #queue: Iterator<[string, ObjectId]> | undefined;
   #isDequeuing = false;
 
@@ -70,7 +70,7 @@ export class AlarmStarts {
     });
   }
 
-  /** The load of an object has ended or failed. If it was for an alarm, the next one may begin. */
+  /** Called when an object's load has finished or failed. If it was loaded for an alarm, starts the next queued object. */
   loaded(text: string): void {
     if (!this.#loading.delete(text) || this.#isDequeuing) return;
     this.#isDequeuing = true;
@@ -106,7 +106,7 @@ export class AlarmStarts {
     this.#cluster.memory.add(-TIMER_BYTES);
   }
 
-  /** Another node may change the alarms of the shard, or may have. @returns the objects that had timers */
+  /** Cancels a shard's restart timers, because another node may change its alarms. @returns the objects that had timers */
   cancelTimers(shard: number): readonly ObjectId[] {
     const ids = [...(this.#timers.get(shard)?.values() ?? [])].map(({ id }) => id);
     for (const id of ids) this.cancelTimer(id);

@@ -22,12 +22,12 @@ import type { Activation } from "./activation/activation.ts";
 import { refusalOf, tooLate } from "./activation/turn-backlog.ts";
 import { answerBy, type Errand } from "./starting.ts";
 
-/** The array header and the kind in front of the result of a read, whose size is checked only with the reply. */
+/** Bytes of the array header and reply kind that precede a read's result. The size limit is checked on the whole reply. */
 const READ_OVERHEAD_BYTES = 2;
 
 const NO_ARGUMENTS = new Uint8Array(0);
 
-/** A call or read of an object, from when its host has let it in until it is answered. */
+/** An incoming call or read on the host's side, from its admission until its reply. */
 export class ArrivedCall implements Errand, Turn {
   readonly name: string;
   readonly caller: BlockedCall | undefined;
@@ -35,7 +35,7 @@ export class ArrivedCall implements Errand, Turn {
   readonly chain: readonly Link[];
   readonly isAwaited: () => boolean;
   readonly answerByMs: number | undefined;
-  /** Rejects with what the call threw. */
+  /** Resolves with the reply, or rejects with the error that the call threw. */
   readonly answered: Promise<Answer | Envelope<Answer>>;
   readonly #definition: AnyDefinition;
   readonly #context: HandlerContext;
@@ -54,7 +54,7 @@ export class ArrivedCall implements Errand, Turn {
     type: string,
     onSentBack: () => void,
   ) {
-    // One name may stand for two steps of the same job: `pay` and `refund`.
+    // Include the method, because two steps of one job, such as `pay` and `refund`, may share an id.
     this.id = id === undefined ? undefined : `${method} ${id}`;
     this.chain = chain;
     const caller = callerOf(context);
@@ -81,7 +81,7 @@ export class ArrivedCall implements Errand, Turn {
   perform(activation: Activation): void {
     const { runQueue } = this.#cluster;
     this.#activation = activation;
-    // A read of a deleted state waits in the queue, from which the next activation gets it.
+    // A read of a deleted state is queued, so that the next activation handles it.
     if (Object.hasOwn(this.#definition.calls, this.name) || activation.state.isDeleted)
       this.#queue(activation);
     else if (runQueue.tryTake()) this.#read(activation);
@@ -94,7 +94,7 @@ export class ArrivedCall implements Errand, Turn {
   }
 
   awaitSave(): void {
-    // Both hold the arguments.
+    // Release everything that still references the arguments.
     this.#args = NO_ARGUMENTS;
     this.#onSentBack = undefined;
     discardMessage(this.#context);
@@ -105,7 +105,7 @@ export class ArrivedCall implements Errand, Turn {
   }
 
   fail(error: unknown, hasSaved: boolean): void {
-    // It may tell of what earlier calls have changed.
+    // Wait for pending saves, because the error may reveal changes made by earlier calls.
     this.#activation?.saver.whenSaved(
       () => (hasSaved ? this.#resolve([PARTLY_SAVED, error]) : this.#reject(error)),
       (outcome) => this.lose(hasSaved ? outcome : "unsaved"),
@@ -128,7 +128,7 @@ export class ArrivedCall implements Errand, Turn {
     else this.refuse(refusal);
   }
 
-  /** The read has waited for the time budget. */
+  /** Runs a read that had to wait in the run queue. */
   #readLater(activation: Activation): void {
     const { caller } = this;
     if (!this.isAwaited() || (caller !== undefined && !this.#cluster.runQueue.mayBegin(caller)))

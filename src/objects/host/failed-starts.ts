@@ -4,24 +4,24 @@ import { doubled } from "../../kernel/random.ts";
 import { type FailingObject, MOST_FAILING, reasonOf } from "../host-report.ts";
 import { keyOfText } from "../shards.ts";
 
-/** An object that cannot be started refuses calls for so long, so that its faults are not run through for each call. */
+/** Backoff after a failed start. Calls are refused meanwhile, so that the failing code does not run for every call. */
 const REST_MS = { first: 100, last: 30_000 } as const;
-/** Of how many of these is known how often they have failed. */
+/** Maximum number of objects whose failed starts are counted. */
 const KEPT = 10_000;
-/** For how many the error itself is kept. It may refer to a whole state, so of the others only the start of its message is. */
+/** Maximum number of error objects kept. An error may reference a whole state, so older failures keep only a truncated message. */
 const CAUSES = 100;
-/** How long they are told of, after the time in which they refuse calls. */
+/** How long a failure stays in host reports after its backoff has ended. */
 const TOLD_MS = 300_000;
 
 interface Failure {
   readonly reason: string;
   readonly untilMs: number;
   readonly times: number;
-  /** How many of these times it has rested. */
+  /** How many of these failures caused a backoff. */
   readonly rests: number;
 }
 
-/** The objects of one type whose last start on this node has failed, by the texts of their keys. */
+/** Tracks the objects of one type whose last start on this node failed, by key string. */
 export class FailedStarts {
   readonly #clock: Clock;
   readonly #failures = new Map<string, Failure>();
@@ -31,20 +31,20 @@ export class FailedStarts {
     this.#clock = clock;
   }
 
-  /** Why it is not to be started now. Undefined: it may be. */
+  /** Returns the last error if the object is still in backoff, or undefined if it may start. */
   resting(text: string): { readonly cause: unknown } | undefined {
     const failure = this.#failures.get(text);
     if (failure === undefined || failure.untilMs <= this.#nowMs) return undefined;
     return { cause: this.#causes.has(text) ? this.#causes.get(text) : new Error(failure.reason) };
   }
 
-  /** @param rests false: it is the store that fails, and the object can start as soon as that answers */
+  /** @param rests false to skip the backoff, because the store failed and the object can start as soon as it recovers */
   failed(text: string, cause: unknown, rests = true): void {
     const former = this.#failures.get(text) ?? { times: 0, rests: 0 };
     const untilMs = this.#nowMs + (rests ? doubled(REST_MS, former.rests) : 0);
     this.#failures.delete(text);
     this.#failures.set(text, {
-      // A copy, because a slice keeps the whole message alive.
+      // Copy the string, because a slice keeps the whole original message alive.
       reason: Buffer.from(reasonOf(cause)).toString(),
       untilMs,
       times: former.times + 1,
@@ -60,7 +60,7 @@ export class FailedStarts {
     if (this.#failures.delete(text)) this.#causes.delete(text);
   }
 
-  /** Those that have failed not long ago. */
+  /** Returns the objects that failed recently, most failures first. */
   report(): readonly FailingObject[] {
     const afterMs = this.#nowMs - TOLD_MS;
     return [...this.#failures]

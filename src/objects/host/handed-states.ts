@@ -1,20 +1,22 @@
 import type { ObjectMemory } from "../memory.ts";
 import type { ObjectRecord } from "../store.ts";
 
-/** The memory of one handed state besides its key and its bytes. */
+/** Estimated memory of one entry besides its key and state bytes. */
 const ENTRY_BYTES = 512;
 
-/** States that are in no store, by the texts of their keys. */
+/** Records of objects without a store, each with its key string. */
 export type HandedRecords = readonly (readonly [string, ObjectRecord])[];
 
 interface Handed {
-  /** Several after a network split, if they can be merged. */
+  /** There can be several after a network split, if the type has `merge`. */
   readonly records: readonly ObjectRecord[];
   readonly atMs: number;
   readonly bytes: number;
 }
 
-/** States of objects without a store that do not run: from a node that left, or from an earlier activation. Kept until a call comes. */
+/**
+ * Holds the states of inactive objects without a store until their next call. They come from a handover or an earlier activation.
+ */
 export class HandedStates {
   readonly #memory: ObjectMemory;
   readonly #shards = new Map<number, Map<string, Handed>>();
@@ -55,7 +57,7 @@ export class HandedStates {
     return handed.flatMap(([text, { records }]) => records.map((record) => [text, record] as const));
   }
 
-  /** Removes the states that came until `beforeMs`. */
+  /** Removes the states that arrived at or before `beforeMs`. */
   expire(beforeMs: number, isKept: (shard: number) => boolean): void {
     for (const [shard, handed] of this.#shards) {
       if (isKept(shard)) continue;

@@ -35,41 +35,41 @@ interface HandoverOptions {
     readonly definition: AnyDefinition;
     readonly store: StoreClient | undefined;
   };
-  /** This host's. */
+  /** The pid of this host. */
   readonly pid: Pid;
   readonly table: ObjectTable;
   readonly ownership: Ownership;
   readonly placement: Placement;
-  /** Another node has had the shard until now. */
+  /** Called when this node has taken over a shard from another node. */
   onTaken(shard: number): void;
 }
 
-/** Sends the states that are in no store to the next owner of their shard, and receives them. */
+/** Sends the states of objects without a store to the next owner of their shard, and receives such states. */
 export class Handover {
   readonly #options: HandoverOptions;
-  /** States of shards that this node gives up, and is to have again at once. */
+  /** States of shards that this node is releasing but that are already assigned to it again. */
   readonly #staying = new Map<number, HandedRecords>();
 
   constructor(options: HandoverOptions) {
     this.#options = options;
   }
 
-  /** All objects of the shard have stopped here. Never rejects. @param winner the node that has won a clash about the shard */
+  /** Hands over a shard whose objects have all stopped. Never rejects. @param winner the host that won a clash over the shard */
   async give(shard: number, records: HandedRecords, winner: Pid | undefined): Promise<void> {
     const { pid, placement, settings } = this.#options;
-    // A clash that is still open ends with this node's name, and its other owner would never hear of it.
+    // Releasing the shard's name ends an unresolved clash, so the other owner would never learn of it unless notified here.
     const rival = winner ?? (settings.definition.strict === true ? undefined : placement.rivalOf(shard, pid));
     if (records.length > 0 || rival !== undefined) await this.#passOn(shard, records, rival);
   }
 
-  /** This node no longer has the shard's name, and may ask for it again. */
+  /** Called when this node has released the shard's name, and may register it again. */
   released(shard: number): void {
     const records = this.#staying.get(shard);
     this.#staying.delete(shard);
     if (records !== undefined) this.take(shard, records);
   }
 
-  /** With the states comes the shard: else whoever gets that would begin anew. */
+  /** Receives handed-over states, and acquires their shard. Otherwise the shard's next owner would start without them. */
   take(shard: number, records: HandedRecords): void {
     const { cluster, onTaken, ownership, settings, table } = this.#options;
     const tell = (isOwned: boolean): void => {
@@ -77,7 +77,7 @@ export class Handover {
         void this.#passOn(shard, records);
         return;
       }
-      // Another node has changed them in their store meanwhile: the next call reads them anew.
+      // Another node may have changed the objects in the store, so the next call must reload them.
       if (settings.store !== undefined) table.reload(shard);
       onTaken(shard);
       let dropped = 0;
@@ -95,7 +95,7 @@ export class Handover {
     if (!ownership.want(shard, { isAwaited: () => true, tell })) tell(false);
   }
 
-  /** Whoever was to get a shard may have left meanwhile. If it is this node's again, it takes it when it has given it up. */
+  /** Sends states to the next owner. If the shard is assigned to this node again, keeps them until it has been released. */
   async #passOn(
     shard: number,
     records: HandedRecords,
@@ -115,7 +115,7 @@ export class Handover {
     }
   }
 
-  /** An overloaded node refuses without having taken the states, so they are sent again until `callMs` is over. */
+  /** An overloaded node refuses the message without taking the states, so retry until `callMs` has passed. */
   async #send(to: Pid, question: Question): Promise<void> {
     const { cluster } = this.#options;
     for (let leftMs = cluster.callMs; ; leftMs -= RETRY_MS) {
@@ -131,7 +131,7 @@ export class Handover {
   }
 }
 
-/** Not more bytes at once than a message may have. */
+/** Splits records into batches of at most `bytes`, so that each fits in a message. */
 function* partsOf(records: HandedRecords, bytes: number): Iterable<HandedRecords> {
   let part: (readonly [string, ObjectRecord])[] = [];
   let size = 0;

@@ -43,14 +43,14 @@ import { Ownership } from "./ownership.ts";
 import { Refusals } from "./refusals.ts";
 import { ShardCloser, type ShardCloserHost } from "./shard-closer.ts";
 
-/** Shards that change hands within this time are told to the others together. */
+/** Ownership changes within this window are published in one update. */
 const TELL_MS = 2;
-/** How long who leaves waits until the others stand in line. */
+/** How long a leaving host waits for other nodes to learn of it, so that they can queue for its shards. */
 const LINE_MS = 500;
-/** How often it is looked whether this node can run strict objects, and how long it may be without the bus. */
+/** How often to check that this node can run strict objects, and how long it may be disconnected from the bus. */
 const LOOK_MS = 1_000;
 const ALONE_MS = 10_000;
-/** Calls wait in the lines of their objects, and not in that of the process that takes them. */
+/** Effectively unlimited, so that calls wait in their objects' queues and not in the mailbox of the host process. */
 const CALLS_AT_ONCE = 1_000_000;
 
 type HostedObjects = Pick<ActivationHost<Activation>, "object" | "probe"> &
@@ -64,7 +64,7 @@ export interface HostSettings {
   readonly deployment: number;
 }
 
-/** One node's part in running the objects of a type. */
+/** Hosts the objects of one type on this node. */
 export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, ShardCloserHost {
   readonly cluster: Cluster;
   readonly definition: AnyDefinition;
@@ -83,7 +83,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
   readonly hasPendingStopsOnNode: () => boolean;
   readonly #closer = new ShardCloser(this);
   readonly #handover: Handover;
-  /** Set when it begins to leave. Resolves when it takes no new shards any more. */
+  /** Set when the host starts to leave. Resolves when it stops taking new shards. */
   lastStops: Promise<void> | undefined;
   #closed: Promise<void> | undefined;
   #cancelTell: Cancel | undefined;
@@ -142,7 +142,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
       cluster.watchNodes((change) => this.#nodeChanged(change)),
     ];
     this.#assign();
-    // The node may stop without having drained.
+    // The node may stop without draining first.
     void this.#process.exited.then(() => {
       this.#closing.abort();
       this.table.abandon();
@@ -203,7 +203,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
     return this.runningTurns > 0 || (this.hasOnStop && this.table.size > 0);
   }
 
-  /** It is leaving, and calls or `onStop` of its objects are still to finish. */
+  /** True if the host is leaving and calls or `onStop` hooks of its objects have yet to finish. */
   get hasPendingStops(): boolean {
     return this.lastStops !== undefined && (this.#closer.hasPendingStops ?? this.hasObjectsToStop);
   }
@@ -241,7 +241,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
     void this.table.end(activation, why);
   }
 
-  /** Resolves when the process that runs it has ended, also by the stop of its node. */
+  /** Resolves when the host process has exited, also if the node stopped. */
   get closed(): Promise<unknown> {
     return this.#process.exited;
   }
@@ -274,8 +274,8 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
   }
 
   /**
-   * A node that cannot have strict names would keep shards from those that can. So would one without the bus: it has its leases, and
-   * nobody reaches its objects. Never rejects.
+   * Marks this host unavailable while it cannot get leases, so that its shards go to hosts that can. Does the same while it is
+   * disconnected from the bus, where it would keep its leases although its objects are unreachable. Never rejects.
    */
   async #watchOver(): Promise<void> {
     const { clock } = this.cluster;
@@ -288,7 +288,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
         reachedAtMs = nowMs;
         hasOthers = this.cluster.hosts(this.#group).length > 1;
       }
-      // Without other hosts nobody could do better.
+      // If there are no other hosts, giving up the shards would not help.
       const isCutOff = hasOthers && nowMs - reachedAtMs >= ALONE_MS;
       const isAble = this.cluster.canLease() && !isCutOff;
       if (isAble === this.#isAble) continue;
@@ -326,8 +326,9 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
   }
 
   /**
-   * 1. On both sides of a network split an object runs, and is changed on the other one last. 2. Its owner there leaves before the
-   * sides meet. Nobody tells this node, whose next save would be refused. Strict objects run on one side only.
+   * Reloads objects after a possible network split. Strict objects are exempt, as they run on one side only.
+   * 1. An object runs on both sides, and the other side changes it last. 2. Its owner there leaves before the split heals.
+   * 3. This node is never notified, and its next save would be refused.
    */
   #readAnew(): void {
     this.#rejoins = this.cluster.rejoins();
@@ -337,12 +338,12 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
     for (const shard of this.owned) this.table.reload(shard);
   }
 
-  /** A node may come from the other side of a network split, where it ran objects and set alarms, and no longer host the type. */
+  /** A node may return from the other side of a split, where it ran objects and set alarms, even if it no longer hosts the type. */
   #nodeChanged(change: NodeChange): void {
     if (this.#absences.noteNode(change)) this.#readAnew();
   }
 
-  /** Others may have lost this node that it has not lost itself, or have left while it was without the bus. */
+  /** Detects splits that this node did not see: other nodes declared it down, or left while it was disconnected from the bus. */
   #lookForRejoins(): void {
     if (this.cluster.rejoins() !== this.#rejoins || this.#absences.wasCutOff()) this.#readAnew();
   }
@@ -360,7 +361,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
     if (question[0] === FIND) {
       if (!this.#ownership.owns(shard) || this.isWithdrawn(shard)) {
         const owner = this.#placement.ownerOf(shard);
-        // Nobody has taken the shard yet.
+        // If the shard is assigned to this host, no node has taken it yet, so the object is not running.
         return owner?.pid === this.#process.pid ? [VALUE, undefined] : [NOT_MINE, shard];
       }
       return new Promise((resolve) => this.table.find({ type, key, shard }, (pid) => resolve([VALUE, pid])));
@@ -385,7 +386,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
     const sendBack = (): Answer => [NOT_MINE, shard, this.#refusals.note(question)];
     if (!this.accepts(shard, chain) || this.#refusals.precede(question)) return sendBack();
     if (!this.#ownership.owns(shard)) {
-      // A caller that does not know `together` comes here for a shard whose present owner still serves it.
+      // A caller without `together` may reach this host for a shard that its current owner still serves.
       if (this.#placement.rivalOf(shard, this.#process.pid) !== undefined) return sendBack();
       return new Promise((resolve) => {
         const tell = (isOwned: boolean): void =>
@@ -416,7 +417,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
     return shardOfObject(this.#settings.type, this.definition, key);
   }
 
-  /** Who waits for whom, from an object of this node on. */
+  /** Continues a search for call cycles from an object on this node. */
   async #search(key: Key, search: CircleSearch): Promise<Answer> {
     const shard = this.#shardOf(key);
     if (!this.#ownership.owns(shard)) return [NOT_MINE, shard];
@@ -424,9 +425,9 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
     return [VALUE, slot && (await followFrom(slot, search, this.probe))];
   }
 
-  /** Starts objects whose alarms were found in a shard: they ring by themselves. */
+  /** Starts the objects whose alarms were found in a shard. They then run their own alarm timers. */
   wake(shard: number, keys: readonly Key[]): void {
-    // A shard that is to move here stays with its owner for some seconds.
+    // A shard that was just assigned to this host stays with its previous owner for a few seconds.
     const isElsewhere =
       !this.ownsShard(shard) && this.#placement.rivalOf(shard, this.#process.pid) !== undefined;
     const here: Key[] = [];
@@ -442,7 +443,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
     if (here.length > 0) this.#start(shard, here);
   }
 
-  /** Another node has the shard, or `together` has changed since the alarm was set. Never rejects: if it fails, the alarm is found again. */
+  /** Wakes an object on another owner, or in another shard if `together` has changed. Never rejects: the next search retries. */
   async #wakeElsewhere(shard: number, key: Key): Promise<void> {
     const owner = this.#placement.ownerOf(shard)?.pid;
     if (owner === undefined) return;
@@ -459,7 +460,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
   }
 
   async #leave(): Promise<void> {
-    // Not at once: a drain tells all hosts of the node in this turn.
+    // Defer, because a drain notifies all hosts of this node in the same tick.
     this.lastStops = Promise.resolve().then(() => this.#closer.stopAsLastHost());
     await this.lastStops;
     this.#closing.abort();
@@ -470,7 +471,7 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
     if (this.#process.signal.aborted) return;
     this.#tell();
     this.cluster.leave(this.#group, this.#process);
-    // A call may be on its way from somebody who had not heard of it. After the second time all of these have been answered.
+    // Nodes that have not yet seen this host leave may still send calls. After two round trips, all of those have been answered.
     await told();
     await told();
     this.#cancelTell?.();

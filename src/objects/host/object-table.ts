@@ -25,17 +25,17 @@ import { type HandedRecords, HandedStates } from "./handed-states.ts";
 import { type Errand, Starting } from "./starting.ts";
 import { StoreAdmission } from "./store-admission.ts";
 
-/** Idle objects are looked for in so many steps, so that thousands do not end at once. */
+/** The search for idle objects is spread over this many steps, so that thousands do not stop at once. */
 const SWEEPS = 32;
 
 const NOT_MERGED = "merge of an object failed. The object keeps its own state, and the other one is dropped.";
 
-/** An object that runs or is being started. */
+/** An object that is running or starting. */
 export type Slot = Activation | Starting;
 
 export interface ObjectTableHost extends ActivationHost<Activation> {
   ownsShard(shard: number): boolean;
-  /** Whether the node is giving the shard up, and whether a call may still begin in it. */
+  /** True if the node is giving up the shard. See `ShardCloser` for this and the next two methods. */
   isClosing(shard: number): boolean;
   isWithdrawn(shard: number): boolean;
   accepts(shard: number, chain: readonly Link[]): boolean;
@@ -50,7 +50,7 @@ export class ObjectTable {
   readonly #failures: FailedStarts;
   readonly #alarmStarts: AlarmStarts;
   readonly #handed: HandedStates;
-  /** Undefined: there is no store. */
+  /** Undefined if the type has no store. */
   readonly #loader: Loader | undefined;
   readonly #admission: StoreAdmission | undefined;
   #size = 0;
@@ -75,7 +75,7 @@ export class ObjectTable {
     return this.#size;
   }
 
-  /** How many run, without those that are being started. */
+  /** Number of running objects, excluding those that are starting. */
   get active(): number {
     return this.#active;
   }
@@ -93,11 +93,11 @@ export class ObjectTable {
     this.#alarmStarts.start(id);
   }
 
-  /** Sees to it when the object runs: at once, if it does. What is brought for one object is seen to in order. */
+  /** Delivers a request to an object, starting the object if necessary. Requests for one object are delivered in order. */
   bring(id: ObjectId, errand: Errand): void {
     const text = textOfKey(id.key);
     const found = this.#shards[id.shard]?.get(text);
-    // An object that is being started has its place in the store's queue. Its calls are looked at when it runs.
+    // A starting object is already in the store's queue. Its calls go through admission control once it is running.
     if (!(found instanceof Starting) && this.#admission?.refuses(errand, found) === true) return;
     if (found instanceof Activation) errand.perform(found);
     else if (found === undefined) this.#begin(id, text, errand);
@@ -110,7 +110,7 @@ export class ObjectTable {
     }
   }
 
-  /** Tells which process the object is, if it runs or is being started. */
+  /** Passes the object's pid to the callback, or undefined if the object is neither running nor starting. */
   find({ key, shard }: ObjectId, tell: (pid: Pid | undefined) => void): void {
     const found = this.#shards[shard]?.get(textOfKey(key));
     const perform = (activation: Activation): void => tell(activation.isEnding ? undefined : activation.pid);
@@ -119,12 +119,12 @@ export class ObjectTable {
     else found.turns.push({ chain: [], isAwaited: () => false, perform, refuse: () => tell(undefined) });
   }
 
-  /** Those whose last start has failed, not long ago. */
+  /** Returns the objects whose last start failed recently. */
   failing(): readonly FailingObject[] {
     return this.#failures.report();
   }
 
-  /** A state that another node gives to this one. It is merged into that of an object that runs here already. */
+  /** Accepts a handed-over state. If the object is already running here, the two states are merged. */
   take(id: ObjectId, record: ObjectRecord): void {
     const text = textOfKey(id.key);
     const found = this.#shards[id.shard]?.get(text);
@@ -137,7 +137,7 @@ export class ObjectTable {
     this.#sweepLater();
   }
 
-  /** Makes one state of two, in the queue of the object that goes on. */
+  /** Queues a call of the type's `merge`, which combines a record with the running object's state. */
   #merge(activation: Activation, record: ObjectRecord): void {
     const { cluster, definition } = this.#host;
     const { merge } = definition;
@@ -159,9 +159,9 @@ export class ObjectTable {
   }
 
   /**
-   * Ends it, and begins anew with the calls that have come meanwhile. Never rejects.
+   * Stops an activation, and restarts the object if calls are still queued. Never rejects.
    *
-   * @param onStopped runs before those calls are looked at
+   * @param onStopped runs before those calls are redelivered
    */
   async end(
     activation: Activation,
@@ -176,16 +176,17 @@ export class ObjectTable {
     const { store } = this.#host;
     const isMoving = why === "drained" || (why === "moved" && this.#host.isClosing(id.shard));
     const kept = store === undefined ? (isMoving && saver.latest) || undefined : saver.saved;
-    // It goes to the next node with its shard, or to the next activation here.
+    // Keep the state for the shard's next owner, or for the next activation on this node.
     if (store === undefined && kept !== undefined) this.take(id, kept);
-    // Not for one that nobody waits for, such as its alarm's: it would not start for that, and refuse those behind it.
+    // Skip entries that are not awaited, such as an alarm's. The object would not start for them, and would refuse the calls
+    // behind.
     for (const turn of activation.turns.splice(0)) {
       if (turn.caller !== undefined && !this.#host.accepts(id.shard, turn.chain))
         turn.refuse([NOT_MINE, id.shard]);
       else if (turn.isAwaited() && !this.#host.isWithdrawn(id.shard)) this.bring(id, errandOf(turn));
       else if (turn.caller !== undefined) turn.refuse(tooLate(turn));
     }
-    // It was evicted, ended by its own wish, or its last save came too late: the alarm is still to ring.
+    // A pending alarm must still fire if the object was evicted, called `self.end()`, or had its last save refused.
     this.#alarmStarts.cancelTimer(id);
     const alarmMs = activation.hasOnAlarm ? kept?.alarmMs : undefined;
     if (alarmMs === undefined || !isNear(this.#host.cluster.clock, alarmMs)) return;
@@ -193,16 +194,16 @@ export class ObjectTable {
     else this.wake(id);
   }
 
-  /** As `end`, also for an object that is being started. */
+  /** Like `end`, but also accepts an object that is still starting. */
   async stop(slot: Slot, why: StopReason, finishMs: number, onStopped?: () => void): Promise<void> {
     if (slot instanceof Activation) return this.end(slot, why, finishMs, onStopped);
     const { id } = slot;
-    // A claim that reached the store only after the shard has moved would take the object from its next owner.
+    // Wait for the claim. If it reached the store after the shard moved, it would take the object from its next owner.
     if (slot.activation === undefined)
       await this.#host.cluster.drainDeadline.wait("abortedCalls", STORE_MS, slot.over);
     if (slot.activation !== undefined && this.slotOf(id) === slot) await slot.activation.stop(why, finishMs);
     onStopped?.();
-    // One that takes too long is forgotten, and ends by itself.
+    // A start that takes too long is dropped from the table, and later stops by itself.
     if (this.#remove(id, slot))
       for (const errand of slot.turns.splice(0)) errand.refuse([NOT_MINE, id.shard]);
   }
@@ -218,10 +219,10 @@ export class ObjectTable {
     }
   }
 
-  /** Ends all of a shard that accepts no more calls. */
+  /** Stops all objects of a shard that no longer accepts calls. Returns their states if the type has no store. */
   async close(shard: number, why: StopReason): Promise<HandedRecords> {
     this.refuseQueued(shard);
-    // An object that was being started may be running after the first round.
+    // An object that was still starting may be running after the first pass.
     while (this.#shards[shard] !== undefined)
       await Promise.all(this.slotsOf(shard).map((slot) => this.stop(slot, why, 0)));
     this.#alarmStarts.cancelTimers(shard);
@@ -229,7 +230,7 @@ export class ObjectTable {
     return this.#host.store === undefined ? handed : [];
   }
 
-  /** @returns whether it was there */
+  /** @returns true if the slot was in the table */
   #remove({ key, shard }: Pick<ObjectId, "key" | "shard">, slot: Slot): boolean {
     const objects = this.#shards[shard];
     const text = textOfKey(key);
@@ -241,18 +242,18 @@ export class ObjectTable {
     return true;
   }
 
-  /** Ends all of a shard, so that the next call of each begins with what its store has. */
+  /** Stops all objects of a shard, so that their next calls reload them from the store. */
   reload(shard: number): void {
     for (const activation of this.#in(shard)) void this.end(activation, "moved");
     for (const id of this.#alarmStarts.cancelTimers(shard)) this.wake(id);
   }
 
-  /** Tells the calls that run in a shard to stop. */
+  /** Aborts `self.signal` of all objects in a shard. */
   abort(shard: number): void {
     for (const activation of this.#in(shard)) activation.abort();
   }
 
-  /** The node has stopped: all ends in this moment. */
+  /** Stops all objects immediately, because the node has stopped. */
   abandon(): void {
     for (const activation of this) activation.abandon();
     for (const objects of this.#shards)
@@ -280,7 +281,7 @@ export class ObjectTable {
 
   #begin(id: ObjectId, text: string, errand: Errand): void {
     const { cluster, maxObjects, probe } = this.#host;
-    // Callbacks get the key.
+    // Freeze the key, because user callbacks receive it.
     Object.freeze(id.key);
     const resting = this.#failures.resting(text);
     if (resting !== undefined || this.#size >= maxObjects) {
@@ -302,7 +303,7 @@ export class ObjectTable {
   async #start(id: ObjectId, text: string, starting: Starting): Promise<void> {
     let refusal: Answer | undefined;
     let activation: Activation | undefined;
-    /** The records whose states the activation has. */
+    /** Records that are already part of the activation's state. */
     const included: (ObjectRecord | undefined)[] = [];
     try {
       const token = this.#host.tokenOf(id.shard);
@@ -321,12 +322,12 @@ export class ObjectTable {
         starting.enter("onStart");
         await activation.start();
         this.#failures.succeeded(text);
-        // Before any read is answered.
+        // Merge handed-over states before any read is answered.
         if (this.#mergeHanded(activation, text, included)) {
           starting.enter("merge");
           while (!activation.isQuiet && !activation.isEnding) await activation.settled();
         }
-        // Another node has taken it over in this moment, or `onStart` has ended it. The next start finds what it has saved.
+        // Another node has just taken the object over, or `onStart` called `self.end()`. The next start loads what was saved.
         if (activation.isEnding) {
           await activation.stop("ended");
           activation = undefined;
@@ -340,7 +341,7 @@ export class ObjectTable {
       this.#failures.failed(text, error);
     }
     starting.end();
-    // The shard was given away meanwhile, and who waited was told so.
+    // The shard was given up in the meantime, and the waiting calls have already been sent back.
     const objects = this.#shards[id.shard];
     if (objects?.get(text) !== starting) {
       await activation?.stop("moved");
@@ -351,7 +352,7 @@ export class ObjectTable {
       objects.set(text, activation);
       this.#active += 1;
       this.#host.cluster.counts.starts += 1;
-      // Kept until here, for a start may fail. Another may have come meanwhile.
+      // Handed-over states are kept until now because a start can fail. More may have arrived in the meantime.
       this.#mergeHanded(activation, text, included);
       this.#handed.delete(id.shard, text);
     }
@@ -361,7 +362,7 @@ export class ObjectTable {
     }
   }
 
-  /** Queues a merge for each handed state that is not yet `included`. @returns whether there was one */
+  /** Queues a merge for each handed-over state that is not yet in `included`. @returns true if there was any */
   #mergeHanded(activation: Activation, text: string, included: (ObjectRecord | undefined)[]): boolean {
     const handed = this.#handed.get(activation.id.shard, text);
     const others = handed.filter((record) => !included.includes(record));
@@ -377,7 +378,7 @@ export class ObjectTable {
       const site = { describe: () => callbackName(starting.id, name) };
       return cluster.runQueue.runOrWait(() => cluster.callbacks.run(site, hook));
     };
-    // `upgrade` may take long.
+    // Count the record's memory while the hooks run, because `upgrade` may be slow.
     const bytes = record?.state.length ?? 0;
     cluster.memory.add(bytes);
     try {
@@ -387,7 +388,7 @@ export class ObjectTable {
     }
   }
 
-  /** Undefined: the object is another node's by now, or nobody waits for it any more. */
+  /** Claims the object and loads its record. Undefined if another node now owns it or no caller is waiting any more. */
   async #claim(
     id: ObjectId,
     text: string,
@@ -395,7 +396,7 @@ export class ObjectTable {
     starting: Starting,
   ): Promise<Claimed | "full" | undefined> {
     if (this.#loader === undefined) {
-      // Where a call has waited for the shard, the state that comes with the shard is right behind it.
+      // Yield once: if a call was waiting for the shard, the handed-over state is delivered right after that call.
       await Promise.resolve();
       this.#alarmStarts.loaded(text);
       return { turn: 0n, record: this.#handed.get(id.shard, text)[0] };
@@ -417,7 +418,7 @@ export class ObjectTable {
     }
   }
 
-  /** An object without a store that was handed over is counted already, and is never refused. */
+  /** True if there is memory to start the object. A handed-over state is already counted, so it is never refused. */
   #fits(claimed: Claimed, loaded: LoadedState): boolean {
     if (this.#host.store !== undefined || claimed.record !== undefined) return true;
     return this.#host.cluster.memory.fitsStoreless("storelessStart", OBJECT_BYTES + loaded.state.length);
@@ -449,7 +450,7 @@ export class ObjectTable {
   }
 }
 
-/** A turn that another activation had in its line. */
+/** Converts a queue entry of a stopped activation into a request for the next activation. */
 function errandOf(turn: Turn): Errand {
   if (turn instanceof ArrivedCall) return turn;
   return {

@@ -9,18 +9,18 @@ import type { Cluster, ShardLease, ShardLeases, ShardNames } from "../cluster.ts
 import { hasRoom } from "../room.ts";
 import type { StopReason } from "../types.ts";
 
-/** The names that say who owns which shard stand apart from those of users. */
+/** Retry interval for unregistering a shard's name. */
 const UNREGISTER_RETRY_MS = 100;
-/** After hosts have come or gone, shards stay where they are for so long: more may change, and each move costs a pause. */
+/** Shards stay in place for this long after hosts join or leave, because more changes may follow and each move causes a pause. */
 const STEADY_MS = 5_000;
-/** How many shards a node gives away at once. */
+/** Maximum number of shards that a node hands over concurrently. */
 const MOVES = 16;
-/** A move that takes longer, because its store does not answer, makes way for the next. */
+/** A move that takes longer than this, because its store is not replying, frees its slot for the next move. */
 const MOVE_MS = 1_000;
-/** A move that still waits for users' code after this long makes way for two: it costs nothing, and all shards may be like it. */
+/** A move still waiting for user code after this long lets two more start: waiting is free, and all shards may be just as slow. */
 const BUSY_MS = 100;
 
-/** After a network split both sides own a shard. Whoever had it first goes on, and the other one is told. */
+/** Resolves the clash when both sides of a network split own a shard. The first owner keeps it, and the other is notified. */
 const keepFirst: ImmediateResolver = ({ contenders: [first] }) =>
   first === undefined ? { keep: "none", notify: true } : { keep: first.pid, losers: "notify" };
 
@@ -33,16 +33,16 @@ interface Held {
   readonly phase: "held" | "closing";
   readonly lease: ShardLease | undefined;
 }
-/** Something that is to be done in a shard when this node has it. */
+/** A request that is waiting for this node to acquire a shard. */
 export interface Wanting {
-  /** Whether anybody still waits for it. */
+  /** True if the caller is still waiting. */
   isAwaited(): boolean;
   tell(isOwned: boolean): void;
 }
 interface Asked {
   readonly phase: "asked";
   readonly over: AbortController;
-  /** Calls that have come for it, in order. */
+  /** Requests that are waiting for the shard, in arrival order. */
   readonly waiting: Wanting[];
   readonly sinceMs: number;
 }
@@ -52,36 +52,37 @@ export interface OwnershipOptions {
   readonly type: string;
   readonly strict: boolean;
   readonly process: Process;
-  /** Other shards are owned than before. */
+  /** Called when the set of owned shards changes. */
   onChanged(): void;
   /**
-   * It is about to give the shard up. Resolves when nothing of it runs here any more. Never rejects.
+   * Called before the node gives up a shard. Resolves when all of the shard's objects have stopped. Never rejects.
    *
-   * @param winner who has it already: both owned it for a while, and `winner` has not heard what was done here
+   * @param winner the host that won a clash over the shard. Both owned it for a while, and `winner` has not seen this node's
+   * changes
    */
   close(shard: number, why: StopReason, isVoluntary: boolean, winner: Pid | undefined): Promise<void>;
   /** Whether a call or hook of an object in the shard is running. */
   isBusy(shard: number): boolean;
-  /** It has given the shard up, and may ask for it again. */
+  /** Called when the node has released the shard, and may acquire it again. */
   onReleased(shard: number): void;
-  /** Its lease has ended, or another node has its name. */
+  /** Called when the shard's lease has ended, or another node holds its name. */
   onLost(shard: number, wasLeased: boolean): void;
 }
 
 /**
- * Which shards one node owns. It takes one when the first call for it comes, if it should have it, and gives away what another
- * should have. Who should have a shard only says who tries: the names decide.
+ * Tracks the shards that this node owns. It acquires an assigned shard on the first call to it, and releases shards that are
+ * assigned elsewhere. The assignment only says which node tries: the owner is the holder of the shard's name.
  */
 export class Ownership {
   readonly #options: OwnershipOptions;
   readonly #shards = new Map<number, Asked | Held>();
   readonly #over = new AbortController();
   #scope: Promise<ShardScope> | undefined;
-  /** Those that this node should own. */
+  /** The shards that this node should own. */
   #assigned: ReadonlySet<number> = new Set();
   #assignedAtMs = Number.NEGATIVE_INFINITY;
   #moves = 0;
-  /** How many more than `MOVES` may be under way. */
+  /** Number of concurrent moves allowed on top of `MOVES`. */
   #extraMoves = 0;
   #cancelLook: Cancel | undefined;
   #onEmpty: (() => void) | undefined;
@@ -89,14 +90,14 @@ export class Ownership {
 
   constructor(options: OwnershipOptions) {
     this.#options = options;
-    // Whoever asks for a shard is told what is wrong.
+    // Open the scope early. A failure is reported later, when a shard is requested.
     this.#names().catch(() => undefined);
   }
 
   /**
-   * Tells whether this node has it, as soon as that is known. Who asks first is told first.
+   * Acquires the shard if necessary, then notifies the waiter whether this node owns it. Waiters are notified in order.
    *
-   * @returns false: too many wait for the shard, and this one will not be told
+   * @returns false if too many are waiting for the shard. The waiter is then never notified
    */
   want(shard: number, wanting: Wanting): boolean {
     const held = this.#shards.get(shard);
@@ -110,7 +111,7 @@ export class Ownership {
     return true;
   }
 
-  /** Whether a call may begin now: for strict objects the clock is asked, and not a timer. */
+  /** True if this node owns the shard right now. A lease is checked against the clock, without relying on a timer. */
   owns(shard: number): boolean {
     const held = this.#shards.get(shard);
     return held !== undefined && held.phase !== "asked" && held.lease?.isHeld() !== false;
@@ -129,7 +130,7 @@ export class Ownership {
     return [...this.#shards].flatMap(([shard, { phase }]) => (phase === "asked" ? [] : [shard]));
   }
 
-  /** Shards that are asked for, and how long the first has been. */
+  /** The number of shards being acquired, and the longest wait so far. */
   get awaited(): { readonly shards: number; readonly forMs: number } {
     const since = [...this.#shards.values()].flatMap((held) => (held.phase === "asked" ? held.sinceMs : []));
     const nowMs = this.#nowMs;
@@ -146,7 +147,7 @@ export class Ownership {
     this.#look();
   }
 
-  /** Gives everything away. Resolves when nothing is left. */
+  /** Releases all shards. Resolves when none is left. */
   async leave(why: StopReason): Promise<void> {
     this.#why = why;
     this.#over.abort();
@@ -158,13 +159,13 @@ export class Ownership {
     await empty;
   }
 
-  /** What the process that holds the names is told. */
+  /** Handles a notice to the host process, which holds the shard names. */
   noticed(notice: Notice): void {
     if (notice.kind === "draining" || notice.scope !== SHARD_SCOPE) return;
     const shard = Number(notice.name.slice(this.#options.type.length + 1));
     const winner = notice.kind === "nameClash" ? notice.winner : undefined;
     const held = this.#shards.get(shard);
-    // Another node may run its objects by now: what still finishes here is to stop.
+    // Another node may already be running the shard's objects, so calls that are still finishing here must stop.
     if (held !== undefined && held.phase !== "asked") this.#options.onLost(shard, held.lease !== undefined);
     void this.#close(shard, false, winner);
   }
@@ -178,7 +179,7 @@ export class Ownership {
     if (this.#over.signal.aborted && this.#shards.size === 0) this.#onEmpty?.();
   }
 
-  /** Gives away what is another's. */
+  /** Releases the shards that are assigned to other hosts. */
   #act(): void {
     const steadyInMs = this.#over.signal.aborted ? 0 : this.#assignedAtMs + STEADY_MS - this.#nowMs;
     let isLate = false;
@@ -193,7 +194,7 @@ export class Ownership {
     if (isLate) this.#cancelLook = this.#options.cluster.clock.after(steadyInMs, () => this.#look());
   }
 
-  /** Stands in line for a shard until it has it, or should not have it any more. Never rejects. */
+  /** Waits for the shard's name until this node holds it or the shard is assigned elsewhere. Never rejects. */
   async #ask(shard: number, wanting: Wanting): Promise<void> {
     const { cluster, process, strict } = this.#options;
     const over = new AbortController();
@@ -217,7 +218,7 @@ export class Ownership {
     }
     const isOwned = this.#shards.has(shard);
     for (const one of waiting) one.tell(isOwned);
-    // Meanwhile it may have become another's to have, or have been lost.
+    // The shard may have been reassigned or lost in the meantime.
     this.#look();
   }
 
@@ -245,17 +246,17 @@ export class Ownership {
       if (held.lease !== undefined) await held.lease.release();
       else if (isMine) await this.#unregister(shard);
     } catch {
-      // The node has stopped, and the name is free with it.
+      // The node has stopped, which frees the name anyway.
     }
     this.#shards.delete(shard);
     this.#options.onReleased(shard);
     this.#options.onChanged();
     cancel();
-    // Idle objects wait for nothing: all shards would go in one turn of the event loop, in which no call and no probe is answered.
+    // Yield to the event loop. Idle shards close without waiting, so all would move in one go and block calls and probes.
     clock.endOfTurn(makeWay);
   }
 
-  /** An overloaded node may refuse this. It is retried, because the next owner waits for the name without a timeout. */
+  /** Unregisters the shard's name. Retries on overload, because the next owner waits for the name without a timeout. */
   async #unregister(shard: number): Promise<void> {
     const { cluster, process } = this.#options;
     while (!process.signal.aborted) {
@@ -269,7 +270,7 @@ export class Ownership {
     }
   }
 
-  /** Opened again if that has failed: a node that stands still can hold it up. */
+  /** Opens the scope of the shard names. A failure is not cached, because a stalled node can delay the opening. */
   #names(): Promise<ShardScope> {
     this.#scope ??= this.#options.cluster
       .scope(SHARD_SCOPE, { resolve: keepFirst })

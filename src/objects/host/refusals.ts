@@ -1,27 +1,28 @@
 import { forgetOldest } from "../../kernel/forget-oldest.ts";
 import type { CallQuestion } from "../messages.ts";
 
-/** Lines of callers of which refusals are remembered. One that is forgotten may get a call ahead of an earlier one. */
+/** Maximum number of caller queues tracked. Once a queue is forgotten, one of its calls may overtake an earlier one. */
 const LINES_KEPT = 10_000;
 
 /**
- * What a host has sent back, so that calls of one node keep their order:
+ * Counts the calls that a host has sent back, so that calls from one node stay in order:
  *
- * 1. A node makes one call, and then another. 2. The host does not own the object just now, and sends the first back. 3. It owns it
- * again when the second comes. That goes back too: its caller sends both again, in order, when it has heard of the first.
+ * 1. A node sends two calls.
+ * 2. The host does not own the object when the first arrives, and sends it back.
+ * 3. The host owns the object again when the second arrives. It sends that back too, and the caller resends both in order.
  */
 export class Refusals {
-  /** By line, how many calls of it were sent back. */
+  /** Number of calls sent back, by the id of the caller's queue. */
   readonly #given = new Map<number, number>();
 
-  /** Whether an earlier call is on its way back to the caller, who did not know that when it sent this one. */
+  /** True if an earlier call was sent back and the caller did not yet know that when it sent this one. */
   precede([, , , , , chain, line, heard = 0]: CallQuestion): boolean {
-    // One that is made for the sake of another goes first.
+    // A nested call from another object may skip ahead.
     if (this.#given.size === 0 || line === undefined || chain.length > 0) return false;
     return heard < (this.#given.get(line) ?? 0);
   }
 
-  /** @returns how many of its line were sent back, with this one */
+  /** Records that a call is being sent back. @returns the count for its caller's queue, including this call */
   note([, , , , , , line, heard = 0]: CallQuestion): number {
     if (line === undefined) return 0;
     const given = this.#given.get(line) ?? heard;

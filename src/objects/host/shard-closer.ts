@@ -7,13 +7,16 @@ import { FINISH_MS } from "./activation/activation.ts";
 import type { HandedRecords } from "./handed-states.ts";
 import type { ObjectTable, Slot } from "./object-table.ts";
 
-/** How long a whole shard pauses for its running calls. It grows with each try, so that overlapping calls cannot keep it for ever. */
+/**
+ * How long a closing shard pauses for its running calls. Grows with each attempt, so that overlapping calls cannot block it for
+ * ever.
+ */
 const PAUSE_MS = { first: 250, last: 2_000 } as const;
-/** How long it pauses for `onStop` and the last saves. */
+/** How long a closing shard pauses for `onStop` and the last saves. */
 const STOP_PAUSE_MS = 1_000;
-/** After this long, a shard no longer reopens for the neighbours of slow objects. */
+/** After this long, a closing shard no longer reopens to serve its other objects while it waits for slow ones. */
 const SERVE_MS = 30_000;
-/** An `onStop` can start other objects, whose `onStop` can do the same. This many rounds of that are served. */
+/** Maximum number of stop rounds. An `onStop` can start other objects, whose `onStop` can do the same. */
 const STOP_ROUNDS = 3;
 /** How often the last host of a type checks whether it can leave, and how many shards it stops in one turn of the event loop. */
 const POLL_MS = 20;
@@ -24,7 +27,7 @@ type Gate = "open" | "nested" | "onStop" | "withdrawn";
 
 interface Closing {
   gate: Gate;
-  /** False: another node has the shard already. */
+  /** False if another node already owns the shard. */
   isVoluntary: boolean;
 }
 
@@ -32,12 +35,12 @@ export interface ShardCloserHost {
   readonly cluster: Cluster;
   readonly table: ObjectTable;
   readonly hasOnStop: boolean;
-  /** Some object is running a call or hook, or has an `onStop` to run. */
+  /** True if some object is running a call or hook, or has an `onStop` to run. */
   readonly hasObjectsToStop: boolean;
   readonly owned: readonly number[];
-  /** No other node can take this type's objects. */
+  /** True if no other node can take this type's objects. */
   readonly isLastHost: boolean;
-  /** Whether calls or `onStop` are still to finish in objects of any type that this node gives up. */
+  /** True if calls or `onStop` hooks have yet to finish in any object type that this node is giving up. */
   hasPendingStopsOnNode(): boolean;
   /** Tells the other nodes to send the shard's calls elsewhere. */
   onWithdrawn(): void;
@@ -50,7 +53,7 @@ export interface ShardCloserHost {
 export class ShardCloser {
   readonly #host: ShardCloserHost;
   readonly #closing = new Map<number, Closing>();
-  /** While the last host stops its objects: how many rounds it has begun, and whether one is running. */
+  /** Set while the last host stops its objects: the number of rounds started, and whether one is running. */
   #last: { rounds: number; isRunning: boolean } | undefined;
 
   constructor(host: ShardCloserHost) {
@@ -65,7 +68,7 @@ export class ShardCloser {
     return this.#closing.get(shard)?.gate === "withdrawn";
   }
 
-  /** No node serves the shard until all of its objects here have stopped. */
+  /** True if no node will serve the shard until all of its objects on this node have stopped. */
   isUnreachable(shard: number): boolean {
     return this.isWithdrawn(shard) && this.#closing.get(shard)?.isVoluntary === true;
   }
@@ -84,7 +87,7 @@ export class ShardCloser {
     }
   }
 
-  /** Another node has the shard, perhaps while this one was already closing it. */
+  /** Called when another node has taken the shard, possibly while this node was already closing it. */
   lost(shard: number): void {
     const closing = this.#closing.get(shard);
     if (closing === undefined) return;
@@ -93,12 +96,12 @@ export class ShardCloser {
     this.#host.table.refuseQueued(shard);
   }
 
-  /** The node no longer has the shard's name. */
+  /** Called when this node has released the shard's name. */
   released(shard: number): void {
     this.#closing.delete(shard);
   }
 
-  /** Never rejects. @returns the states that are in no store */
+  /** Stops all objects of a shard. Never rejects. @returns their states, if the type has no store */
   async close(shard: number, why: StopReason, isVoluntary: boolean): Promise<HandedRecords> {
     const closing: Closing = { gate: "nested", isVoluntary };
     this.#closing.set(shard, closing);
@@ -108,7 +111,7 @@ export class ShardCloser {
     return this.#host.table.close(shard, why);
   }
 
-  /** Whether `stopAsLastHost` has objects left to stop. Undefined: it is not running. */
+  /** True if `stopAsLastHost` has objects left to stop. Undefined if it is not running. */
   get hasPendingStops(): boolean | undefined {
     if (this.#last === undefined) return undefined;
     return this.#last.isRunning || (this.#last.rounds < STOP_ROUNDS && this.#host.hasObjectsToStop);
@@ -131,7 +134,7 @@ export class ShardCloser {
     )
       await pause(clock, POLL_MS);
     const endsAtMs = beganAtMs + SERVE_MS;
-    // A handler may have waited all that time for a call that ends only on its signal.
+    // A handler may have used up the wait above on a call that ends only when its signal aborts, so allow a minimum.
     const finishMs = Math.max(STOP_PAUSE_MS, leftMs());
     const last = { rounds: 0, isRunning: false };
     this.#last = last;
@@ -163,7 +166,7 @@ export class ShardCloser {
   }
 
   /**
-   * Resolves when what is left in the shard can be stopped at once, or has to be. Each round:
+   * Resolves when the shard's remaining objects can be stopped at once, or time has run out. In each round:
    *
    * 1. Gate `nested`: wait briefly for running calls and saves. They may need other objects to finish.
    * 2. If some are slow, gate `open`: stop only those, serve the others, and begin again.
@@ -181,12 +184,12 @@ export class ShardCloser {
     };
     /** Stops the slow objects, and serves the others until then. */
     const waitFor = async (slow: readonly Slot[], finishMs: number): Promise<void> => {
-      // A store that is slow again is slow for all objects, and serving them would only add to the wait.
+      // If the store is slow repeatedly, it is slow for all objects, and serving them would only add to the wait.
       const helps = pauses <= 1 || slow.some((slot) => slot.isRunningHook);
       const serves = closing.isVoluntary && helps && this.#nowMs < serveUntilMs;
       if (serves) setGate("open");
       let left = slow.length;
-      // The gate closes before the calls that are queued at the last one can start it here again.
+      // Close the gate before calls queued on the last slow object can restart it here.
       const onStopped = (): void => {
         left -= 1;
         if (left === 0 && closing.gate === "open") setGate("nested");
@@ -206,19 +209,19 @@ export class ShardCloser {
         continue;
       }
       const slots = table.slotsOf(shard);
-      // Calls of other objects have come meanwhile.
+      // Calls from other objects have arrived in the meantime.
       if (slots.some((slot) => !slot.isQuiet)) continue;
       if (slots.length === 0 || !hasOnStop || !closing.isVoluntary || stopRounds === STOP_ROUNDS) return;
       stopRounds += 1;
       setGate("onStop");
       const stopping = await this.#slowOf(slots, STOP_PAUSE_MS, (slot) => table.stop(slot, why, FINISH_MS));
-      // Only once: objects that start here again may have just as slow an `onStop`.
+      // Reopen the shard only in the first round, because restarted objects may have an equally slow `onStop`.
       if (stopping.length > 0 && stopRounds === 1) await waitFor(stopping, FINISH_MS);
       else await this.#slowOf(stopping, LONGEST_MS, (slot) => table.stop(slot, why, FINISH_MS));
     }
   }
 
-  /** The slots whose work is not done after `ms`. */
+  /** Returns the objects whose `work` has not finished after `ms`. */
   async #slowOf(
     slots: readonly Slot[],
     ms: number,

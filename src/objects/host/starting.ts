@@ -6,35 +6,38 @@ import type { ObjectId } from "../store.ts";
 import { callbackName } from "../turn.ts";
 import type { Activation } from "./activation/activation.ts";
 
-/** An answer leaves so long before its caller's time is up, or that part of what is left: it has to arrive. */
+/**
+ * A reply is sent this long before the caller's timeout, or this fraction of the remaining time if less, so that it arrives in
+ * time.
+ */
 const AHEAD_MS = 500;
 const AHEAD_PART = 0.2;
 
-/** When to answer at the latest, on the monotonic clock, if from `expiresAtMs` on nobody waits. */
+/** Returns the latest time to reply to a caller that times out at `expiresAtMs`, on the monotonic clock. */
 export function answerBy(expiresAtMs: number, nowMs: number): number {
   return expiresAtMs - Math.min(AHEAD_MS, Math.max(0, expiresAtMs - nowMs) * AHEAD_PART);
 }
 
-/** What is to be done with an object when it runs, or when it cannot. */
+/** A request for an object. It is performed once the object is running, or refused if the object cannot start. */
 export interface Errand extends QueuedCall {
-  /** Undefined: no call waits for it. */
+  /** Undefined if no caller is waiting for a reply. */
   readonly caller?: BlockedCall | undefined;
-  /** On the monotonic clock: until then it has to be told something, for nobody will listen much longer. */
+  /** The latest time to reply before the caller times out, on the monotonic clock. */
   readonly answerByMs?: number | undefined;
-  /** Whether anybody still waits for it. */
+  /** True if the request is still needed. */
   isAwaited(): boolean;
   perform(activation: Activation): void;
 }
 
-/** An object that is being started, and what waits for that. */
+/** An object that is starting, with the requests that are waiting for it. */
 export class Starting implements Waiting {
   readonly id: ObjectId;
   readonly turns: Errand[] = [];
   readonly isQuiet = false;
   readonly isSettled = false;
-  /** Resolves when it runs, or does not. */
+  /** Resolves when the start has succeeded or failed. */
   over: Promise<void> = Promise.resolve();
-  /** Why its store has not given it so far. */
+  /** The store's last error while loading the object. */
   failure: unknown;
   /** Set while `onStart` runs. */
   activation: Activation | undefined;
@@ -63,7 +66,7 @@ export class Starting implements Waiting {
     return this.over;
   }
 
-  /** The store has answered, and the start now waits for this hook of the definition. */
+  /** Records which hook of the definition the start is waiting for, now that the store has replied. */
   enter(name: string): void {
     this.#hook = { name, sinceMs: this.#nowMs };
   }
@@ -81,13 +84,13 @@ export class Starting implements Waiting {
     this.#cancel = this.#clock.after(Math.max(0, answerByMs - this.#nowMs), () => this.#tell());
   }
 
-  /** It runs, or does not: whoever waits is told now. */
+  /** Stops the timers once the start has succeeded or failed. The table then handles the waiting requests. */
   end(): void {
     this.#cancel?.();
     this.#circles?.stop();
   }
 
-  /** Whoever cannot wait any longer learns that it has not begun, and why. */
+  /** Refuses the requests that are about to time out, with the reason why the object has not started. */
   #tell(): void {
     this.#tellAtMs = Number.POSITIVE_INFINITY;
     const nowMs = this.#nowMs;

@@ -10,7 +10,7 @@ export class StoreAdmission {
   readonly #client: StoreClient;
   readonly #clock: Clock;
   readonly #calls: object;
-  /** Methods that were seen to change a state. Others do not have to wait for a save. */
+  /** Methods that have been observed to change the state. Calls to other methods need not wait for a save. */
   readonly #changing = new Set<string>();
 
   constructor(client: StoreClient, clock: Clock, calls: object) {
@@ -20,9 +20,9 @@ export class StoreAdmission {
   }
 
   /**
-   * @param activation undefined: the object has to be loaded first
-   * @param hasWaited it was let in before its object was loaded
-   * @returns whether it was refused
+   * @param activation undefined if the object has to be loaded first
+   * @param hasWaited true if the call was already admitted before its object was loaded
+   * @returns true if the call was refused
    */
   refuses(call: Errand, activation: Activation | undefined, hasWaited = false): boolean {
     if (!(call instanceof ArrivedCall) || call.caller === undefined) return false;
@@ -30,7 +30,7 @@ export class StoreAdmission {
     const changes = this.#changing.has(call.name);
     if (this.#client.isSaturated) {
       const remainingMs = expiresAtMs - monotonicNow(this.#clock);
-      // The first state of a new object is saved before anybody is told of it.
+      // The initial state of a new object must be saved before any reply reveals it.
       const save = changes || (activation !== undefined && activation.saver.saved === undefined);
       const needs = { load: activation === undefined, save, savePlace: activation?.saver.place, hasWaited };
       if (!this.#client.admit(remainingMs, needs)) {
@@ -48,7 +48,7 @@ export class StoreAdmission {
     if (!Object.hasOwn(this.#calls, call.name)) return;
     const { saver } = activation;
     const before = saver.latest;
-    // The changes of other calls would count as its own.
+    // Observe only on an idle object, or the changes of other calls would be attributed to this method.
     if (!activation.isSettled) return;
     const note = (): void => {
       if (saver.latest !== before) this.#changing.add(call.name);

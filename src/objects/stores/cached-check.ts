@@ -20,7 +20,8 @@ export class CachedCheck {
   }
 
   /**
-   * Undefined: it has passed. A new run gets as much time as the request that starts it.
+   * Returns undefined if a success is cached, and otherwise the running check. A new run gets the timeout of the request that
+   * starts it.
    *
    * @throws what the check throws; StoreTimeoutError
    */
@@ -30,7 +31,7 @@ export class CachedCheck {
     return this.#running;
   }
 
-  /** The next request runs the check again. */
+  /** Clears the cached success, so that the next request runs the check again. */
   reset(): void {
     this.#validUntilMs = Number.NEGATIVE_INFINITY;
   }

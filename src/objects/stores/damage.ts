@@ -11,7 +11,7 @@ export function damaged(what: string, fault: string): DamagedError {
 }
 
 /**
- * Lets a search for alarms pass over damaged objects. A search can return alarms or fail, not both. So it returns those of the other
+ * Lets an alarm search skip damaged objects. A search can return alarms or fail, not both. So it returns the alarms of the other
  * objects first, and reports the damage once no other alarm is due.
  */
 export class DamageCollector {

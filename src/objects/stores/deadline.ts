@@ -1,21 +1,21 @@
 import type { Cancel, Clock } from "../../kernel/clock.ts";
 import type { StoreRequest } from "../store.ts";
 
-/** How long a store may take for the first try of a small request. */
+/** Timeout for the first attempt of a small store request. */
 export const STORE_MS = 5_000;
 
-/** A reply that keeps arriving is given up after this time all the same. */
+/** Upper limit for extending a deadline, even if the reply is still arriving. */
 const LONGEST_TRANSFER_MS = 600_000;
 
 /** The slowest upload that a first try waits for: 1 MB/s. */
 const BYTES_PER_MS = 1_000;
 
-/** The extra time for sending so many bytes. */
+/** Returns the extra time allowed for uploading this many bytes. */
 export function transferMs(bytes: number): number {
   return Math.floor(bytes / BYTES_PER_MS);
 }
 
-/** The request may have happened, or may still happen. */
+/** A store request timed out. It may have taken effect, or may still do so. */
 export class StoreTimeoutError extends Error {
   constructor(timeoutMs: number) {
     super(`The store did not answer within ${timeoutMs} ms.`);
@@ -32,11 +32,11 @@ export class StoreDeadline implements StoreRequest {
   #cancel: Cancel;
   #waitedMs = 0;
   #isProgressing: (() => boolean) | undefined;
-  /** Created on demand: it takes longer than a whole request to a fast store. */
+  /** Created on demand, because creating it takes longer than a whole request to a fast store. */
   #controller: AbortController | undefined;
   #error: StoreTimeoutError | undefined;
 
-  /** @param stalledMs how long ago the store answered an earlier request. The deadline counts from then, if that is later */
+  /** @param stalledMs returns the time since the store answered an earlier request. Each such reply restarts the deadline */
   constructor(
     clock: Clock,
     timeoutMs: number,
@@ -60,7 +60,7 @@ export class StoreDeadline implements StoreRequest {
     this.#isProgressing = isProgressing;
   }
 
-  /** The request has settled. */
+  /** Cancels the timer once the request has settled. */
   clear(): void {
     this.#cancel();
   }

@@ -20,18 +20,19 @@ import { ObjectFolder } from "./file/object-folder.ts";
 import { Places } from "./file/places.ts";
 import { checkType, readKey, writeId } from "./id.ts";
 
-/** Each has one file open, and a process may open 1,024 of them on most systems. Node.js works on 4 at a time. */
+/** Limit on concurrent operations. Each has one file open, and most systems allow a process 1,024. Node.js works on 4 at a time. */
 const AT_ONCE = 64;
-/** `dueShards` has so many folders open at once. */
+/** Number of folders that `dueShards` has open at once. */
 const SHARDS_AT_ONCE = 16;
-/** How often a claim or a save starts over because another writer was faster. */
+/** Maximum number of times a claim or save starts over because another writer was faster. */
 const MAX_ROUNDS = 1_000;
 
 /**
- * Keeps the states of objects in files, for programs of one machine. Any number of processes can share the folder, and each of them
- * can be killed at any time: what was saved is on the disk.
+ * Keeps the states of objects in files, for processes on one machine. Any number of processes can share the folder, and any of
+ * them may be killed at any time without losing acknowledged saves.
  *
- * The folder must be on a local disk. It is made when it is needed, for this user only. A deleted object leaves an empty file.
+ * The folder must be on a local disk. It is created on demand, with access for this user only. A deleted object leaves an empty
+ * file.
  *
  * @throws InvalidArgumentError
  */
@@ -47,8 +48,8 @@ interface DueAlarm {
 }
 
 /**
- * `<type>/<key>/` has the mark of an object, and its state. Types and keys are hashes there. `<type>/alarms-<shard>/` has an empty
- * file for each object that may have an alarm, so that the others need not be looked through.
+ * `<type>/<key>/` holds an object's mark file (see `Mark`) and its state. Types and keys are hashed in paths.
+ * `<type>/alarms-<shard>/` has an empty file for each object that may have an alarm, so that a search need not scan the others.
  */
 class FileObjects implements ObjectStore {
   readonly #folder: string;
@@ -83,16 +84,16 @@ class FileObjects implements ObjectStore {
     return this.#places.take(request?.signal, () => this.#due(type, shard, beforeMs, limit));
   }
 
-  /** Entries have no time, and reading all marks is the work of `due`. So this names every shard that has an entry. */
+  /** Returns every shard that has an alarm entry. Entries have no due time, and reading it from the mark files is left to `due`. */
   dueShards(type: string, _beforeMs: number, request?: StoreRequest): Promise<readonly number[]> {
     return this.#places.take(request?.signal, async () => {
-      // The folder of the type is not listed: it has an entry for every object.
+      // Avoid listing the type's folder, which has an entry for every object.
       const folder = this.#folderOfType(type);
       const shards: number[] = [];
       let next = 0;
       const checkShards = async (): Promise<void> => {
         for (let shard = next++; shard < SHARDS; shard = next++) {
-          // A shard that cannot be read is named, so that `due` reports the error.
+          // Include a shard that cannot be read, so that `due` reports the error.
           if (await hasEntries(alarmFolder(folder, shard)).catch(() => true)) shards.push(shard);
         }
       };
@@ -113,12 +114,12 @@ class FileObjects implements ObjectStore {
       const own = { ...mark, turn: mark.turn + 1n, seq: 0, token: token ?? mark.token };
       if (!(await folder.replaceMark(mark, own))) continue;
       if (own.state === undefined) return { turn: own.turn };
-      // Its save may have been killed before the sync, and a state that was handed out must last.
+      // The last writer may have been killed before its sync, and a state that is returned must be durable.
       await syncFolder(folder.path);
       const saved = await folder.readState(own.state);
-      // It was claimed and saved again meanwhile.
+      // Another process claimed and saved the object in the meantime.
       if (saved === undefined) continue;
-      // If this fails, the object can still run, and its alarm rings while it does.
+      // A failure is tolerable: the object can still run, and its alarm fires while it is active.
       if (own.alarmMs !== undefined) await this.#restoreAlarmEntry(id, own.turn).catch(() => undefined);
       return { turn: own.turn, record: { version: saved.version, alarmMs: own.alarmMs, state: saved.state } };
     }
@@ -132,7 +133,7 @@ class FileObjects implements ObjectStore {
     record: ObjectRecord | undefined,
   ): Promise<"saved" | "superseded"> {
     const folder = this.#folderOf(id);
-    /** The file that this save has written, until the mark names it. */
+    /** The state file that this save wrote. Cleared once the mark refers to it. */
     let state: string | undefined;
     try {
       for (let round = 0; round < MAX_ROUNDS; round += 1) {
@@ -150,7 +151,7 @@ class FileObjects implements ObjectStore {
         if (!(await folder.replaceMark(mark, own))) continue;
         state = undefined;
         await syncFolder(folder.path);
-        // Later saves need not do it again.
+        // Make the object's folder itself durable. Only the first save needs to.
         if (mark.state === undefined) await this.#syncs.sync(dirname(folder.path));
         await removeFiles(folder.path, outdated(names, own));
         return "saved";
@@ -178,20 +179,23 @@ class FileObjects implements ObjectStore {
     for (const { atMs, folder, state } of found.sort((one, other) => one.atMs - other.atMs)) {
       if (due.length >= limit) break;
       const saved = await damage.skip(folder.readState(state));
-      // If it was saved again meanwhile, the next search finds it.
+      // If the object was saved again in the meantime, the next search finds it.
       if (saved !== undefined) due.push({ key: readKey(saved.key), atMs });
     }
     return damage.throwIfEmpty(due);
   }
 
-  /** A copy of the folder can lack the entry. Saves write one only when an alarm is first set, so it would stay missing. */
+  /** Recreates an alarm entry that is missing, as in a copied folder. Saves write one only when an alarm is first set. */
   async #restoreAlarmEntry(id: ObjectId, turn: bigint): Promise<void> {
     const { name } = this.#folderOf(id);
     const entries = await namesIn(alarmFolder(this.#folderOfType(id.type), id.shard));
     if (entries?.some((entry) => entry.startsWith(name)) !== true) await this.#noteAlarm(id, turn, 0);
   }
 
-  /** Before the mark has the alarm: a process that is killed between the two must not leave an alarm that is never found. */
+  /**
+   * Writes an alarm entry. It must precede the mark's update, or a crash between the two would leave an alarm that is never
+   * found.
+   */
   async #noteAlarm(id: ObjectId, turn: bigint, seq: number): Promise<void> {
     const alarms = alarmFolder(this.#folderOfType(id.type), id.shard);
     await makeFolder(alarms, this.#syncs);

@@ -3,19 +3,19 @@ import { checkText } from "../../kernel/text.ts";
 import type { Key, ObjectId } from "../store.ts";
 
 /**
- * Of a key, as `writeId` gives it, in bytes of UTF-8. The same for all stores, so that a program can change from one to another.
- * PostgreSQL has the narrowest place for it: an entry of an index, with the type beside it, has 2,704 bytes.
+ * Maximum size of a key as JSON, in UTF-8 bytes. It is the same for all stores, so that a program can switch between them.
+ * PostgreSQL is the most restrictive: an index entry, which also holds the type, has at most 2,704 bytes.
  */
 const KEY_BYTES = 1_024;
 
-/** An object's type and key as texts that any store can take: no two objects have the same, and `readKey` gives the key back. */
+/** An object's type and key as strings that any store accepts. They are unique per object, and `readKey` restores the key. */
 export interface WrittenId {
   readonly type: string;
-  /** JSON, which keeps `"a"` and `["a"]` apart, and writes with letters what is no valid Unicode, or is NUL. */
+  /** The key as JSON, which distinguishes `"a"` from `["a"]` and escapes NUL and invalid Unicode. */
   readonly key: string;
 }
 
-/** @throws InvalidArgumentError for a key that is too long, and for a type that has no place in every store */
+/** @throws InvalidArgumentError if the key is too long, or the type name is not valid in every store */
 export function writeId({ type, key }: Pick<ObjectId, "type" | "key">): WrittenId {
   const written = JSON.stringify(key);
   if (Buffer.byteLength(written) > KEY_BYTES)

@@ -3,24 +3,24 @@ import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore } from "../store
 import { checkType, readKey, writeId } from "./id.ts";
 
 /**
- * Objects that have no state and whose turns are remembered. Who reads keys that do not exist must not fill the memory. If a
- * forgotten one is still active, its next save is refused, and it starts anew.
+ * Maximum number of claims remembered for objects without a state, so that reading unknown keys cannot fill the memory. If a
+ * forgotten object is still active, its next save is refused and it restarts.
  */
 const MAX_EMPTY = 100_000;
 
-/** What a store knows of an object. */
+/** The stored data of one object. */
 interface Entry {
   readonly turn: bigint;
   readonly seq: number;
-  /** The highest that it was claimed with. */
+  /** The highest fencing token that the object was claimed with. */
   readonly token: bigint;
   readonly record: ObjectRecord | undefined;
-  /** Where its alarm is. */
+  /** The shard under which the object's alarm is indexed. */
   readonly shard: number;
 }
 
 /**
- * Keeps the states of objects in the memory of this process, for tests and for programs of one process. Give the same one to all
+ * Keeps the states of objects in the memory of this process, for tests and single-process programs. Pass the same store to all
  * nodes that share the objects.
  */
 export function memoryObjects(): ObjectStore {
@@ -28,12 +28,12 @@ export function memoryObjects(): ObjectStore {
 }
 
 class MemoryObjects implements ObjectStore {
-  /** One counter for all objects: what is forgotten of one cannot bring back a turn. */
+  /** One claim counter for all objects, so that forgetting an object cannot cause a `turn` to be reused. */
   #turn = 0n;
   readonly #full = new Map<string, Entry>();
-  /** In the order in which they were claimed or emptied. */
+  /** Objects without a state, in the order in which they were claimed or deleted. */
   readonly #empty = new Map<string, Entry>();
-  /** By type, then by shard, then by key. */
+  /** Alarm times by type, then shard, then key. */
   readonly #alarms = new Map<string, Map<number, Map<string, number>>>();
 
   async claim(id: ObjectId, token: bigint | undefined): Promise<Claimed | "superseded"> {
@@ -114,7 +114,7 @@ function textOf(id: ObjectId): string {
   return `${type}\0${key}`;
 }
 
-/** Nobody outside can change what is kept, nor see it change. */
+/** Copies a record, so that callers never share memory with the store. */
 function copyOf(record: ObjectRecord | undefined): ObjectRecord | undefined {
   return record && { ...record, state: new Uint8Array(record.state) };
 }

@@ -10,15 +10,15 @@ import { type Statements, statementsFor } from "./postgres/statements.ts";
 import { quoted } from "./postgres/tables.ts";
 import { withRequest } from "./request.ts";
 
-/** After so many claims of objects without a state, those that were left so for a day are removed. */
+/** Once per this many claims of objects without a state, rows that have had no state for a day are deleted. */
 const CLAIMS_PER_CLEANING = 1_000;
 const MOST_CLEANED = 10_000;
 
 /**
- * Keeps the states of objects in PostgreSQL, version 12 or later. Any number of nodes can share the table. It is made when it is
- * needed, for which the user of the pool needs the right to create tables.
+ * Keeps the states of objects in PostgreSQL, version 12 or later. Any number of nodes can share the table. It is created on first
+ * use, which requires that the pool's user may create tables.
  *
- * @param pool of package `pg`. Who made it also ends it
+ * @param pool a `Pool` of package `pg`. The caller is responsible for ending it
  * @throws InvalidArgumentError
  */
 export function postgresObjects(pool: PostgresPool, options: PostgresObjectsOptions = {}): ObjectStore {
@@ -99,7 +99,7 @@ class PostgresObjects implements ObjectStore {
     if (typeof rows === "symbol") rows = await this.#run("saveUnlocked", columnsOf(saves), request);
     const accepted = new Set(rows.map((row) => saves[numberOf(row, "place") - 1]));
     const others = saves.filter((save) => !accepted.has(save));
-    // A missing row is not enough for "superseded": the database has to say so.
+    // A row missing from the result may merely be locked, so ask the database before reporting "superseded".
     const reasons = others.length === 0 ? [] : await this.#run("acceptable", fencesOf(others), request);
     return saves.map((save) => {
       if (accepted.has(save)) return "saved";
@@ -119,10 +119,10 @@ class PostgresObjects implements ObjectStore {
     );
   }
 
-  /** Who reads keys that do not exist must not fill the table. */
+  /** Periodically deletes old rows without a state, so that reading unknown keys cannot fill the table. */
   #cleanNowAndThen(): void {
     if (this.#emptyClaims % CLAIMS_PER_CLEANING === 0)
-      // What was not removed will be the next time.
+      // After a failure, the next cleanup deletes these rows.
       this.#run("clean", [MOST_CLEANED], undefined).catch(() => undefined);
     this.#emptyClaims += 1;
   }
@@ -136,7 +136,7 @@ class PostgresObjects implements ObjectStore {
   }
 }
 
-/** The states go as one value: that is sent as it is, while lists are written as text. */
+/** Builds the parameters of a batch save. The states are concatenated, because one buffer is sent as binary and arrays as text. */
 function columnsOf(saves: readonly Save[]): unknown[] {
   const states = saves.map(({ record }) => record?.state);
   let start = 1;

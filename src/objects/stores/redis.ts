@@ -4,15 +4,14 @@ import { checkRedisObjects, type RedisObjectsOptions } from "./redis/options.ts"
 import { RedisObjectStore } from "./redis/store.ts";
 
 /**
- * Keeps the states of objects on a Redis server. Nothing is connected before the first use. An idle connection does not keep the
- * program running, so it need not be ended; who wants to can dispose of the store.
+ * Keeps the states of objects on a Redis server. It connects on first use. An idle connection does not keep the program running,
+ * so disposing of the store is optional.
  *
- * Redis replicates later than it answers, so a failover can lose saves that were acknowledged. `docs/redis.md` says what the server
- * needs.
+ * Redis replicates asynchronously, so a failover can lose acknowledged saves. `docs/redis.md` lists the server requirements.
  *
- * @param server its URL, `redis://user:password@host:port/database`, or `rediss://` with TLS. Or a `Redis` or `Cluster` client of
- *   `ioredis`, for servers that Sentinel watches and for a Redis Cluster: you connect and end it
- * @throws InvalidArgumentError naming what is wrong, without any password
+ * @param server a URL, `redis://user:password@host:port/database`, or `rediss://` for TLS. For Sentinel or Redis Cluster, pass a
+ * `Redis` or `Cluster` client of `ioredis`, which you connect and close yourself
+ * @throws InvalidArgumentError that describes the problem without showing any password
  */
 export function redisObjects(
   server: string | RedisClient,

@@ -5,14 +5,17 @@ import { StoreDeadline, transferMs } from "./deadline.ts";
 /** A request without its signal. */
 export type RequestTime = Omit<StoreRequest, "signal">;
 
-/** For calls without a request. They may never be retried with a longer deadline, so this is longer than a node's first. */
+/**
+ * Timeout for store calls without a `StoreRequest`. They may never be retried with a longer one, so it exceeds a node's first
+ * timeout.
+ */
 const DEFAULT_MS = 10_000;
 
 /**
  * Runs one method of a store with the caller's request, or with a default deadline if there is none.
  *
- * @param bytes how much it sends
- * @throws StoreTimeoutError at the default deadline. A caller that passes a request stops waiting by itself
+ * @param bytes the size of the upload, which extends the default deadline
+ * @throws StoreTimeoutError at the default deadline. A caller that passes a request enforces its own
  */
 export function withRequest<T>(
   request: StoreRequest | undefined,

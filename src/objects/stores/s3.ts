@@ -8,10 +8,10 @@ import { BucketFiles } from "./s3/bucket.ts";
 import { S3ObjectStore } from "./s3/store.ts";
 
 export interface S3ObjectsOptions {
-  /** Of `@aws-sdk/client-s3`. You make and end it. */
+  /** A client of `@aws-sdk/client-s3`. You create and destroy it. */
   readonly client: S3Client;
   readonly bucket: string;
-  /** What the names of all files begin with. Clusters that share a bucket need one each. Default `rollcall/`. */
+  /** The prefix of all keys in the bucket. Clusters that share a bucket each need their own prefix. Default `rollcall/`. */
   readonly prefix?: string | undefined;
 }
 
@@ -28,10 +28,10 @@ const schema: z.ZodType<S3ObjectsOptions> = z.strictObject({
 });
 
 /**
- * Keeps the states of objects in a bucket of Amazon S3, or of a server that speaks S3 and has conditional writes. A save takes as long
- * as a request to the bucket, so this is for objects that change rarely. See `docs/s3.md`.
+ * Keeps the states of objects in a bucket of Amazon S3, or of an S3-compatible server with conditional writes. A save takes as
+ * long as a request to the bucket, so this is for objects that change rarely. See `docs/s3.md`.
  *
- * @throws InvalidArgumentError naming the option that is wrong
+ * @throws InvalidArgumentError naming the invalid option
  */
 export function s3Objects(options: S3ObjectsOptions): ObjectStore {
   const { bucket, client, prefix = "rollcall/" } = checkBusOptions("s3Objects", schema, options, TAKES);

@@ -7,18 +7,18 @@ import type { StoreClient } from "../../stores/client/store-client.ts";
 import type { Caller } from "../../turn.ts";
 import type { AnyDefinition, AnyObjectType, ObjectCallOptions, Remote, StopReason } from "../../types.ts";
 
-/** What an activation needs of the node that runs it. */
+/** The services that an activation needs from its host. */
 export interface ActivationHost<Activation> {
   readonly cluster: Cluster;
   readonly definition: AnyDefinition;
   readonly store: StoreClient | undefined;
-  /** How large an answer to a call may be. */
+  /** Size limit for the result of a call. */
   readonly answer: ByteLimit;
-  /** How many of its activations are running a call or hook. They keep the count. */
+  /** Number of activations that are running a call or hook. The activations update it. */
   runningTurns: number;
-  /** A process that ends with the activation. */
+  /** Spawns the process that represents an activation and exits with it. */
   spawn(): Process;
-  /** Another object, for one that runs here. */
+  /** Returns a handle through which a local object calls another object. */
   object<D extends AnyObjectType>(
     type: D,
     key: Key,
@@ -26,10 +26,10 @@ export interface ActivationHost<Activation> {
     caller: Caller,
   ): Remote<D>;
   readonly probe: Probe;
-  /** Whether this node owns the object's shard, right now. */
+  /** True if this node owns the object's shard right now. */
   owns(activation: Activation): boolean;
   /** @throws ObjectMovedError if the callee cannot answer before the caller has stopped */
   checkReachable(caller: ObjectId, callee: Pick<ObjectId, "key" | "type">): void;
-  /** It has to stop: its host stops it, and sees to the calls that have not begun. */
+  /** Stops the activation. The host reroutes the calls that are still queued. */
   leave(activation: Activation, why: StopReason): void;
 }

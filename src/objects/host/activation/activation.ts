@@ -28,21 +28,24 @@ import { ObjectSelf } from "./self.ts";
 import { nextTurn, type TurnBacklog } from "./turn-backlog.ts";
 import { ABANDONED, DAMAGED, NO_ON_ALARM } from "./warnings.ts";
 
-/** How long a call may go on when its object has to stop, and then, when `self.signal` has told it so. */
+/** How long a stopping object waits for its running call, and how much longer after aborting `self.signal`. */
 export const FINISH_MS = 10_000;
 const ABORTED_MS = 1_000;
-/** How long the last changes may take to be saved. */
+/** How long a stopping object waits for its last save. */
 const LAST_SAVE_MS = 10_000;
 
-/** The present turn. */
+/** The call or hook that is currently running. */
 interface Running extends CallbackSite {
   readonly self: ObjectSelf;
   readonly turn: Turn;
-  /** It has saved changes with `self.save()`. */
+  /** True if the call has saved changes with `self.save()`. */
   hasSaved: boolean;
 }
 
-/** One object, for as long as this node runs it: one turn at a time, and answers leave when all that they tell of is saved. */
+/**
+ * A running instance of an object on this node. It runs one call or hook (a turn) at a time, and replies once the changes are
+ * saved.
+ */
 export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting, Runnable {
   readonly id: ObjectId;
   readonly token: bigint | undefined;
@@ -50,26 +53,28 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
   readonly turns: Turn[] = [];
   backlog: TurnBacklog | undefined;
   queued = false;
-  /** On the monotonic clock. */
+  /** When the object was last used, on the monotonic clock. */
   usedAtMs = 0;
   readonly account: MemoryAccount;
   readonly alarm: Alarm;
   readonly saver: Saver;
   readonly state: ObjectState;
-  /** The calls to other objects that the present turn waits for. */
+  /** Outgoing calls to other objects that the running call is waiting for. */
   asked: Map<Link, readonly [type: string, key: string]> | undefined;
   callsMade = 0;
   deferredEffects = 0;
   readonly #host: ActivationHost<Activation>;
-  /** Made for the first call of another object that has to wait: most objects never have one. */
+  /** Created when a call from another object first has to queue. Most objects never need it. */
   #circles: CircleWatch | undefined;
   #running: Running | undefined;
   #turnEnd: Deferred<void> | undefined;
   #phase: "starting" | "running" | "stopping" | "over" = "starting";
   #stopped: Promise<void> | undefined;
-  /** What `self.end` said. */
+  /** Set by `self.end()`. */
   #ending: { readonly forget: boolean } | undefined;
-  /** `onStart` has returned, so `onStop` is due. With a state that the schema refuses, it runs only after the repair. */
+  /**
+   * True once `onStart` has returned, so `onStop` must run. If the stored state fails the schema, `onStart` waits for its repair.
+   */
   #hasStarted = false;
   #process: Process | undefined;
   #controller: AbortController | undefined;
@@ -144,29 +149,29 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     return this.#controller.signal;
   }
 
-  /** Nothing would be lost, and nobody would notice, if it ended now. */
+  /** True if no call is running or waiting and all changes are saved, so the object can stop safely. */
   get isIdle(): boolean {
     return (
       this.#phase === "running" && this.#running === undefined && this.waiting === 0 && this.saver.isSaved
     );
   }
 
-  /** It has ended, or is about to. */
+  /** True if the activation is stopping or has stopped. */
   get isEnding(): boolean {
     return this.#stopped !== undefined;
   }
 
-  /** Nothing runs, and nothing waits for its turn. */
+  /** True if no call or hook is running or queued. */
   get isQuiet(): boolean {
     return this.#running === undefined && this.turns.length === 0;
   }
 
-  /** It is quiet, and all is saved. */
+  /** True if nothing is running or queued, all changes are saved, and the activation is not stopping. */
   get isSettled(): boolean {
     return this.isQuiet && this.saver.isSaved && !this.isEnding;
   }
 
-  /** Its state is still the object's: it has not ended, and the node has its shard. */
+  /** True if this activation's state is still authoritative: it has not stopped, and the node owns its shard. */
   get isCurrent(): boolean {
     return !this.#isOver && this.#host.owns(this);
   }
@@ -179,12 +184,12 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     return this.#running !== undefined;
   }
 
-  /** How many wait: for their turn, or for a save. */
+  /** Number of calls that are queued or waiting for a save. */
   get waiting(): number {
     return this.turns.length + this.saver.waiting;
   }
 
-  /** Runs `onStart`, and then the calls that have come. @throws what `onStart` throws */
+  /** Runs `onStart`, then the queued calls. @throws what `onStart` throws */
   async start(): Promise<void> {
     this.#touch();
     const { onStart } = this.#host.definition;
@@ -200,7 +205,10 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     this.#next();
   }
 
-  /** Resolves when the present turn is over and saved, or, if the activation is ending, when it has ended. Never rejects. */
+  /**
+   * Resolves when the running call has finished and is saved or, if the activation is stopping, when it has stopped. Never
+   * rejects.
+   */
   async settled(): Promise<void> {
     if (this.queued) await this.runQueue.nextRound();
     await this.#turnOver();
@@ -218,7 +226,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     this.#circles.watch();
   }
 
-  /** Runs a callback that does not wait for a turn: a read, or an effect of `self.after`. */
+  /** Runs a callback outside the call queue: a read, or an effect of `self.after`. */
   runBeside(name: string, callback: () => unknown, caller?: BlockedCall): unknown {
     this.#touch();
     return this.#host.cluster.callbacks.run(
@@ -227,13 +235,13 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     );
   }
 
-  /** Ends it: what runs may finish, what is changed is saved. Turns that have not begun stay in `turns`. Never rejects. */
+  /** Stops gracefully: lets the running call finish and saves the changes. Queued calls stay in `turns`. Never rejects. */
   stop(why: StopReason, finishMs = FINISH_MS): Promise<void> {
     this.#stopped ??= this.#stop(why, finishMs);
     return this.#stopped;
   }
 
-  /** Ends it in this moment: its node has stopped, and nothing can be saved, or all has been. */
+  /** Stops immediately, without saving. Used when the node has stopped, and as the last step of a graceful stop. */
   abandon(): void {
     this.#stopped ??= Promise.resolve();
     if (this.#running !== undefined && !this.#isOver) this.#host.runningTurns -= 1;
@@ -261,11 +269,11 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     if (this.#running !== undefined) await drainDeadline.wait("calls", finishMs, this.#turnOver());
     if (this.#running !== undefined) {
       this.abort();
-      // A call that the deadline has cut short gets all the time that is left.
+      // A call that the drain deadline aborted gets all the remaining time.
       const graceMs = drainDeadline.hasPassed("calls") ? FINISH_MS : ABORTED_MS;
       await drainDeadline.wait(isStored ? "handover" : "abortedCalls", graceMs, this.#turnOver());
     }
-    // `stop` returns first, so that `isEnding` is true when `onStop` runs.
+    // Yield, so that `stop` has returned and `isEnding` is true when `onStop` runs.
     await Promise.resolve();
     if (this.#isOver) return;
     const { onStop } = this.#host.definition;
@@ -290,11 +298,11 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     this.abandon();
   }
 
-  /** `self.save()`: what the present turn has changed so far stays, whatever comes after. */
+  /** Implements `self.save()`: commits the running call's changes so far, even if the call fails later. */
   save(): Promise<void> {
     const running = this.#running;
     const id = running?.turn.id;
-    // A call with an `id` is marked as begun: it would change the state again if it ran again.
+    // Mark a call with an `id` as begun, so that a retry cannot change the state a second time.
     const begun = id === undefined ? undefined : ([id, BEGUN] as const);
     if (this.state.commit(this.alarm.pendingMs, begun, false) && running !== undefined)
       running.hasSaved = true;
@@ -302,7 +310,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     return this.saver.allSaved();
   }
 
-  /** After the present turn. */
+  /** Implements `self.end()`: stops the object after the running call. */
   end(forget: boolean): void {
     this.#ending = { forget: forget || this.#ending?.forget === true };
   }
@@ -346,7 +354,10 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     if (this.#hasNext) this.runQueue.runOrAdd(this);
   }
 
-  /** Whoever calls it goes on with the next turn, and not the turn itself: thousands may follow each other at once. */
+  /**
+   * Runs one turn. The caller of this method starts the next, since recursing through thousands of turns would overflow the
+   * stack.
+   */
   #take(turn: Turn): void {
     if (turn.caller !== undefined && this.saver.latest === undefined && !this.account.admitsFirstCall()) {
       this.counts.refusedStarts += 1;
@@ -368,7 +379,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
       self,
       turn,
       hasSaved: false,
-      // `onStop` is given up after `FINISH_MS`, so its warning has to come before that.
+      // `onStop` is abandoned after `FINISH_MS`, so the slow-callback warning must come before that.
       slowMs: this.#phase === "stopping" ? FINISH_MS - 1_000 : Number.POSITIVE_INFINITY,
       describe: () => callbackName(this.id, turn.name),
       blockedCalls: () => (this.#isOver ? undefined : callersOf(this.turns)),
@@ -393,7 +404,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     const { effects = [] } = this.#running?.self ?? {};
     let answer: Value;
     try {
-      // Before anything is saved: an answer that cannot be sent fails the call. The result of a hook is not used.
+      // Encode before saving, because a result that cannot be sent fails the call. Hook results are ignored.
       answer = Value.encode(caller === undefined ? undefined : result, this.#host.answer, "answer");
       const answered = id === undefined ? undefined : ([id, answer.bytes] as const);
       if (this.#ending?.forget === true) this.state.forget();
@@ -404,7 +415,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     }
     if (caller === undefined && turn.name === "onStart") this.#hasStarted = true;
     if (effects.length > 0 || (caller !== undefined && this.state.isInUse)) this.state.keep();
-    // Without a store nothing is waited for, and effects run at once. They can use no more of the object than with one.
+    // Without a store, effects run at once. Close `self` first, so that they cannot use it, just as with a store.
     this.#running?.self.close();
     if (effects.length > 0) runWhenSaved(this, effects, this.state.committed);
     answerWhenSaved(this, turn, answer);
@@ -414,14 +425,14 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
   #threw(turn: Turn, error: unknown): void {
     if (this.#phase === "over") return;
     const hasSaved = this.#running?.hasSaved === true;
-    // The alarm is as it was before, or when the call last saved by hand.
+    // Roll the alarm back to its value before the call, or at the call's last `self.save()`.
     const alarmMs = this.saver.latest?.alarmMs;
-    // One that has failed waits until it rings again, whatever calls throw meanwhile.
+    // Leave an unchanged alarm alone, so that a failing call does not cut short the backoff of a failed `onAlarm`.
     if (this.alarm.atMs !== alarmMs) this.alarm.set(alarmMs);
     this.#ending = undefined;
-    // The error may tell of the first state.
+    // The error may reveal the initial state, so that state must be saved.
     if (turn.caller !== undefined && this.state.isInUse && this.state.isNew) this.state.keepForRead();
-    // It waited for a save by hand, and that is all that it is to be told.
+    // The call was waiting for a save that failed. Report only the outcome to the caller.
     if (error instanceof NotSavedError) turn.lose(error.outcome);
     else turn.fail(error, hasSaved);
     this.#over();
@@ -439,7 +450,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     this.#turnEnd = undefined;
   }
 
-  /** Outside the queue: before its first turn, and after its last one. */
+  /** Runs a hook outside the queue: before the first call or after the last. */
   #alone(name: string, run: Turn["run"]): Promise<void> {
     return new Promise((resolve, reject) => {
       const done = (): void => resolve();
@@ -463,9 +474,9 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     this.account.markUsed();
   }
 
-  /** Tells what runs to stop. */
+  /** Aborts `self.signal`, which asks the running call to stop. */
   abort(): void {
-    // It may ask for the signal only later.
+    // The call may read `self.signal` only later.
     if (this.#running !== undefined) this.#controller ??= new AbortController();
     if (this.#controller?.signal.aborted === false)
       abortInEmptyContext(this.#controller, new DOMException("The object has to stop.", "AbortError"));

@@ -6,7 +6,7 @@ import type { MemoryAccount } from "./memory-account.ts";
 import type { Saver } from "./saver.ts";
 import type { Snapshot } from "./snapshot.ts";
 
-/** The memory of a waiting call without its answer, and of a waiting effect without its state. */
+/** Estimated memory of a waiting call without its result, and of a waiting effect without its state. */
 const WAITING_BYTES = { call: 1_024, effect: 256 } as const;
 
 const THREW = "What an object does after a save (self.after) threw an error.";
@@ -19,20 +19,20 @@ interface Owner {
   readonly saver: Saver;
   readonly account: MemoryAccount;
   readonly runQueue: RunQueue;
-  /** Effects whose changes are saved, and that wait for the time budget. Answers wait behind them. */
+  /** Number of effects whose changes are saved but that are still in the run queue. Replies queue behind them. */
   deferredEffects: number;
   runBeside(name: string, callback: () => unknown): unknown;
   warn(message: string, error: unknown): void;
 }
 
-/** Answers the turn when all changes until now are saved. */
+/** Replies to a call once all changes so far are saved. */
 export function answerWhenSaved(owner: Owner, turn: Turn, answer: Value): void {
   const { account, saver } = owner;
   if (saver.isSaved && owner.deferredEffects === 0) {
     turn.answer(answer);
     return;
   }
-  // Even a short answer is a view of a buffer that also holds the encoded state.
+  // Copy the result: even a short one is a view of a buffer that also holds the encoded state.
   const kept = answer.kept();
   const bytes = WAITING_BYTES.call + kept.bytes.length;
   turn.awaitSave?.();
@@ -47,7 +47,7 @@ export function answerWhenSaved(owner: Owner, turn: Turn, answer: Value): void {
   );
 }
 
-/** Runs the effects of `self.after` when all changes until now are saved. */
+/** Runs the effects of `self.after` once all changes so far are saved. */
 export function runWhenSaved(owner: Owner, effects: readonly Effect[], snapshot: Snapshot): void {
   const state = effects.every(ignoresState) ? undefined : snapshot;
   const bytes = WAITING_BYTES.effect * effects.length + (state?.bytes.length ?? 0);

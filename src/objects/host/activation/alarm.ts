@@ -2,13 +2,16 @@ import { type Cancel, type Clock, LONGEST_MS } from "../../../kernel/clock.ts";
 import { doubled } from "../../../kernel/random.ts";
 import { hookTurn, type Turn } from "../../turn.ts";
 
-/** How long until an alarm whose handler threw goes off again. */
+/** Retry backoff for an `onAlarm` that threw. */
 const AGAIN_MS = { first: 2_000, last: 3_600_000 } as const;
 
-/** An object whose alarm is due so soon is not put away after `idleMs`, and one that is put away is started: the timer is with it. */
+/**
+ * An object whose alarm is due within this time must be active to run the timer. It ignores `idleMs`, and is started if
+ * necessary.
+ */
 export const NEAR_MS = 40_000;
 
-/** An object that was evicted with a near alarm is started this long before it. One with less than twice that is not evicted. */
+/** An evicted object is restarted this long before its alarm. An object whose alarm is due within twice this time is not evicted. */
 export const WAKE_AHEAD_MS = 1_000;
 
 const FAILED = "onAlarm of an object threw an error.";
@@ -18,14 +21,14 @@ export interface AlarmOwner {
   onAlarm(): void;
 }
 
-/** The one alarm of an activation: when it is due, and the timer for that. */
+/** The alarm of an activation: its due time and its timer. */
 export class Alarm {
-  /** In milliseconds since 1970. Undefined: there is none. */
+  /** The due time in milliseconds since 1970. Undefined if no alarm is set. */
   atMs: number | undefined;
   readonly #owner: AlarmOwner;
   #cancel: Cancel | undefined;
   #failures = 0;
-  /** The alarm that `onAlarm` is running for, until it sets another. */
+  /** Due time of the alarm that `onAlarm` is handling. Cleared if the handler sets a new alarm. */
   #ringingMs: number | undefined;
 
   constructor(owner: AlarmOwner, atMs: number | undefined) {
@@ -41,17 +44,20 @@ export class Alarm {
     return isNear(this.#owner.clock, this.atMs);
   }
 
-  /** Also true while a failed `onAlarm` waits for its next try, which a new activation would make at once. */
+  /**
+   * True if the alarm is too close for an eviction. Includes the backoff after a failed `onAlarm`, which a new activation would
+   * skip.
+   */
   get isImminent(): boolean {
     return this.atMs !== undefined && this.atMs - this.#owner.clock.now().wallMs < 2 * WAKE_AHEAD_MS;
   }
 
-  /** What a save in the middle of a call stores: an alarm that is ringing stays due until `onAlarm` has returned. */
+  /** The alarm time to store in a save during a call. An alarm that is firing stays due until `onAlarm` has returned. */
   get pendingMs(): number | undefined {
     return this.atMs ?? this.#ringingMs;
   }
 
-  /** The turn that runs `onAlarm`. */
+  /** Creates the queue entry that runs `onAlarm`. */
   turn(
     onAlarm: Turn["run"],
     isAwaited: () => boolean,
@@ -60,7 +66,7 @@ export class Alarm {
     return hookTurn("onAlarm", {
       run: (self) => {
         const { atMs, isDue } = this;
-        // An earlier turn may have changed the alarm.
+        // An earlier call may have changed the alarm while this entry was queued.
         this.set(isDue ? undefined : atMs);
         if (!isDue) return undefined;
         this.#ringingMs = atMs;
@@ -72,7 +78,7 @@ export class Alarm {
       },
       fail: (error) => {
         warn(this.atMs === undefined ? FAILED : `${FAILED} It runs again later.`, error);
-        // It is never given up, and rings ever more rarely.
+        // Retry for ever, with exponential backoff.
         this.stop();
         this.#after(doubled(AGAIN_MS, this.#failures));
         this.#failures += 1;
@@ -80,7 +86,7 @@ export class Alarm {
     });
   }
 
-  /** The present turn is over. */
+  /** Called when the running call or hook has finished. */
   endTurn(): void {
     this.#ringingMs = undefined;
   }
@@ -100,14 +106,14 @@ export class Alarm {
   #after(delayMs: number): void {
     this.#cancel = this.#owner.clock.after(Math.min(delayMs, LONGEST_MS), () => {
       this.#cancel = undefined;
-      // The calendar may have been set back, and a timer has a longest time.
+      // The timer may fire early: the wall clock may have been set back, or the delay was capped.
       if (this.isDue) this.#owner.onAlarm();
       else this.set(this.atMs);
     });
   }
 }
 
-/** Whether an alarm of that time needs its object running. */
+/** True if an alarm at this time is so close that its object must be active. */
 export function isNear(clock: Clock, atMs: number | undefined): boolean {
   return atMs !== undefined && atMs - clock.now().wallMs < NEAR_MS;
 }

@@ -5,16 +5,16 @@ import { pack, unpack } from "../../../kernel/msgpack.ts";
 /** How many calls with an `id` an object remembers. */
 const ANSWERS = 64;
 
-/** In place of an answer: the call has saved something by hand, and nobody knows whether it came to its end. */
+/** Placeholder for the result of a call that has used `self.save()` but is not known to have finished. */
 export const BEGUN = new Uint8Array(0);
 
 /** A dropped answer is stored as `BEGUN` plus a flag. Releases that do not know the flag also refuse to run the call again. */
 export type RememberedCall = readonly [id: string, answer: Uint8Array, isDropped?: boolean];
 
-/** The last calls with an `id`, oldest first, as MessagePack. They stay encoded: 64 decoded entries take 10 KB. Undefined: none. */
+/** The latest calls with an `id`, oldest first, or undefined if none. Kept as MessagePack, because 64 decoded entries take 10 KB. */
 export type Answers = Buffer | undefined;
 
-/** @throws MalformedError */
+/** Validates the remembered results in a stored record. @throws MalformedError */
 export function checkAnswers(entries: readonly unknown[]): void {
   for (const entry of entries) {
     const [id, bytes] = Array.isArray(entry) ? (entry as readonly unknown[]) : [];
@@ -29,7 +29,10 @@ export function findAnswer(answers: Answers, id: string): RememberedCall | undef
   return decode(answers).findLast(([known]) => known === id);
 }
 
-/** Adds a call, if one is given. Keeps the newest answer, and as many of the others as fit in `maxBytes`. All ids stay. */
+/**
+ * Remembers a call's result, if one is given. Keeps the newest result, and as many older ones as fit in `maxBytes`. Their ids
+ * stay.
+ */
 export function withAnswer(
   answers: Answers,
   added: RememberedCall | undefined,

@@ -10,7 +10,7 @@ interface HookOwner {
   warn(message: string, error: unknown): void;
 }
 
-/** `onStart`, once a call has repaired the state. */
+/** Creates the queue entry that runs a postponed `onStart`, after a call has repaired an invalid stored state. */
 export function lateStartTurn(owner: HookOwner, { onStart }: AnyDefinition): Turn {
   const fail = (error: unknown): void => {
     owner.warn("onStart of an object threw an error.", error);
@@ -24,7 +24,7 @@ export function alarmTurn(owner: HookOwner, onAlarm: Turn["run"]): Turn {
     if (owner.state.damage !== undefined) throw owner.state.damage;
     return onAlarm(self);
   };
-  // The next activation has a timer of its own.
+  // A stopping activation can skip the alarm, because the next activation sets its own timer.
   const isAwaited = (): boolean => !owner.isEnding;
   return owner.alarm.turn(run, isAwaited, (message, error) => owner.warn(message, error));
 }

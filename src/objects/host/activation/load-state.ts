@@ -7,20 +7,20 @@ import type { Answers } from "./answers.ts";
 import { encodeState, isSameState, unpackState } from "./record.ts";
 
 export interface LoadedState {
-  /** A view of the record, or bytes of its own. */
+  /** The encoded state: a view into the stored record, or a separate buffer. */
   readonly state: Uint8Array;
   readonly answers: Answers;
-  /** `state()`, `upgrade` or a default of the schema made it, so the next load could give another one. */
+  /** True if `state()`, `upgrade` or a schema default produced the state, so that the next load could give a different one. */
   readonly isUnsaved: boolean;
-  /** Why the schema refuses it. */
+  /** The validation error, if the state does not fit the schema. */
   readonly schemaError: Error | undefined;
 }
 
-/** Calls a function of the definition. */
+/** Runs a user callback from the object definition. */
 export type RunHook = (name: "state" | "upgrade", hook: () => unknown) => unknown;
 
 /**
- * The state that a record stands for, in the form that the definition has today. Without a record: that of a new object.
+ * Decodes a stored record and upgrades its state to the current version. Without a record, creates the initial state.
  *
  * @throws what `state` or `upgrade` throws; Error for a version that the definition cannot read
  */
@@ -41,7 +41,7 @@ export async function loadState(
   else state = record.version === version ? found : await upgraded(definition, found, record, run);
   try {
     const parsed = applySchema(definition, state);
-    // Fields that the schema drops are no reason to save: a newer program may need them.
+    // Do not save just because the schema dropped fields: a newer program may need them.
     const hasDefaults = parsed !== state && hasMoreFields(parsed.get(), state.get());
     return {
       state: bytesOf(parsed),
@@ -75,8 +75,8 @@ export function checkReturned(hook: "upgrade" | "merge", result: unknown, before
 }
 
 /**
- * The schema's output, if parsing that again changes nothing. Otherwise the state as it is: every change and every load would repeat a
- * transform such as escaping, and corrupt it.
+ * Returns the schema's output if parsing that again changes nothing. Otherwise returns the state unchanged, because every change
+ * and every load would repeat a transform such as escaping, and corrupt the state.
  *
  * @throws InvalidArgumentError if the schema refuses the state
  */

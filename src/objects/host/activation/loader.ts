@@ -8,30 +8,30 @@ import { LateReply } from "../../stores/client/late-reply.ts";
 import { readClaim } from "../../stores/client/replies.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 
-/** The size that states are expected to have before the first one is loaded. */
+/** Assumed size of a state until the first one has been loaded. */
 const FIRST_ESTIMATE_BYTES = 1_048_576;
-/** How much of the estimate is left after each load of a smaller state. */
+/** Factor by which the size estimate shrinks with each load of a smaller state. */
 const DECAY = 0.95;
-/** How long until a load that failed is tried again. */
+/** Retry backoff for failed loads. */
 const AGAIN_MS = { first: 100, last: 2_000 } as const;
-/** For how many objects the number of timeouts is kept. */
+/** Maximum number of objects whose load timeouts are counted. */
 const SLOW_OBJECTS = 10_000;
 
 const NOT_LOADED = "An object could not be loaded. It is tried again for as long as somebody waits for it.";
 
 interface LoadWatch {
   isAwaited(): boolean;
-  /** A try has failed, and there may be another. */
+  /** Called when an attempt fails. A retry may follow. */
   onFailed(error: unknown): void;
 }
 
-/** Takes objects of one type over from their store. */
+/** Claims objects of one type in their store and loads their records, with retries. */
 export class Loader {
   readonly #cluster: Cluster;
   readonly #client: StoreClient;
-  /** A size is known only after the load, so recent loads give an estimate. */
+  /** Expected size of the next state, estimated from recent loads. The real size is known only after the load. */
   #estimateBytes = FIRST_ESTIMATE_BYTES;
-  /** By key. Kept between calls: an object may need longer to load than any one caller waits. */
+  /** Load timeouts by object key. Kept between calls, because a load may take longer than any one caller waits. */
   readonly #timeouts = new Map<string, number>();
 
   constructor(cluster: Cluster, client: StoreClient) {
@@ -40,9 +40,10 @@ export class Loader {
   }
 
   /**
-   * Undefined: the object is another node's by now, or nobody waits for it any more. `full`: the node has no memory for it.
+   * Returns undefined if another node now owns the object or no caller is waiting any more, and `full` if the node has no memory
+   * for it.
    *
-   * @throws InvalidArgumentError for what cannot be in the store, however often it is tried
+   * @throws InvalidArgumentError if the store rejects the id, which no retry can fix
    */
   async load(
     id: ObjectId,
@@ -60,7 +61,7 @@ export class Loader {
       const timeouts = this.#timeouts.get(text) ?? 0;
       const asking = client.loads.ask({
         isRetry: failures > 0 || timeouts > 0,
-        // A load that has waited for long may be of an object that has moved, and would take it from the next owner.
+        // The object may have moved while the load was queued. Sending the claim then would take it from its new owner.
         isWanted: () => late.reply === undefined && !memory.isFull && isAwaited(),
         bytes: () => Math.ceil(this.#estimateBytes),
         timeoutMs: () => readTimeoutMs(timeouts),
@@ -81,7 +82,7 @@ export class Loader {
         this.#timeouts.set(text, timeouts + 1);
         forgetOldest(this.#timeouts, SLOW_OBJECTS);
       }
-      // The next try makes the turn of this one invalid.
+      // A late reply counts only until the next attempt is sent, because the new claim supersedes this one.
       const tries = sent;
       late.expect(asked, () => sent === tries);
       onFailed(asked.failure);

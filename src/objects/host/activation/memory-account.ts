@@ -6,13 +6,13 @@ import type { Key } from "../../store.ts";
 export const OBJECT_BYTES = 1_536;
 
 export interface AccountOwner {
-  /** Begins to stop the object, if nothing would be lost. @returns whether it has */
+  /** Starts to stop the object if that loses nothing. @returns true if the object is stopping */
   evict(): boolean;
-  /** Queued calls may run again. */
+  /** Called when queued calls may run again. */
   resume(): void;
 }
 
-/** What one activation counts against `limits.objectBytes`. */
+/** Tracks the memory that one activation counts against `limits.objectBytes`. */
 export class MemoryAccount implements Evictable {
   older: Evictable | undefined;
   newer: Evictable | undefined;
@@ -20,13 +20,13 @@ export class MemoryAccount implements Evictable {
   readonly #owner: AccountOwner;
   readonly #isStored: boolean;
   readonly #fixedBytes: number;
-  /** All that is counted, the part of it that saves will release, and the part of that which is answers and effects. */
+  /** Total bytes, the part of them that saves will release, and the part of that held by waiting replies and effects. */
   #bytes = 0;
   #unsavedBytes = 0;
   #backlogBytes = 0;
   #phase: "open" | "evicted" | "closed" = "open";
   #hasAdmittedCall = false;
-  /** Set while queued calls wait for saves. */
+  /** Callback that resumes the object's queue. Set while queued calls are paused until saves release memory. */
   #resume: (() => void) | undefined;
 
   constructor(memory: ObjectMemory, owner: AccountOwner, key: Key, isStored: boolean) {
@@ -51,7 +51,7 @@ export class MemoryAccount implements Evictable {
     this.#add(this.#fixedBytes + stateBytes + unsaved - this.#bytes, unsaved - this.#unsavedBytes);
   }
 
-  /** Counts what waits for a save. */
+  /** Counts the memory of a reply or effect that is waiting for a save. */
   addBacklog(bytes: number): void {
     this.#backlogBytes += bytes;
     this.#add(bytes, bytes);
@@ -59,7 +59,7 @@ export class MemoryAccount implements Evictable {
 
   releaseBacklog(bytes: number): void {
     this.addBacklog(-bytes);
-    // Effects that waited for the time budget release their memory after the save.
+    // Effects that had to wait in the run queue release their memory only after the save, so resume paused calls here.
     if (this.#backlogBytes === 0 && this.isPaused) this.onSaved();
   }
 
@@ -68,13 +68,16 @@ export class MemoryAccount implements Evictable {
     if (bytes > 0 && !this.#isStored) this.#memory.checkGrowth(bytes);
   }
 
-  /** For a call to an object that has no state yet. In a burst, all starts find room before the first calls have filled it. */
+  /**
+   * Checks memory for the first call to an object without a state. In a burst, all starts find room before their first calls fill
+   * it.
+   */
   admitsFirstCall(): boolean {
     this.#hasAdmittedCall ||= this.#isStored || this.#memory.fitsStoreless("storelessStart", 0);
     return this.#hasAdmittedCall;
   }
 
-  /** Whether the next call may begin. If not, the owner's `resume` is called later. */
+  /** True if the next call may start. Otherwise the owner's `resume` is called later. */
   mayRun(): boolean {
     if (!this.#isStored) return true;
     const isBehind = this.#backlogBytes > this.#memory.share("backlog");

@@ -16,12 +16,12 @@ interface StateHost {
   readonly cluster: { readonly answerBytes: number };
 }
 
-/** What reads get while `record` is the saved one. */
+/** The state that reads see while `record` is the last saved record. */
 interface Shown {
   readonly record: ObjectRecord | undefined;
   readonly snapshot: Snapshot;
   readonly error?: Error | undefined;
-  /** It is not what the record contains, so a read has to wait for a save. */
+  /** True if the snapshot differs from the record, so a read has to wait for a save. */
   readonly isUnsaved?: boolean;
 }
 
@@ -31,22 +31,22 @@ interface Shown {
  * state and the remembered answers are views of the latest record.
  */
 export class ObjectState {
-  /** The store had no state when the activation began. */
+  /** True if the store had no state when the activation started. */
   readonly isNew: boolean;
   readonly #host: StateHost;
   readonly #saver: Saver;
   readonly #account: MemoryAccount;
-  /** The running call's copy. */
+  /** The running call's decoded copy of the state. */
   #value: unknown = NOT_DECODED;
-  /** As of the last commit. */
+  /** The state as of the last commit. */
   #committed: Snapshot;
-  /** Its size, while it is not a view of the latest record. */
+  /** Size of the committed state if it has its own buffer. Zero if it is a view of the latest record. */
   #extraBytes: number;
   #answers: Answers;
   #isUnsaved: boolean;
   #schemaError: Error | undefined;
   #shown: Shown | undefined;
-  /** The result of `state()`, if it was saved for a read and no call has used it. */
+  /** The record that holds the initial state, if it was saved only for a read and no call has used it. */
   #savedForRead: ObjectRecord | undefined;
   #isForgotten = false;
 
@@ -74,27 +74,27 @@ export class ObjectState {
     this.#value = value;
   }
 
-  /** As the last commit left it. */
+  /** The state as of the last commit. */
   get committed(): Snapshot {
     return this.#committed;
   }
 
-  /** The running call has looked at the state. */
+  /** True if the running call has accessed the state. */
   get isInUse(): boolean {
     return this.#value !== NOT_DECODED;
   }
 
-  /** Why the schema refuses the stored state, until a call repairs it. A new object may start with a state that does not fit yet. */
+  /** The schema error of the stored state, until a call repairs it. Undefined for a new object, whose initial state need not fit. */
   get damage(): Error | undefined {
     return this.isNew ? undefined : this.#schemaError;
   }
 
-  /** The state has been deleted from the store, or never was in it and will not be. */
+  /** True if the state was deleted from the store, or was deleted before it was ever saved. */
   get isDeleted(): boolean {
     return this.#isForgotten && this.#saver.saved === undefined;
   }
 
-  /** The call is over. Whatever it has not committed is gone. */
+  /** Discards the decoded copy at the end of a call, along with any uncommitted changes. */
   release(): void {
     this.#value = NOT_DECODED;
   }
@@ -108,8 +108,8 @@ export class ObjectState {
    *
    * @param answer is stored with the state
    * @param mustSave saves the answer even if nothing has changed
-   * @returns whether it saves anything
-   * @throws InvalidArgumentError, LimitExceededError for a state that cannot be saved; then nothing has changed
+   * @returns true if there was something to save
+   * @throws InvalidArgumentError, LimitExceededError if the state cannot be saved; nothing has changed in that case
    */
   commit(alarmMs: number | undefined, answer: RememberedCall | undefined, mustSave: boolean): boolean {
     if (this.#isForgotten) return false;
@@ -123,13 +123,15 @@ export class ObjectState {
     return saves;
   }
 
-  /** A call passes on what it has seen of the state. If a reload could give another state, this one is saved. */
+  /** Saves the state if a reload could give a different one. Used before a call reveals the state to others. */
   keep(): void {
     this.#savedForRead = undefined;
     if (this.#isUnsaved && !this.#isForgotten) this.#save(this.#saver.latest?.alarmMs, undefined);
   }
 
-  /** Deletes the state, also one that the schema refuses. @throws if what the call left, which `after` gets, is not a value */
+  /**
+   * Deletes the state, even if it fails the schema. @throws if the call's final state, which `self.after` gets, cannot be encoded
+   */
   forget(): void {
     if (this.isInUse) this.#committed = new Snapshot(encodeState(this.#value).bytes);
     if (this.#isForgotten) return;
@@ -148,25 +150,28 @@ export class ObjectState {
     return this.#shown.snapshot.readOnly();
   }
 
-  /** Whether `forReads` now gives a state that is not in the store. */
+  /** True if `forReads` currently returns a state that is not in the store. */
   get showsUnsaved(): boolean {
     return this.#shown?.isUnsaved === true && this.#shown.record === this.#saver.saved;
   }
 
-  /** A save is through. Releases the record before it. */
+  /** Called when a save completes. Releases the previous record. */
   onSaved(): void {
     if (this.#shown?.record !== this.#saver.saved) this.#shown = undefined;
     this.#count();
   }
 
-  /** As `keep`, for a read or a failed call: `tidy` may take it back. */
+  /** Like `keep`, but for a read or a failed call. `tidy` may delete the saved state again. */
   keepForRead(): void {
     if (!this.#isUnsaved) return;
     this.keep();
     if (this.isNew) this.#savedForRead = this.#saver.latest;
   }
 
-  /** The activation ends. Reading unknown keys must not fill the store, so a state that `state()` gives again is deleted. */
+  /**
+   * Called on stop. Deletes a state that was only read if `state()` reproduces it, so that reading unknown keys cannot fill the
+   * store.
+   */
   tidy(key: Key): Promise<void> | undefined {
     this.#saver.tidy();
     const isOnlyRead = (): boolean =>
@@ -181,7 +186,7 @@ export class ObjectState {
     return isOnlyRead() ? compare().catch(() => undefined) : undefined;
   }
 
-  /** What the running call has made of the state, after the schema. Undefined: it has not changed it since the last commit. */
+  /** Encodes the running call's state and applies the schema. Returns undefined if it is unchanged since the last commit. */
   #encode(): Value | undefined {
     if (!this.isInUse) return undefined;
     const encoded = encodeState(this.#value);
@@ -202,7 +207,7 @@ export class ObjectState {
   /** Makes the bytes of the next record, and points the state and the answers at them. @throws LimitExceededError */
   #pack(changed: Value | undefined, answers: Uint8Array | undefined): Uint8Array {
     const packed = packState((changed ?? this.#committed).bytes, answers);
-    // Saving the state as it is cannot fail.
+    // Saving an unchanged state must not fail.
     if (changed !== undefined || answers !== this.#answers)
       this.#account.checkGrowth(packed.bytes.length - this.#bytes);
     if (changed === undefined) this.#committed.bytes = packed.state;
@@ -218,7 +223,7 @@ export class ObjectState {
 
   #count(): void {
     const { isSaved, saved } = this.#saver;
-    // Besides the latest record there are the saved one, and the one on its way to the store.
+    // Until the save completes, the last saved record and the one in flight take memory too.
     this.#account.resize(this.#bytes, isSaved ? 0 : (saved?.state.length ?? 0) + this.#bytes);
   }
 }

@@ -14,14 +14,14 @@ interface CallingObject {
   readonly pid: Pid;
   readonly state: ObjectState;
   readonly saver: Saver;
-  /** The turn that is running. */
+  /** The call or hook that is running. */
   readonly turn: Turn | undefined;
-  /** The calls to other objects that this turn waits for. */
+  /** Outgoing calls to other objects that the running call is waiting for. */
   asked: Map<Link, readonly [type: string, key: string]> | undefined;
   callsMade: number;
 }
 
-/** How an object calls another one. @param turn the turn that makes the call, unless that is over */
+/** Creates the hooks for calls from one object to another. @param turn the calling turn, or undefined if it has finished */
 export function callerFor(
   object: CallingObject,
   host: Pick<ActivationHost<unknown>, "checkReachable">,

@@ -5,10 +5,10 @@ import { Value } from "../../../kernel/value.ts";
 import type { ObjectRecord } from "../../store.ts";
 import { type Answers, checkAnswers } from "./answers.ts";
 
-/** The largest state, in bytes of its encoding. Large states cost time at each call: cut them up into several objects. */
+/** Maximum size of an encoded state. Large states slow down every call, and should be split into several objects. */
 const STATE = { name: "stateBytes", bytes: 16 * 1_048_576 } as const;
 
-/** @throws InvalidArgumentError, LimitExceededError when it cannot be kept */
+/** @throws InvalidArgumentError, LimitExceededError if the state cannot be encoded or is too large */
 export function encodeState(state: unknown): Value {
   try {
     return Value.encode(state, STATE, "self.state");
@@ -24,22 +24,22 @@ export function encodeState(state: unknown): Value {
   }
 }
 
-/** The parts of a record's bytes, as views of them. */
+/** The state and the remembered results, as views into a record's bytes. */
 export interface StateParts {
   readonly state: Uint8Array;
   readonly answers: Answers;
 }
 
 /**
- * What a store keeps: the MessagePack array `[state, answers?]`. It is written here into a buffer of its exact size, because `pack`
- * returns views of a shared buffer, and an idle object would keep all of that alive.
+ * Builds the bytes that a store keeps: the MessagePack array `[state, answers?]`. It is written by hand into a buffer of the
+ * exact size, because `pack` returns views of a shared buffer, which an idle object would keep alive.
  */
 export function packState(
   state: Uint8Array,
   answers: Uint8Array | undefined,
 ): StateParts & { readonly bytes: Buffer } {
   const { length } = state;
-  // The formats bin 8, bin 16 and bin 32 have the tokens 0xc4 to 0xc6.
+  // MessagePack's bin 8, bin 16 and bin 32 formats have the type bytes 0xc4 to 0xc6.
   const format = length < 0x100 ? 0 : length < 0x1_0000 ? 1 : 2;
   const start = 2 + 2 ** format;
   const end = start + length;
@@ -52,7 +52,7 @@ export function packState(
   return { bytes, state: bytes.subarray(start, end), answers: answers && bytes.subarray(end) };
 }
 
-/** A copy that keeps no frame or socket buffer alive. */
+/** Copies a record, so that it does not keep a larger frame or socket buffer alive. */
 export function ownCopy(record: ObjectRecord): ObjectRecord {
   const state = Buffer.allocUnsafeSlow(record.state.length);
   state.set(record.state);

@@ -7,18 +7,18 @@ export interface Save {
 }
 
 interface Waiting {
-  /** It may go on when this version is saved. */
+  /** The version that must be saved before this waiter continues. */
   readonly version: number;
   readonly saved: () => void;
   readonly failed: (outcome: Outcome) => void;
 }
 
 /**
- * What one activation has saved, and what has to wait for that: answers and effects leave only when all that they tell of is safe.
- * One save is under way at a time, and the next one takes all changes since. Synchronous: whoever owns it talks to the store.
+ * Tracks which changes of one activation are saved, and holds back replies and effects until their changes are. One save is in
+ * flight at a time, and the next one includes all changes since. This class is synchronous: its owner talks to the store.
  */
 export class SaveLine {
-  /** After the last change, and in the store: all that anybody else may be told of. */
+  /** The record after the last change, and the last one that the store confirmed. Only the latter may be revealed to others. */
   latest: ObjectRecord | undefined;
   saved: ObjectRecord | undefined;
   #version = 0;
@@ -37,17 +37,17 @@ export class SaveLine {
     return this.#savedVersion === this.#version;
   }
 
-  /** Nothing more will be saved. */
+  /** True if no more saves will be made. */
   get isOver(): boolean {
     return this.#isOver;
   }
 
-  /** How many wait for a save. */
+  /** Number of callbacks waiting for a save. */
   get waiting(): number {
     return this.#waiting.length;
   }
 
-  /** Whether anything was ever changed: it is saved, or may be, or waits to be sent. */
+  /** True if the record was ever changed, whether or not the change has been saved. */
   get hasChanged(): boolean {
     return this.#version > 0;
   }
@@ -57,14 +57,14 @@ export class SaveLine {
     this.#version += 1;
   }
 
-  /** Runs `saved` when all changes until now are in the store: at once, if they are. Those who wait go on in order. */
+  /** Calls `saved` once all changes so far are in the store, immediately if they already are. Callbacks run in order. */
   whenSaved(saved: () => void, failed: (outcome: Outcome) => void): void {
     if (this.isSaved) saved();
     else if (this.#isOver) failed("unsaved");
     else this.#waiting.push({ version: this.#version, saved, failed });
   }
 
-  /** What to send to the store now. Undefined: nothing has changed, or a save is under way. */
+  /** Returns the next save to send to the store. Undefined if nothing has changed or a save is in flight. */
   begin(): Save | undefined {
     if (this.#underWay !== undefined || this.isSaved || this.#isOver) return undefined;
     this.#seq += 1;
@@ -73,13 +73,13 @@ export class SaveLine {
     return save;
   }
 
-  /** The store did not say what became of the save. It is sent once more, as it was: the store may have it. */
+  /** Records that the save in flight is being resent unchanged. The store did not confirm it, but may have applied it. */
   repeat(): void {
     if (this.#underWay === undefined) return;
     this.#underWay.tries += 1;
   }
 
-  /** The store has it. */
+  /** Records that the store confirmed the save in flight, and runs the callbacks that were waiting for it. */
   confirm(): void {
     if (this.#underWay === undefined) return;
     const { save, version } = this.#underWay;
@@ -92,10 +92,10 @@ export class SaveLine {
   }
 
   /**
-   * Nothing more will be saved: a later owner has the object, or the store has not answered for too long.
+   * Stops saving and fails all waiters, because a later owner has the object or the store has not replied for too long.
    *
-   * @param isRefused the store said that the save under way is not in the state. That only counts for its first try: an earlier one
-   *   may have arrived, and been read by the later owner
+   * @param isRefused the store rejected the save in flight. This proves that it was not applied only on the first attempt: an
+   * earlier attempt may have arrived, and been read by the later owner
    */
   abandon(isRefused: boolean): void {
     const underWay = this.#underWay;

@@ -9,41 +9,41 @@ import { readSave } from "../../stores/client/replies.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 import { type Save, SaveLine } from "./save-queue.ts";
 
-/** How long until a save that failed is tried again, at first and at last. */
+/** Retry backoff for failed saves. */
 const AGAIN_MS = { first: 50, last: 5_000 } as const;
 
 type SaveResult = "saved" | "superseded";
 
-/** Whose changes are saved. */
+/** The activation whose changes a `Saver` saves. */
 export interface SaverOwner {
   readonly id: ObjectId;
   readonly clock: Clock;
   readonly counts: ObjectCounts;
-  /** Undefined: what is changed is saved at once, in memory. */
+  /** Undefined if the type has no store. Changes then count as saved immediately. */
   readonly store: StoreClient | undefined;
-  /** A save is through, and what waited for it has gone on. */
+  /** Called after a save has completed and its waiters have run. */
   onSaved(): void;
-  /** A later owner has the object: nothing can be saved any more. */
+  /** Called when a later owner has claimed the object, so that no further save can succeed. */
   onSuperseded(): void;
-  /** A try has failed, and there will be another. */
+  /** Called when a save attempt fails. It will be retried. */
   onSaveFailed(error: unknown): void;
 }
 
-/** What was waited for is not in the state, or may not be. */
+/** The changes that the caller was waiting for were not saved, or may not have been. */
 export class NotSavedError extends Error {
   constructor(readonly outcome: Outcome) {
     super("The state of the object was not saved.");
   }
 }
 
-/** Brings the changes of one activation to its store, and lets go what waits for that. */
+/** Writes the changes of one activation to its store, and runs the callbacks that wait for them. */
 export class Saver {
   readonly #owner: SaverOwner;
   readonly #turn: bigint;
   readonly #line: SaveLine;
   #isOver = false;
   #isSaving = false;
-  /** The first try of a save, until it is sent. It takes all changes until then. */
+  /** The first attempt of a save while it is queued. It includes all changes made until it is sent. */
   #queued: StoreJob<SaveResult> | undefined;
   /** When the last caller gives up, on the monotonic clock. */
   #awaitedUntilMs = 0;
@@ -54,12 +54,12 @@ export class Saver {
     this.#line = new SaveLine(record);
   }
 
-  /** After the last change. */
+  /** The record after the last change. */
   get latest(): ObjectRecord | undefined {
     return this.#line.latest;
   }
 
-  /** All that anybody else may be told of. */
+  /** The last record that the store confirmed. Only this one may be revealed to others. */
   get saved(): ObjectRecord | undefined {
     return this.#line.saved;
   }
@@ -68,22 +68,22 @@ export class Saver {
     return this.#line.isSaved;
   }
 
-  /** Nothing more will be saved. */
+  /** True if no more saves will be made. */
   get isOver(): boolean {
     return this.#line.isOver;
   }
 
-  /** How many wait for a save. */
+  /** Number of callbacks waiting for a save. */
   get waiting(): number {
     return this.#line.waiting;
   }
 
-  /** Set while a save waits in the store's queue that the next change would share. */
+  /** Position in the store's queue of the save that the next change would join. Undefined if no save is queued. */
   get place(): number | undefined {
     return this.#queued?.place;
   }
 
-  /** A call has come whose caller waits until then. */
+  /** Records the deadline of a new call, so that the queued save does not count as abandoned before then. */
   awaitUntil(expiresAtMs: number): void {
     if (expiresAtMs <= this.#awaitedUntilMs) return;
     this.#awaitedUntilMs = expiresAtMs;
@@ -102,25 +102,25 @@ export class Saver {
     }
   }
 
-  /** Runs `saved` when all changes until now are in the store: at once, if they are. */
+  /** Calls `saved` once all changes so far are in the store, immediately if they already are. */
   whenSaved(saved: () => void, failed: (outcome: Outcome) => void): void {
     this.#line.whenSaved(saved, failed);
   }
 
-  /** The same as a promise. @throws NotSavedError */
+  /** Resolves once all changes so far are in the store. @throws NotSavedError */
   allSaved(): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#line.whenSaved(resolve, (outcome) => reject(new NotSavedError(outcome)));
     });
   }
 
-  /** An object without a state need not stay in the store, which has noted who took it over. */
+  /** Deletes the store entry of an object that never had a state. The entry holds only the claim. */
   tidy(): void {
     if (this.#owner.store !== undefined && this.saved === undefined && !this.#line.hasChanged)
       this.change(undefined);
   }
 
-  /** Nothing is saved from here on. Who waits is told so. */
+  /** Stops saving, and fails all waiters. */
   end(): void {
     this.#isOver = true;
     this.#line.abandon(false);
@@ -141,7 +141,7 @@ export class Saver {
       this.#queued = {
         isRetry: false,
         isWanted: () => !line.isOver,
-        // A change that no caller waited for, such as that of an alarm, keeps its place.
+        // A change that no caller waited for, such as one made by an alarm, keeps its position in the queue.
         isAbandonedAt: (atMs) => sinceMs < this.#awaitedUntilMs && this.#awaitedUntilMs < atMs,
         bytes: () => bytesOf(line.latest),
         timeoutMs: () => saveTimeoutMs(0, bytesOf(line.latest)),
@@ -167,7 +167,7 @@ export class Saver {
     this.#isSaving = false;
   }
 
-  /** Repeats a save until the store replies to any of its tries, also one that has timed out. Undefined: the saver has ended. */
+  /** Retries a save until the store replies to any attempt, even one that timed out. Returns undefined if the saver has ended. */
   async #retry(
     client: StoreClient,
     { record, seq }: Save,

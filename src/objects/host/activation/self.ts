@@ -5,11 +5,11 @@ import type { Key } from "../../store.ts";
 import type { AnyObjectType, EndOptions, ObjectCallOptions, Remote, Self } from "../../types.ts";
 import type { Activation } from "./activation.ts";
 
-/** What one call is given. What would change the object ends with the call. */
+/** The `self` argument of one call. Members that could change the object throw once the call has ended. */
 export class ObjectSelf implements Self<unknown> {
   readonly #activation: Activation;
   readonly #clock: Clock;
-  /** What to do when all that the call has changed is saved. */
+  /** Callbacks registered with `self.after`. They run once the call's changes are saved. */
   readonly effects: ((state: never) => unknown)[] = [];
   #isOver = false;
 
@@ -50,7 +50,7 @@ export class ObjectSelf implements Self<unknown> {
     return this.#activation.alarm.atMs;
   }
 
-  // As getters, so that calls may take their object apart: `({ state, after }) => …`.
+  // These are getters so that calls can destructure `self`: `({ state, after }) => …`.
 
   get alarm(): (afterMs: number | undefined) => void {
     return (afterMs) => {
@@ -90,7 +90,7 @@ export class ObjectSelf implements Self<unknown> {
     return (options) => this.#present("end").end(options?.forget === true);
   }
 
-  /** The call is over. */
+  /** Invalidates this `self` at the end of its call. */
   close(): void {
     this.#isOver = true;
   }

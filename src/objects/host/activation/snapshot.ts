@@ -13,7 +13,7 @@ export class Snapshot {
     this.bytes = bytes;
   }
 
-  /** For reads and `self.after`. */
+  /** Returns the shared, frozen copy of the state for reads and `self.after`. */
   readOnly(): unknown {
     let value = this.#decoded?.deref();
     if (value === undefined) {

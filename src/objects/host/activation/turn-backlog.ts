@@ -5,12 +5,12 @@ import type { Cluster } from "../../cluster.ts";
 import { type Answer, FULL } from "../../messages.ts";
 import type { Turn } from "../../turn.ts";
 
-/** The answer to a call that cannot be answered in time. */
+/** Returns the refusal for a call that cannot finish before its timeout. */
 export function tooLate({ caller }: Pick<Turn, "caller">): Answer {
   return [FULL, "timeoutMs", Math.ceil(caller?.timeoutMs ?? 0)];
 }
 
-/** The queue of an object. */
+/** The call queue of an object. */
 interface TurnQueue {
   readonly turns: Turn[];
   readonly isQuiet: boolean;
@@ -18,7 +18,7 @@ interface TurnQueue {
   backlog: TurnBacklog | undefined;
 }
 
-/** Why a call cannot be queued. If there is no reason, the caller must queue it. */
+/** Returns the refusal if a call cannot be queued. If it returns undefined, the caller must queue the call. */
 export function refusalOf(call: Turn, queue: TurnQueue, cluster: Cluster): Answer | undefined {
   const saving = queue.saver.waiting;
   if (!queue.isQuiet || saving >= cluster.mailbox)
@@ -28,7 +28,7 @@ export function refusalOf(call: Turn, queue: TurnQueue, cluster: Cluster): Answe
   return queue.backlog?.refusalOf(call, saving);
 }
 
-/** Takes the first turn of a queue that is not empty. Undefined: it is refused, or nobody waits for it any more. */
+/** Removes and returns the first entry of a non-empty queue. Undefined if that entry is refused or its caller has given up. */
 export function nextTurn({ backlog, turns }: TurnQueue, { runQueue }: Cluster): Turn | undefined {
   const turn = turns.shift() as Turn;
   const mayBegin = backlog?.mayBegin(turn) ?? turn.isAwaited();
@@ -38,15 +38,15 @@ export function nextTurn({ backlog, turns }: TurnQueue, { runQueue }: Cluster): 
   return undefined;
 }
 
-/** Applies the rules of a mailbox to the queue of one object. It exists only while calls have to wait there. */
+/** Applies mailbox limits and load shedding to the call queue of one object. It exists only while calls have to wait. */
 export class TurnBacklog {
   readonly #cluster: Cluster;
   readonly #now: () => number;
-  /** The object's own queue. Others remove turns from it too. */
+  /** The object's call queue. Other code removes entries from it too. */
   readonly #turns: Turn[];
   readonly #onUnused: () => void;
   readonly #shedder = new LoadShedder();
-  /** The size of the queued turns, as of when there were `#counted` of them. */
+  /** Total size of the queued calls. Valid only while the queue has `#counted` entries. */
   #bytes = 0;
   #counted = 0;
   #isUsed = true;
@@ -59,12 +59,12 @@ export class TurnBacklog {
     this.#sweepLater();
   }
 
-  /** @param saving how many calls have run, and wait for a save */
+  /** @param saving the number of calls that have run and are waiting for a save */
   refusalOf(turn: Turn, saving: number): Answer | undefined {
     const turns = this.#turns;
     this.#isUsed = true;
     let refusal = this.#limitReached(turn, saving);
-    // Callers mostly give up in the order in which they came, so the first one tells whether a search is worth it.
+    // Callers mostly time out in arrival order, so scan for expired calls only if the first one has expired.
     if (refusal !== undefined && turns[0]?.isAwaited() === false) {
       this.#removeExpired();
       refusal = this.#limitReached(turn, saving);
@@ -76,7 +76,7 @@ export class TurnBacklog {
     return undefined;
   }
 
-  /** For a turn that has just left the queue: whether it is still awaited, and has enough time left. */
+  /** True if a call that was just dequeued is still awaited and has enough time left. */
   mayBegin(turn: Turn): boolean {
     const { caller } = turn;
     const nowMs = this.#now();

@@ -4,19 +4,19 @@ import type { StoreRequest } from "../../store.ts";
 import type { StoreAnswer } from "./ask-store.ts";
 
 const LARGE_BYTES = 2 ** 20;
-/** While other requests wait, one of so many is a deferred one. */
+/** While other requests are waiting, only one in this many requests sent is a deferred one (whose callers have given up). */
 const DEFERRED_EVERY = 10;
-/** An object has at most one request that is wanted, and a search at most 64. */
+/** The queues need no limit of their own: each object has at most one live request, and an alarm search at most 64. */
 const WAITING = { name: "maxObjects", items: Number.MAX_SAFE_INTEGER } as const;
 
-/** One try of a request. Its functions are called when its turn comes. */
+/** One attempt of a store request. Its functions are called when it reaches the front of the queue. */
 export interface StoreJob<T> {
   readonly isRetry: boolean;
-  /** Set by the backlog while it waits, unless it is deferred. */
+  /** The queue position, set by the backlog. Undefined if the request is not queued or is deferred. */
   place?: number | undefined;
-  /** False: it is dropped without being sent. */
+  /** If this returns false, the request is dropped without being sent. */
   isWanted(): boolean;
-  /** Whether its callers will all have given up by that time. Then it is deferred, so that others are answered in time. */
+  /** True if all callers will have given up by `atMs`. The request is then deferred, so that others are answered in time. */
   isAbandonedAt?(atMs: number): boolean;
   bytes(): number;
   timeoutMs(): number;
@@ -31,19 +31,19 @@ export interface WaitingJob {
   resolve(asked: StoreAnswer<unknown> | undefined): void;
 }
 
-/** The requests that wait for a slot, and which of them goes next. */
+/** Holds the store requests that are waiting for a slot, and chooses which to send next. */
 export class StoreBacklog {
   readonly #bytes: ByteBudget;
   readonly #smallBytes: number;
-  /** These two take turns, so that objects that keep failing, or are large, do not hold up the others. */
+  /** These two queues alternate, so that retries and large requests do not hold up the ordinary ones. */
   readonly #ordinary = new BoundedQueue<WaitingJob>(WAITING);
   readonly #troublesome = new BoundedQueue<WaitingJob>(WAITING);
   readonly #deferred = new Map<StoreJob<unknown>, WaitingJob>();
   #taken = 0;
-  /** How many have left the two queues. */
+  /** Total number of requests removed from the two queues. */
   #dequeued = 0;
 
-  /** @param smallBytes requests up to this size do not wait for room in `bytes`: the limit on their number bounds them */
+  /** @param smallBytes requests up to this size are exempt from the byte limit, because the limit on requests already bounds them */
   constructor(bytes: ByteBudget, smallBytes: number) {
     this.#bytes = bytes;
     this.#smallBytes = smallBytes;
@@ -53,12 +53,14 @@ export class StoreBacklog {
     return this.#queued + this.#deferred.size;
   }
 
-  /** What a request counts against the byte limit. Small ones count nothing, or a stream of them would starve a large one. */
+  /**
+   * Returns what a request counts against the byte limit. Small ones count nothing, or a stream of them would starve a large one.
+   */
   counted(bytes: number): number {
     return bytes <= this.#smallBytes ? 0 : bytes;
   }
 
-  /** About how many requests are sent before the one at that place. Default: before a new one. */
+  /** Estimates how many requests will be sent before the one at this queue position, or by default before a new request. */
   ahead(place?: number): number {
     const queued = place === undefined ? this.#queued : Math.max(0, place - this.#dequeued);
     return queued + Math.min(this.#deferred.size, queued / (DEFERRED_EVERY - 1));
@@ -70,7 +72,7 @@ export class StoreBacklog {
     (job.isRetry || job.bytes() > LARGE_BYTES ? this.#troublesome : this.#ordinary).push(waiting);
   }
 
-  /** A caller waits for it again. */
+  /** Moves a deferred request back into its queue, because a caller is waiting for it again. */
   resume(job: StoreJob<unknown>): void {
     const waiting = this.#deferred.get(job);
     if (waiting === undefined) return;
@@ -78,7 +80,7 @@ export class StoreBacklog {
     this.add(waiting);
   }
 
-  /** Drops or defers the oldest requests, as long as nobody needs them by the time that they would be answered. */
+  /** Drops or defers requests at the front of the queues that no caller will need by the time they would be answered. */
   prune(answeredAtMs: number): void {
     this.#prune(this.#ordinary, answeredAtMs);
     this.#prune(this.#troublesome, answeredAtMs);
@@ -90,9 +92,9 @@ export class StoreBacklog {
   }
 
   /**
-   * Call `prune` first.
+   * Removes and returns the next request to send. Call `prune` first.
    *
-   * @param retriesFromMs retries that have come since then are held back
+   * @param retriesFromMs retries queued at or after this time are held back
    */
   take(retriesFromMs: number): WaitingJob | undefined {
     const ordinary = this.#ordinary.peek();
@@ -104,7 +106,8 @@ export class StoreBacklog {
     if (next === undefined) return undefined;
     const bytes = next.job.bytes();
     if (bytes <= this.#smallBytes || this.#bytes.hasRoom(bytes)) this.#taken += 1;
-    // It keeps its turn, or others would use up the room that it waits for.
+    // The large request stays next in line, or other large ones would use up the room it is waiting for. Only small ones may
+    // pass.
     else if (ordinary !== undefined && ordinary.job.bytes() <= this.#smallBytes) next = ordinary;
     else return undefined;
     if (next === deferred) this.#deferred.delete(next.job);

@@ -1,13 +1,13 @@
 import { type Clock, pause } from "../../../kernel/clock.ts";
 import type { StoreAnswer } from "./ask-store.ts";
 
-/** Waits between and for the tries of one request, until a try that has timed out is answered after all. */
+/** Catches a late reply to an attempt that has timed out. Such a reply cuts short the backoff, or the wait for the retry. */
 export class LateReply<T> {
-  /** Set when it has come. */
+  /** The late reply, once it has arrived. */
   reply: { readonly answer: T } | undefined;
   #wake: ((reply: { readonly answer: T }) => void) | undefined;
 
-  /** @param isValid whether the reply can still be used when it comes */
+  /** @param isValid checks on arrival whether the reply can still be used */
   expect(asked: StoreAnswer<T>, isValid = (): boolean => true): void {
     if ("answer" in asked) return;
     void asked.late?.then((reply) => {

@@ -1,19 +1,19 @@
-/** Replies are noted at most this often, and so many of them: a minute. */
+/** Replies are sampled at most this often, and 240 samples cover one minute. */
 const STEP_MS = 250;
 const MOST_NOTED = 240;
 
 /**
- * Tells a request that waits its turn inside the store from one that was lost: as long as requests that were sent before it are
- * being answered, its turn has not come.
+ * Distinguishes a request that is queued inside the store from one that was lost. As long as the store is answering earlier
+ * requests, it counts as queued.
  */
 export class StoreProgress {
-  /** The requests that the store has, of all kinds. */
+  /** Number of requests in flight to the store, of all kinds. */
   inFlight = 0;
   #sent = 0;
-  /** Both fields ascend. */
+  /** Sampled replies, in ascending order of both fields. */
   readonly #replies: { readonly order: number; readonly atMs: number }[] = [];
 
-  /** The order of a request that is sent now. */
+  /** Returns the sequence number for the next request. */
   next(): number {
     this.#sent += 1;
     return this.#sent;
@@ -27,7 +27,7 @@ export class StoreProgress {
     if (replies.push({ order, atMs }) > MOST_NOTED) replies.shift();
   }
 
-  /** When the store last answered a request that was sent before this one. */
+  /** Returns when the store last answered a request that was sent before this one. */
   lastBeforeMs(order: number): number {
     return this.#replies.findLast((reply) => reply.order < order)?.atMs ?? Number.NEGATIVE_INFINITY;
   }

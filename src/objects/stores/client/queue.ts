@@ -7,15 +7,15 @@ import type { StoreProgress } from "./progress.ts";
 import { StoreRate } from "./rate.ts";
 import { type Load, StoreWindow } from "./window.ts";
 
-/** How often a queue that is in use looks at its requests. */
+/** How often a busy queue checks its requests. */
 const TICK_MS = 50;
-/** A first reply that takes longer is a sign of a high latency. */
+/** If the first reply of a burst takes longer than this, the store is assumed to have a high latency. */
 const HIGH_LATENCY_MS = 250;
-/** A store that answers nothing gets one more request this often, so that its return is noticed. */
+/** An unresponsive store gets one extra request this often, so that its recovery is noticed. */
 const PROBE_MS = 1_000;
 /** A reply is delayed if it takes this much longer than twice the base latency. */
 const DELAYED_MS = 100;
-/** How long a rejected request keeps its slot, times the share of requests that are rejected. */
+/** A rejected request keeps its slot for this long, multiplied by the fraction of requests that are being rejected. */
 const REJECTED_MS = 500;
 /** How long a retry may be held back because the store is answering requests that have timed out. */
 const HELD_MS = 60_000;
@@ -29,18 +29,18 @@ interface Slot {
   readonly order: number;
   readonly bytes: number;
   readonly sentAtMs: number;
-  /** Set when the request was rejected. */
+  /** When to free the slot. Set only if the request was rejected. */
   freeAtMs: number | undefined;
 }
 
-/** When a request was queued and sent, without the node's lag. */
+/** When a request was queued and sent, excluding this node's event loop lag. */
 interface Timing {
   readonly sinceMs: number;
   readonly beganMs: number;
   readonly load: Load;
 }
 
-/** The requests of one kind to one store: some are in flight, and the others wait here. */
+/** Limits the concurrent requests of one kind (loads, saves or alarm searches) to one store, and queues the rest. */
 export class StoreQueue {
   readonly rate = new StoreRate();
   readonly #clock: Clock;
@@ -49,13 +49,13 @@ export class StoreQueue {
   readonly #window: StoreWindow;
   readonly #bytes: ByteBudget;
   readonly #backlog: StoreBacklog;
-  /** Oldest first. */
+  /** The requests in flight, oldest first. */
   readonly #slots = new Set<Slot>();
   #isTicking = false;
   #tickedAtMs = 0;
-  /** How much time the node has lost by being busy. The store is not to blame for that. */
+  /** Accumulated event loop lag of this node, which must not count as store latency. */
   #lagMs = 0;
-  /** When requests began, if none has been answered or rejected since. */
+  /** When the current burst of requests began. Cleared by the first reply or rejection. */
   #unansweredSinceMs: number | undefined;
   #answeredAtMs = Number.NEGATIVE_INFINITY;
   #answeredLateAtMs = Number.NEGATIVE_INFINITY;
@@ -80,9 +80,9 @@ export class StoreQueue {
   }
 
   /**
-   * How much longer than `baseMs` a request will take. Zero unless the store is known to be saturated.
+   * Estimates how much longer than `baseMs` a request will take. Zero unless the store is known to be saturated.
    *
-   * @param place of one that waits already
+   * @param place the queue position, for a request that is already waiting
    */
   delayMs(place?: number): number {
     const { perMs } = this.rate;
@@ -90,12 +90,12 @@ export class StoreQueue {
     return Math.max(0, (this.#backlog.ahead(place) + this.#slots.size + 1) / perMs - this.baseMs);
   }
 
-  /** A caller waits for it again, so it is no longer deferred. */
+  /** Restores the priority of a deferred request, because a caller is waiting for it again. */
   resume(job: StoreJob<unknown>): void {
     this.#backlog.resume(job);
   }
 
-  /** Sends it when a slot is free: at once, if one is. Undefined: it was no longer wanted then. Never rejects. */
+  /** Sends a request as soon as a slot is free. Resolves to undefined if it is no longer wanted by then. Never rejects. */
   ask<T>(job: StoreJob<T>): Promise<StoreAnswer<T> | undefined> {
     return new Promise((resolve) => {
       const nowMs = this.#nowMs;
@@ -111,13 +111,13 @@ export class StoreQueue {
     return monotonicNow(this.#clock);
   }
 
-  /** On a clock that stands still while a tick is overdue. */
+  /** Converts a time to a clock that pauses while a tick is overdue, which excludes event loop lag. */
   #withoutLag(nowMs: number): number {
     return Math.min(nowMs, this.#tickedAtMs + 2 * TICK_MS) - this.#lagMs;
   }
 
   #sendWaiting(nowMs: number, size = this.#window.size): void {
-    // After a stall, the store may well have the earlier try of a retry.
+    // A store that is catching up after a stall probably still has the earlier attempts, so hold back retries.
     const isCatchingUp = nowMs - this.#answeredLateAtMs < PROBE_MS;
     while (this.#backlog.length > 0) {
       const { perMs } = this.rate;
@@ -144,7 +144,7 @@ export class StoreQueue {
     const stalledMs = (): number => this.#nowMs - progress.lastBeforeMs(slot.order);
     void askStore(this.#clock, job.timeoutMs(), job.send, job.read, stalledMs).then((asked) => {
       const nowMs = this.#nowMs;
-      // Before the next requests are sent: a late reply may make them needless.
+      // Resolve before sending more requests, because a late reply may make them unnecessary.
       resolve(asked);
       if ("answer" in asked) this.#answered(slot, { beganMs, load, sinceMs: waiting.sinceMs }, nowMs);
       else if (asked.late === undefined) this.#rejected(job, slot, nowMs);
@@ -163,7 +163,7 @@ export class StoreQueue {
     const endedMs = this.#withoutLag(nowMs);
     const isBackedUp = this.#backlog.length > 0;
     this.#window.answered(endedMs - beganMs, load, isBackedUp ? this.#slots.size : 0);
-    // A wait in a queue that has emptied since only shows that the window had to grow.
+    // Count the time in the queue only if there is still a backlog. Otherwise it merely shows that the window had to grow.
     this.rate.answered(endedMs - (isBackedUp ? sinceMs : beganMs) > 2 * this.baseMs + DELAYED_MS);
     this.#noteAnswer(slot, nowMs);
     this.#free(slot);
@@ -181,7 +181,7 @@ export class StoreQueue {
     this.#unansweredSinceMs = undefined;
   }
 
-  /** The slot stays taken for a moment. Otherwise a store that rejects quickly would get the whole queue at once. */
+  /** Keeps a rejected request's slot occupied briefly. Otherwise a store that rejects quickly would get the whole queue at once. */
   #rejected(job: StoreJob<unknown>, slot: Slot, nowMs: number): void {
     this.#unansweredSinceMs = undefined;
     // One object that keeps failing while others succeed says nothing about the load.
@@ -196,7 +196,7 @@ export class StoreQueue {
     if (this.#free(slot) && nowMs - this.#answeredAtMs >= PROBE_MS) this.#window.timedOut();
   }
 
-  /** @returns whether it was taken */
+  /** @returns true if the slot was still in use */
   #free(slot: Slot): boolean {
     if (!this.#slots.delete(slot)) return false;
     this.#bytes.release(this.#backlog.counted(slot.bytes));
@@ -234,7 +234,7 @@ export class StoreQueue {
     if (!this.isIdle) this.#tickLater(nowMs);
   }
 
-  /** A retry has a longer deadline, but keeps its slot no longer than a first try. */
+  /** True if a request should lose its slot. A retry has a longer deadline, but keeps its slot no longer than a first attempt. */
   #isLost({ bytes, order, sentAtMs }: Slot, nowMs: number): boolean {
     const sinceMs = nowMs - STORE_MS - transferMs(bytes);
     return sentAtMs <= sinceMs && this.#progress.lastBeforeMs(order) <= sinceMs;

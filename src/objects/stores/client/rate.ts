@@ -1,27 +1,27 @@
-/** Replies have to be delayed, or on time, for so long before that counts. */
+/** How long replies must be delayed before the store counts as saturated, and on time before it counts as recovered. */
 const EVIDENCE_MS = { saturated: 200, recovered: 1_000 } as const;
 /** The rate is an average over about this time, or over three round trips. */
 const AVERAGE_MS = 1_000;
-/** Refusing more calls than this share of the replies is sustained overload. */
+/** The store counts as overloaded when refused calls exceed this fraction of its replies. */
 const OVERLOAD_SHARE = 0.2;
 
 /**
- * Measures how many requests a store answers per millisecond. That is its capacity only while it is saturated, which shows in that
- * all of its replies are delayed.
+ * Measures how many requests a store answers per millisecond. That equals its capacity only while it is saturated, which is
+ * detected from consistently delayed replies.
  */
 export class StoreRate {
   #isSaturated = false;
-  /** Since the last tick. */
+  /** Reply counts since the last tick. */
   #onTime = 0;
   #delayed = 0;
-  /** For how long replies have contradicted `#isSaturated`. Undefined: the last ones did not. */
+  /** How long replies have contradicted `#isSaturated`. Undefined if the latest ones agreed with it. */
   #contraryMs: number | undefined;
-  /** Sums that decay. */
+  /** Exponentially decaying sums. */
   #replies = 0;
   #refusals = 0;
   #elapsedMs = 0;
 
-  /** Undefined: the store may be able to do more than it is asked for. */
+  /** The store's capacity in requests per millisecond. Undefined unless the store is saturated. */
   get perMs(): number | undefined {
     return this.#isSaturated ? this.#replies / this.#elapsedMs : undefined;
   }
@@ -53,7 +53,7 @@ export class StoreRate {
     if (isDelayed === this.#isSaturated) this.#contraryMs = undefined;
     else if (this.#contraryMs === undefined) {
       this.#contraryMs = 0;
-      // Until now, the rate was that of the callers.
+      // Discard the earlier samples: they measured the callers' demand, not the store's capacity.
       if (isDelayed) this.#forget();
     } else if (this.#contraryMs >= EVIDENCE_MS[isDelayed ? "saturated" : "recovered"]) {
       this.#isSaturated = isDelayed;
@@ -61,7 +61,7 @@ export class StoreRate {
     }
   }
 
-  /** The store has nothing to do, or answers nothing. Nobody knows how fast it will be afterwards. */
+  /** Discards the measurement when the store is idle or unresponsive, because its later speed is unknown. */
   reset(): void {
     this.#isSaturated = false;
     this.#contraryMs = undefined;

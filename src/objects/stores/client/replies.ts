@@ -42,7 +42,7 @@ export function readSave(reply: unknown): "saved" | "superseded" {
 
 export interface DueKeys {
   readonly keys: readonly Key[];
-  /** Set if an entry was malformed. The other alarms still ring. */
+  /** Set if an entry was malformed. The other alarms still fire. */
   readonly error: Error | undefined;
 }
 
@@ -68,7 +68,7 @@ export function readDueShards(reply: unknown): ReadonlySet<number> {
   throw malformed("dueShards", quote(reply), `an array of integers from 0 to ${SHARDS - 1}`);
 }
 
-/** Without the value, which may be a user's state. */
+/** Describes only the type of a value, because the value may be a user's state. */
 function typeOf(value: unknown): string {
   if (value === null || value === undefined) return String(value);
   if (Array.isArray(value)) return "an array";

@@ -10,13 +10,13 @@ import { type StoreLimits, StoreQueue } from "./queue.ts";
  */
 const QUEUE_SHARE = { burst: 0.95, overload: 0.7 } as const;
 
-/** What a new call has to wait for. */
+/** The store operations that a new call would have to wait for. */
 export interface StoreNeeds {
   readonly load: boolean;
   readonly save: boolean;
-  /** Set if it would share a save that is queued already. */
+  /** The queue position of an already queued save that the call would share. */
   readonly savePlace: number | undefined;
-  /** The store has loaded its object for it, which a refusal would waste. */
+  /** True if the object was already loaded for this call, so that a refusal would waste the load. */
   readonly hasWaited: boolean;
 }
 
@@ -28,7 +28,7 @@ export class StoreClient {
   readonly searches: StoreQueue;
   readonly #random: Random;
 
-  /** @param loadBytes how much of the memory for objects their loads may take */
+  /** @param loadBytes the part of the object memory that loads in flight may use */
   constructor(
     store: ObjectStore,
     clock: Clock,
@@ -47,17 +47,17 @@ export class StoreClient {
     this.#random = random;
   }
 
-  /** Whether calls may have to be refused. */
+  /** True if the store is at its capacity, so that calls may have to be refused. */
   get isSaturated(): boolean {
     return this.loads.rate.perMs !== undefined || this.saves.rate.perMs !== undefined;
   }
 
-  /** From half of the doubled time to all of it, so that requests that failed together do not return together. */
+  /** Returns an exponential backoff with jitter (50% to 100%), so that requests that failed together do not retry together. */
   backoffMs(times: Growing, failures: number): number {
     return (doubled(times, failures) * (1 + fraction(this.#random))) / 2;
   }
 
-  /** Whether a new call can be answered in the time that its caller has left. If not, it counts as refused. */
+  /** True if a new call can be answered before its caller times out. Otherwise the call is counted as refused. */
   admit(remainingMs: number, { hasWaited, load, save, savePlace }: StoreNeeds): boolean {
     const { loads, saves } = this;
     const delayMs = (load ? loads.delayMs() : 0) + (save ? saves.delayMs(savePlace) : 0);

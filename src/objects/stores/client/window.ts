@@ -1,38 +1,38 @@
-/** Before the store has shown what it can do. */
+/** The initial and the minimum number of concurrent requests. */
 const FIRST = 32;
 const LEAST = 8;
-/** While the first reply of a burst is long in coming. */
+/** The window size to use when the first reply of a burst is slow. */
 const UNANSWERED = 256;
-/** A store with a high latency keeps a larger window between bursts: so many requests per millisecond. */
+/** Slots kept between bursts per millisecond of base latency, so that a high-latency store keeps a larger window. */
 const KEPT_PER_MS = 16;
 /** How long requests may queue inside the store, beyond twice its base latency. */
 const QUEUED_MS = 300;
 /** A store with a high latency has few round trips in which to grow: each reply adds one slot per 100 ms of latency. */
 const GROWTH = { perMs: 0.01, most: 16 } as const;
-/** While a larger share of the requests is rejected, the window does not grow. */
+/** The window does not grow while more than this fraction of requests is rejected. */
 const REJECTED_SHARE = 0.05;
-/** The weight of one result in that share. */
+/** The weight of one result in the moving average of that fraction. */
 const WEIGHT = 1 / 32;
 
-/** How many requests a store had when one was sent, itself included. */
+/** The number of requests in flight when a request was sent, including that request. */
 export interface Load {
-  /** Of the same kind. */
+  /** Counts only requests of the same kind. */
   readonly own: number;
   readonly all: number;
 }
 
 /**
- * How many requests a store gets at once. It grows while that does not make replies slower, and shrinks when requests only queue
- * inside the store, where they cannot be merged, dropped or overtaken.
+ * The adaptive concurrency limit for a store. It grows while replies do not get slower. It shrinks when requests merely queue
+ * inside the store, where they cannot be merged, dropped or reordered.
  */
 export class StoreWindow {
   size: number;
   /** The latency of a request that does not queue. */
   baseMs = 0;
-  /** Of the recent requests, from 0 to 1. */
+  /** The fraction of recent requests that were rejected, from 0 to 1. */
   rejectedShare = 0;
   readonly #most: number;
-  /** When `baseMs` was measured. */
+  /** The load at which `baseMs` was measured. */
   #baseLoad: Load | undefined;
 
   constructor(most: number) {
@@ -40,7 +40,7 @@ export class StoreWindow {
     this.size = Math.min(most, FIRST);
   }
 
-  /** @param needed how many slots are in use, if requests wait for one. Else 0 */
+  /** @param needed the number of slots in use if requests are waiting for a slot, and otherwise 0 */
   answered(tookMs: number, load: Load, needed: number): void {
     this.rejectedShare *= 1 - WEIGHT;
     const base = this.#baseLoad;
@@ -55,12 +55,12 @@ export class StoreWindow {
     if (tookMs > allowedMs) this.#resize(Math.min(this.size, (load.own * allowedMs) / tookMs));
     else if (needed > 0 && this.rejectedShare < REJECTED_SHARE) {
       const growth = Math.min(GROWTH.most, Math.max(1, this.baseMs * GROWTH.perMs));
-      // From `needed`, so that requests that hang do not keep others from a store that answers.
+      // Grow from `needed`, so that hung requests do not block others while the store is answering.
       this.#resize(Math.max(this.size, needed) + growth);
     }
   }
 
-  /** It gives back the slot that the timeout took. Its latency may be that of an outage, and says nothing. */
+  /** A late reply restores the slot that its timeout removed. Its latency is ignored, because it may reflect an outage. */
   answeredLate(): void {
     if (this.size < UNANSWERED) this.#resize(this.size + 1);
   }
@@ -74,12 +74,14 @@ export class StoreWindow {
     this.#resize(this.size - 1);
   }
 
-  /** The first reply of a burst takes long, so the store may need many requests at once. */
+  /** Widens the window when the first reply of a burst is slow, because a high-latency store needs many concurrent requests. */
   expectHighLatency(): void {
     this.#resize(Math.max(this.size, UNANSWERED));
   }
 
-  /** The store may be slower by the next burst. A fast one gets its window back within a few round trips. */
+  /**
+   * Shrinks the window when idle, as the store may be slower by the next burst. A fast store regains it within a few round trips.
+   */
   idle(): void {
     this.#resize(Math.min(Math.max(this.size, FIRST), FIRST + this.baseMs * KEPT_PER_MS));
   }

@@ -1,8 +1,9 @@
 import type { Mark } from "./mark.ts";
 
 /**
- * An empty file that says that an object may have an alarm: `<object>,<turn>,<seq>` of the save that was about to set one. So nobody
- * who removes it can remove that of a later save. Earlier versions wrote only `<object>`: those stay.
+ * An empty file which shows that an object may have an alarm. It is named `<object>,<turn>,<seq>` after the save that was about
+ * to set the alarm, so a cleanup can never remove the entry of a later save. Entries of earlier versions, named only `<object>`,
+ * are never removed.
  */
 interface AlarmEntry {
   readonly name: string;
@@ -16,7 +17,7 @@ export function entryName(object: string, turn: bigint, seq: number): string {
   return `${object},${turn},${seq}`;
 }
 
-/** The names of the entries of each object. Other files are left out. */
+/** Groups alarm entry names by object. Ignores other files. */
 export function entriesByObject(names: readonly string[]): ReadonlyMap<string, readonly string[]> {
   const objects = new Map<string, string[]>();
   for (const name of names) {
@@ -30,9 +31,9 @@ export function entriesByObject(names: readonly string[]): ReadonlyMap<string, r
 }
 
 /**
- * The entries of an object that are not needed any more. Those of saves after this mark are: they may be about to come. Of the
- * others an object that has an alarm needs one, and the last is it: that of an earlier alarm may be removed by somebody who has seen
- * that it was cleared.
+ * Returns an object's alarm entries that can be deleted. Entries newer than the mark stay, because their saves may be in
+ * progress. If the object has an alarm, the newest of the others stays too. An older one would not do: another process that saw
+ * the earlier alarm cleared may delete it.
  */
 export function uselessEntries(names: readonly string[], mark: Mark): readonly string[] {
   const past = names

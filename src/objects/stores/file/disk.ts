@@ -4,11 +4,11 @@ import { mkdir, mkdtemp, open, opendir, readdir, rename, rm, writeFile } from "n
 import { dirname, join } from "node:path";
 import { loose } from "../../../kernel/unknown-fields.ts";
 
-/** States may be anybody's secrets: only who runs the program can read them. */
+/** States may contain secrets, so only the user who runs the program can read them. */
 const FOLDER_MODE = 0o700;
 const FILE_MODE = 0o600;
 
-/** Opening a named pipe would block one of the four threads that all file operations share. Windows has no such flag. */
+/** Non-blocking, as opening a named pipe would block one of the four threads that file operations share. Windows lacks the flag. */
 const READ_FLAGS = constants.O_RDONLY | (constants.O_NONBLOCK ?? 0);
 
 type Reason = "ENOENT" | "EEXIST" | "EPERM" | "EISDIR";
@@ -17,12 +17,12 @@ export function codeOf(error: unknown): unknown {
   return loose<"code">(error).code;
 }
 
-/** A name that any file system takes, also one that does not tell `a` from `A`. */
+/** Returns a hash that is a valid file name on any file system, including case-insensitive ones. */
 export function hashOf(text: string): string {
   return createHash("sha256").update(text).digest("hex");
 }
 
-/** @returns undefined if it failed for one of these reasons */
+/** @returns undefined if the operation failed with one of these error codes */
 async function attempt<T>(step: Promise<T>, ...reasons: readonly Reason[]): Promise<T | undefined> {
   try {
     return await step;
@@ -37,7 +37,7 @@ export async function namesIn(folder: string): Promise<readonly string[] | undef
   return attempt(readdir(folder), "ENOENT");
 }
 
-/** Reads one name at most. False if there is no such folder. */
+/** True if the folder exists and is not empty. Reads at most one name. */
 export async function hasEntries(folder: string): Promise<boolean> {
   const entries = await attempt(opendir(folder, { bufferSize: 1 }), "ENOENT");
   if (entries === undefined) return false;
@@ -60,13 +60,13 @@ export async function contentOf(file: string, maxBytes: number): Promise<Buffer 
   }
 }
 
-/** @returns false if there is none of the former name */
+/** @returns false if the source file does not exist */
 export async function renameFile(folder: string, former: string, name: string): Promise<boolean> {
   const renaming = rename(join(folder, former), join(folder, name)).then(() => true);
   return (await attempt(renaming, "ENOENT")) ?? false;
 }
 
-/** Makes an empty file, if there is none. */
+/** Creates an empty file, unless it already exists. */
 export async function touchFile(file: string): Promise<void> {
   await writeFile(file, "", { flag: "a", mode: FILE_MODE });
 }
@@ -74,7 +74,7 @@ export async function touchFile(file: string): Promise<void> {
 /**
  * Writes a file, and syncs it to the disk. If that fails, as on a full disk, it removes what it wrote.
  *
- * @returns false if there is one of this name
+ * @returns false if the file already exists
  */
 export async function writeNewFile(file: string, parts: readonly Uint8Array[]): Promise<boolean> {
   const handle = await attempt(open(file, "wx", FILE_MODE), "EEXIST");
@@ -93,7 +93,7 @@ export async function writeNewFile(file: string, parts: readonly Uint8Array[]): 
   return true;
 }
 
-/** Syncs the names in a folder to the disk. Does nothing on Windows, which refuses to open or to sync a folder. */
+/** Syncs a folder's entries to the disk. Does nothing on Windows, which refuses to open or to sync a folder. */
 export async function syncFolder(folder: string): Promise<void> {
   const handle = await attempt(open(folder, "r"), "EISDIR");
   if (handle === undefined) return;
@@ -105,8 +105,8 @@ export async function syncFolder(folder: string): Promise<void> {
 }
 
 /**
- * Has the names in folders on the disk, and does so once for all that ask while it is being done: many new objects are in the same
- * folder.
+ * Coalesces folder syncs. All requests that arrive during one sync share the next, which helps when many new objects are in the
+ * same folder.
  */
 export class SharedSyncs {
   readonly #running = new Map<string, Promise<void>>();
@@ -118,9 +118,9 @@ export class SharedSyncs {
     return next;
   }
 
-  /** What is running may have looked before the name was there. */
+  /** Starts a new sync after the running one, which may have begun before the caller's file existed. */
   async #follow(folder: string): Promise<void> {
-    // Who asked for that one is told that it failed.
+    // A failure of the previous sync is reported to its own callers.
     await this.#running.get(folder)?.catch(() => undefined);
     const running = syncFolder(folder);
     this.#next.delete(folder);
@@ -133,7 +133,7 @@ export class SharedSyncs {
   }
 }
 
-/** Makes a folder that has a file from the beginning: nobody ever sees it without. Does nothing if it is there. */
+/** Atomically creates a folder with one empty file in it, so that it is never seen empty. Does nothing if the folder exists. */
 export async function makeFolderWith(name: string, folder: string, syncs: SharedSyncs): Promise<void> {
   const parent = dirname(folder);
   await makeFolder(parent, syncs);
@@ -148,7 +148,7 @@ export async function makeFolderWith(name: string, folder: string, syncs: Shared
   }
 }
 
-/** Makes it, and those above it that are missing, and has their names on the disk. */
+/** Creates a folder and any missing parents, and syncs their directory entries to the disk. */
 export async function makeFolder(folder: string, syncs: SharedSyncs): Promise<void> {
   const first = await mkdir(folder, { recursive: true, mode: FOLDER_MODE });
   if (first === undefined) return;
@@ -160,7 +160,7 @@ export async function removeFiles(folder: string, names: readonly string[]): Pro
   for (const name of names) await discard(join(folder, name));
 }
 
-/** What cannot be removed now, for example because a virus scanner has it open, must not fail a save that has succeeded. */
+/** Removes a path and ignores errors. A file that is locked, for example by a virus scanner, must not fail a successful save. */
 function discard(path: string): Promise<void> {
   return rm(path, { force: true, recursive: true }).catch(() => undefined);
 }

@@ -1,19 +1,19 @@
 /**
- * Who has an object, and what is saved of it. It stands in the *name* of a file, the mark, of which each object has exactly one.
- * So renaming the mark is compare-and-swap: it fails if somebody has renamed it before. No two marks of an object are the same,
- * because turns and, within one, saves only count up.
+ * An object's current claim and latest save, encoded in the *name* of an empty file, the mark. Each object has exactly one.
+ * Renaming it is a compare-and-swap, which fails if another process renamed it first. Names never repeat, because `turn`, and
+ * `seq` within a turn, only increase.
  */
 export interface Mark {
   readonly turn: bigint;
   readonly seq: number;
-  /** The highest that the object was claimed with. */
+  /** The highest fencing token that the object was claimed with. */
   readonly token: bigint;
   readonly alarmMs: number | undefined;
-  /** The file beside the mark that has the state. Nobody changes it after the mark has named it. */
+  /** The name of the state file in the same folder. That file is immutable once a mark refers to it. */
   readonly state: string | undefined;
 }
 
-/** Before the first claim. */
+/** The mark of an object before its first claim. */
 export const FIRST_MARK: Mark = { turn: 0n, seq: 0, token: 0n, alarmMs: undefined, state: undefined };
 
 const MARK = /^mark,(\d+),(\d+),(\d+),([^,]*),([^,]*)$/;
@@ -23,7 +23,7 @@ export function markName({ alarmMs, seq, state, token, turn }: Mark): string {
   return `mark,${turn},${seq},${token},${alarmMs ?? ""},${state ?? ""}`;
 }
 
-/** Only names that `markName` would write: no other could be renamed. */
+/** Parses the mark files among these names. Accepts only the exact form that `markName` writes, as no other could be renamed. */
 export function readMarks(names: readonly string[]): readonly Mark[] {
   return names.flatMap((name) => {
     const [, turn, seq, token, alarmMs, state = ""] = MARK.exec(name) ?? [];
@@ -39,12 +39,12 @@ export function readMarks(names: readonly string[]): readonly Mark[] {
   });
 }
 
-/** @param attempt tells files of the same save apart, if that was repeated */
+/** @param attempt distinguishes the files of a save that was retried */
 export function stateName(turn: bigint, seq: number, attempt: number): string {
   return `state-${turn}-${seq}-${attempt}`;
 }
 
-/** The states that no mark will name any more, because this one has been set. */
+/** Returns the state files that are older than this mark, and so can never be referenced again. */
 export function outdated(names: readonly string[], { seq, turn }: Mark): readonly string[] {
   return names.filter((name) => {
     const [, ofTurn, ofSeq] = STATE.exec(name) ?? [];

@@ -7,10 +7,10 @@ import type { WrittenId } from "../id.ts";
 import { codeOf, contentOf, hashOf, namesIn, removeFiles, renameFile, writeNewFile } from "./disk.ts";
 import { type Mark, markName, readMarks, stateName } from "./mark.ts";
 
-/** A folder that is listed just as its mark is renamed may seem to have none, or two. Not so often in a row. */
+/** Limit on repeated listings. A folder that is listed during a rename may show no mark file or two, but not this often in a row. */
 const MAX_LISTINGS = 100;
 
-/** The largest state that a store must take, and its first line. */
+/** Room for the largest state that a store must accept, plus the header line. */
 const MAX_FILE_BYTES = 65 * 2 ** 20;
 
 /** Errors that one object's files can cause. Others, such as too many open files, say nothing about the object. */
@@ -25,13 +25,13 @@ export interface Listing {
 
 /** A state file: type, key and version as a line of JSON, then the state. */
 export interface StateFile {
-  /** As `writeId` gives it. */
+  /** The key as JSON, from `writeId`. */
   readonly key: string;
   readonly version: number;
   readonly state: Uint8Array;
 }
 
-/** The folder of one object: its mark, and its state. Checks everything that it reads. */
+/** The folder of one object, with its mark file and state file. Validates everything that it reads. */
 export class ObjectFolder {
   readonly path: string;
   /** The hash of the key. */
@@ -78,14 +78,14 @@ export class ObjectFolder {
   }
 
   /**
-   * @param name of the file that a mark has named
-   * @returns undefined if a later save has replaced it
+   * @param name the state file that a mark refers to
+   * @returns undefined if a later save has replaced the file
    * @throws DamagedError
    */
   async readState(name: string): Promise<StateFile | undefined> {
     const content = await this.#reading(contentOf(join(this.path, name), MAX_FILE_BYTES));
     if (content === undefined) {
-      // A save removes the former state only after the mark has stopped naming it.
+      // A save removes the old state file only after the mark has stopped referring to it.
       if ((await this.list())?.mark.state !== name) return undefined;
       throw this.#damaged(`the file ${name} is missing`);
     }
@@ -95,7 +95,7 @@ export class ObjectFolder {
     return file;
   }
 
-  /** Removes the state of a save that did not succeed. If in doubt, it stays until the next save. Never rejects. */
+  /** Removes the state file of a failed save. If in doubt, leaves it for the next save to remove. Never rejects. */
   async discardState(name: string): Promise<void> {
     const listing = await this.list().catch(() => undefined);
     if (listing !== undefined && listing.mark.state !== name) await removeFiles(this.path, [name]);

@@ -5,7 +5,7 @@ import type { StoreRequest } from "../../store.ts";
 import { extendWhileReceiving, withDeadline } from "../request.ts";
 import { isConflict } from "./errors.ts";
 
-/** What is used of a `Pool` of package `pg`. */
+/** The subset of a `Pool` of package `pg` that Rollcall uses. */
 export interface PostgresPool {
   query(statement: {
     readonly text: string;
@@ -25,7 +25,7 @@ interface PooledClient {
   readonly port?: number;
   readonly processID?: unknown;
   readonly secretKey?: unknown;
-  /** Missing with `pg-native`. */
+  /** The underlying connection. Missing with `pg-native`. */
   readonly connection?: { readonly stream?: Socket };
   query(statement: Statement): Promise<unknown>;
   on(event: "error", listener: () => void): unknown;
@@ -41,7 +41,7 @@ export interface Statement {
 /** Replaces the program's type parsers. Every column is selected as text, which also reads the same in binary mode. */
 const AS_TEXT = { getTypeParser: () => String };
 
-/** How long an idle connection may take to show that it works, and a cancel request to arrive. */
+/** Timeout for pinging an idle connection, and for sending a cancel request. */
 const PING_MS = 1_000;
 const CANCEL_REQUEST_CODE = 80_877_102;
 
@@ -78,7 +78,10 @@ export class Connections {
     });
   }
 
-  /** Connections usually go silent together. Without this, each idle one would cost another request its whole deadline. */
+  /**
+   * Pings idle connections and drops dead ones. They usually die together, and each would otherwise cost a request its whole
+   * deadline.
+   */
   #dropSilentConnections(timeoutMs: number): void {
     const pool = this.#pool;
     if (this.#isPinging || !isFullPool(pool)) return;
@@ -93,8 +96,9 @@ export class Connections {
   }
 
   /**
-   * Without `connectionTimeoutMillis`, a connection that never gets through its login keeps its slot in the pool for ever. The pool
-   * has no public way to end it, and to set that option would also limit how long the program's own queries wait for a slot.
+   * Closes connections that are stuck in their login. Without `connectionTimeoutMillis`, they keep their pool slots for ever. The
+   * pool has no public way to end them, and setting that option would also limit how long the program's own queries wait for a
+   * slot.
    */
   #dropStuckConnects(graceMs: number): void {
     const clients = valueAt(this.#pool, ["_clients"]);
@@ -123,7 +127,7 @@ function isPlainPool(pool: PostgresPool): pool is FullPool {
   return isFullPool(pool) && valueAt(prototype, ["query"]) === pool.query;
 }
 
-/** Like `pool.query`, but it watches the reply arrive, and gives the connection up when the signal aborts. */
+/** Like `pool.query`, but extends the deadline while the reply is arriving, and destroys the connection when the signal aborts. */
 async function queryOnClient(pool: FullPool, statement: Statement, request: StoreRequest): Promise<unknown> {
   const { signal } = request;
   const client = await pool.connect();
@@ -141,7 +145,7 @@ async function queryOnClient(pool: FullPool, statement: Statement, request: Stor
     const asText = { ...statement, types: AS_TEXT };
     return await client.query(asText);
   } catch (error) {
-    // As `pool.query` does. After a failover, for example, only a new connection reaches the new primary.
+    // Discard the connection, as `pool.query` does. After a failover, for example, only a new one reaches the new primary.
     isBroken = !isConflict(error);
     throw error;
   } finally {
@@ -171,7 +175,7 @@ async function cancel(client: PooledClient): Promise<void> {
   });
 }
 
-/** Undefined: the program connects through a stream of its own. */
+/** Returns the server's address, or undefined if the program connects through a custom stream. */
 function addressOf({ connection, host, port }: PooledClient): NetConnectOpts | undefined {
   const { remoteAddress, remotePort } = connection?.stream ?? {};
   if (remoteAddress !== undefined && remotePort !== undefined)

@@ -5,10 +5,10 @@ import { isTableMissing, wasRolledBack } from "./errors.ts";
 import { booleanOf, optionalTextOf, rowsOf } from "./rows.ts";
 import { commentOn, createSequence, createTables, describeTable, refusalOf, transaction } from "./tables.ts";
 
-/** One of the conflicting transactions always succeeds, so this is only reached if something else is wrong. */
+/** Retry limit after a rollback. One of the conflicting transactions always succeeds, so reaching it means another problem. */
 const MOST_TRIES = 100;
 
-/** Runs statements on a database that has the table. */
+/** Runs statements, creating the table first if necessary and retrying after conflicts. */
 export class Database {
   readonly #connections: Connections;
   readonly #table: string;
@@ -45,7 +45,7 @@ export class Database {
     this.#hadTable = true;
   }
 
-  /** @returns whether it exists @throws Error if it cannot be used */
+  /** @returns true if the table exists @throws Error if it cannot be used */
   async #checkTable(request: StoreRequest): Promise<boolean> {
     const table = this.#table;
     const [row] = rowsOf(await this.#connections.query({ text: describeTable(table) }, request));
@@ -53,7 +53,7 @@ export class Database {
     const comment = optionalTextOf(row, "comment");
     const refusal = refusalOf(table, comment, booleanOf(row, "fits"));
     if (refusal !== undefined) throw new Error(refusal);
-    // A restored dump may lack these. Only nodes of earlier releases need them, so it is no error if this user cannot add them.
+    // A restored dump may lack the comment or sequence. Only earlier releases need them, so a failure to add them is ignored.
     const repair = (text: string) =>
       this.#connections
         .query({ text: transaction("SET LOCAL lock_timeout = 1000", text) }, request)

@@ -5,7 +5,7 @@ function codeOf(error: unknown): string {
   return String(valueAt(error, ["code"]));
 }
 
-/** A deadlock, or a conflict at an isolation level above READ COMMITTED. Nothing has happened. */
+/** True for a deadlock, or a conflict at an isolation level above READ COMMITTED. The statement had no effect. */
 export function wasRolledBack(error: unknown): boolean {
   return codeOf(error).startsWith("40") && codeOf(error) !== "40003";
 }
@@ -14,7 +14,7 @@ export function isLockTimeout(error: unknown): boolean {
   return codeOf(error) === "55P03";
 }
 
-/** Another transaction was in the way. The connection is fine. */
+/** True if the statement conflicted with another transaction. The connection is still usable. */
 export function isConflict(error: unknown): boolean {
   return wasRolledBack(error) || isLockTimeout(error);
 }

@@ -7,7 +7,7 @@ import { isLockTimeout } from "./errors.ts";
 /** Another transaction has locked the object's row, and nothing was changed. */
 export const LOCKED = Symbol("locked");
 
-/** For `catch`. @throws any other error */
+/** A `catch` handler that turns a lock timeout into `LOCKED`. @throws any other error */
 export function asLocked(error: unknown): typeof LOCKED {
   if (isLockTimeout(error)) return LOCKED;
   throw error;
@@ -16,9 +16,9 @@ export function asLocked(error: unknown): typeof LOCKED {
 const AGAIN_MS = { first: 2, last: 250 } as const;
 
 /**
- * Waits for a locked row without holding a connection, so that other objects go on.
+ * Retries while a row is locked, without holding a connection in between, so that other objects are not blocked.
  *
- * @throws Error shortly before the deadline, which would not give the reason
+ * @throws Error shortly before the deadline, because a plain timeout would not mention the lock
  */
 export async function retryWhileLocked<T>(
   { timeoutMs }: StoreRequest,

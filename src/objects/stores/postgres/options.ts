@@ -5,15 +5,15 @@ import type { PostgresPool } from "./connections.ts";
 
 export interface PostgresObjectsOptions {
   /**
-   * The table that has the objects, such as `rollcall_object`, which is the default, or `shop.object`, in a schema that exists. Each
-   * part is 1 to 48 lower case letters, digits and underscores. Clusters that share a database need one each.
+   * The table for the objects: a name such as `rollcall_object` (the default), or `shop.object` in an existing schema. Each part
+   * is 1 to 48 lower case letters, digits and underscores. Clusters that share a database each need their own table.
    */
   readonly table?: string | undefined;
 }
 
 const OWNER = "postgresObjects";
 const DEFAULT_TABLE = "rollcall_object";
-/** Names of indexes are longer than that of the table, and have at most 63 bytes. */
+/** Table names are limited to 48 characters, because index names add a suffix and must fit in 63 bytes. */
 const TABLE = /^(?:[a-z_][a-z0-9_]{0,47}\.)?[a-z_][a-z0-9_]{0,47}$/;
 
 const TAKES = {
@@ -31,7 +31,7 @@ export function checkPostgresObjects(
 ): { readonly pool: PostgresPool; readonly table: string } {
   const { table = DEFAULT_TABLE } = checkBusOptions(OWNER, schema, input, TAKES);
   if (!isPool(pool))
-    // It may be a URL, or options, with a password.
+    // Hide the value, which may be a URL or options with a password.
     throw new InvalidArgumentError(`${OWNER}.pool`, "(hidden)", 'a Pool of package "pg"');
   return { pool, table };
 }

@@ -9,7 +9,7 @@ export function rowsOf(result: unknown): readonly unknown[] {
   throw unexpected("it has no rows");
 }
 
-/** Undefined: it is NULL. */
+/** Returns a column's text, or undefined if it is NULL. */
 export function optionalTextOf(row: unknown, column: string): string | undefined {
   const value = valueAt(row, [column]);
   if (value === null) return undefined;

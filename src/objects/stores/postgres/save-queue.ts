@@ -12,25 +12,25 @@ export interface Save {
   readonly turn: bigint;
   readonly seq: number;
   readonly record: ObjectRecord | undefined;
-  /** Its row was locked at the last try. */
+  /** True if the object's row was locked at the last attempt. */
   readonly wasLocked: boolean;
 }
 
 export type SaveResult = "saved" | "superseded" | typeof LOCKED;
 
-/** Saves them in one statement, and returns a result for each. */
+/** Sends a batch of saves in one statement, and returns a result for each. */
 export type SendSaves = (saves: readonly Save[], request: StoreRequest) => Promise<readonly SaveResult[]>;
 
 /**
- * More statements at once make each of them smaller, and the pool is also there for others. But a statement that takes longer than
- * `SLOW_MS` may hang: it no longer counts towards `usual`, so that other objects go on.
+ * Limits on concurrent statements. More would mean smaller batches, and other code needs the pool too. A statement that takes
+ * longer than `SLOW_MS` may be hung, so it no longer counts towards `usual`, and other objects can proceed.
  */
 const STATEMENTS = { usual: 2, most: 8 } as const;
 const SLOW_MS = 500;
-/** Of one statement, unless a single state is larger. */
+/** Limits on the saves and bytes in one statement. A single larger state is sent alone. */
 const MOST_SAVES = 500;
 const MOST_BYTES = 4 * 2 ** 20;
-/** For how many objects a failed statement is remembered. */
+/** Maximum number of objects remembered as having been in a failed statement. */
 const MOST_SUSPECTS = 10_000;
 
 interface Waiting extends Save {
@@ -41,7 +41,7 @@ interface Waiting extends Save {
   readonly reject: (error: unknown) => void;
 }
 
-/** While statements are under way, the saves that come wait, and go together in the next one. */
+/** Batches saves. Those that arrive while statements are in flight are sent together in the next statement. */
 export class SaveQueue {
   readonly #send: SendSaves;
   #waiting: Waiting[] = [];
@@ -74,7 +74,7 @@ export class SaveQueue {
         resolve,
         reject,
       });
-      // Others may come in this turn of the event loop. If some wait already, a statement's end sends them.
+      // Wait for more saves in this tick. If others were already waiting, they are all sent when a statement finishes.
       if (this.#waiting.length === 1) queueMicrotask(() => this.#sendWaiting());
     });
   }
@@ -115,7 +115,7 @@ export class SaveQueue {
     }
   }
 
-  /** An object is in it once: a statement changes no row twice. Saves that have expired are dropped. */
+  /** Takes the next batch, with each object at most once, because a statement cannot update a row twice. Rejects expired saves. */
   #takeBatch(): readonly Waiting[] {
     if (this.#waiting.length === 0) return [];
     const nowMs = monotonicNow(realClock);
@@ -144,7 +144,10 @@ export class SaveQueue {
   }
 }
 
-/** The longest deadline in full, however long the saves have waited, and the time to send the other states. */
+/**
+ * Returns a batch's timeout: the longest full timeout of its saves, ignoring time already queued, plus the other states' upload
+ * time.
+ */
 function timeoutOf(saves: readonly Waiting[]): number {
   const lengths = saves.map(({ record }) => record?.state.length ?? 0);
   const otherBytes = lengths.reduce((sum, length) => sum + length, 0) - Math.max(...lengths);

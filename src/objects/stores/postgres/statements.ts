@@ -1,11 +1,14 @@
 import { SHARDS } from "../../shards.ts";
 
-/** A condition that is always true. Its statement waits only briefly for a locked row, and so frees its connection. */
+/**
+ * An always-true condition that sets a 50 ms lock timeout, so that a statement blocked by a locked row soon frees its connection.
+ */
 const BRIEF_LOCK_WAIT = "(SELECT set_config('lock_timeout', '50', true)) IS NOT NULL";
 
 /**
- * Turns are the server's time in microseconds. A counter would repeat itself after a failover to a replica that lagged, or after a
- * restore. If the row's turn is not in the past, the next is higher by a random step, which another server is unlikely to repeat.
+ * Claim numbers (`turn`) are the server's time in microseconds. A counter would repeat after a restore, or a failover to a
+ * lagging replica. If the row's number is not in the past, the next is higher by a random step, which another server is unlikely
+ * to repeat.
  */
 const NOW = "(extract(epoch FROM clock_timestamp()) * 1000000)::bigint";
 const NEXT_TURN = `CASE WHEN o.turn < excluded.turn THEN excluded.turn ELSE o.turn + 1 + (random() * 100000)::bigint END`;
@@ -21,7 +24,7 @@ export function statementsFor(object: string) {
   const saves = `unnest($1::text[], $2::text[], $3::bigint[], $4::bigint[], $5::float8[], $6::float8[], $7::int[], $8::int[])
   WITH ORDINALITY AS s (type, key, turn, seq, version, alarm_ms, start, length, place)`;
   return {
-    // The row is locked from the comparison on, and read as it is then.
+    // Atomic: the row stays locked from the token comparison until its record is returned.
     claim: `INSERT INTO ${object} AS o (type, key, shard, token, turn, emptied_at)
 SELECT $1::text, $2::text, $3::int, coalesce($4::bigint, 0), ${NOW}, now()
 WHERE ${BRIEF_LOCK_WAIT}
@@ -39,14 +42,14 @@ WHERE type = $1::text AND key = $2::text AND turn = $3::bigint AND seq <= $4::bi
     saveUnlocked: `${update} FROM (SELECT s.* FROM ${saves}
   JOIN ${object} AS l ON l.type = s.type AND l.key = s.key FOR NO KEY UPDATE OF l SKIP LOCKED) AS s
 WHERE ${accepts("o")} RETURNING s.place::text`,
-    // For saves that were not accepted: whether they were only skipped.
+    // Checks whether saves that updated no row were only skipped because of a lock.
     acceptable: `SELECT (EXISTS (SELECT FROM ${object} AS o WHERE ${accepts("o")}))::text AS acceptable
 FROM unnest($1::text[], $2::text[], $3::bigint[], $4::bigint[]) WITH ORDINALITY AS s (type, key, turn, seq, place) ORDER BY s.place`,
     due: `SELECT key, alarm_ms::text AS alarm FROM ${object} WHERE type = $1 AND shard = $2 AND alarm_ms < $3 ORDER BY alarm_ms LIMIT $4`,
     // One index lookup per shard, however many alarms there are.
     dueShards: `SELECT s.shard::text FROM generate_series(0, ${SHARDS - 1}) AS s (shard)
 WHERE (SELECT min(alarm_ms) FROM ${object} AS o WHERE o.type = $1 AND o.shard = s.shard AND o.alarm_ms IS NOT NULL) < $2`,
-    // Turns follow the clock, so a row that is gone brings back none.
+    // Claim numbers follow the clock, so deleting a row cannot cause one to be reused.
     clean: `DELETE FROM ${object} WHERE (type, key) IN (SELECT type, key FROM ${object}
   WHERE emptied_at < now() - interval '1 day' LIMIT $1 FOR UPDATE SKIP LOCKED)`,
   };

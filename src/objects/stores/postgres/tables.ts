@@ -1,9 +1,9 @@
 import { realClock } from "../../../runtime/real-clock.ts";
 
-/** Counts changes after which older programs cannot use the table any more. */
+/** The table's schema version. Incremented for changes that older programs cannot handle. */
 const VERSION = 1;
 const COMMENT = "Objects of Rollcall, version ";
-/** Any number that others do not take for a lock: "rollcall" in ASCII. */
+/** The advisory lock id, chosen to be unique: "rollcall" in ASCII. */
 const LOCK = "8245928655518264428";
 
 /** The columns of version 1, by which a table without its comment is recognized. */
@@ -20,7 +20,7 @@ const COLUMNS = [
   "emptied_at timestamp with time zone",
 ];
 
-/** One row if the table exists. */
+/** Returns a query that yields one row if the table exists. */
 export function describeTable(table: string): string {
   return `SELECT obj_description(c.oid, 'pg_class') AS comment, (to_regclass('${sequenceOf(table)}') IS NOT NULL)::text AS sequence,
   (ARRAY(SELECT attname::text || ' ' || format_type(atttypid, NULL) FROM pg_attribute WHERE attrelid = c.oid AND NOT attisdropped)
@@ -43,14 +43,14 @@ export function refusalOf(
   return `The table ${table} has version ${version}, and this version of Rollcall knows ${VERSION}. Update Rollcall.`;
 }
 
-/** Nodes that start together wait for each other, because CREATE … IF NOT EXISTS fails if two of them run at once. */
+/** Runs statements under an advisory lock, because concurrent CREATE … IF NOT EXISTS statements from starting nodes would fail. */
 export function transaction(...statements: readonly string[]): string {
   return [`SELECT pg_advisory_xact_lock(${LOCK})`, ...statements].join(";\n");
 }
 
 /**
- * Only nodes of earlier releases take their turns from the sequence. It starts at a tenth of the time in microseconds: above what a lost
- * sequence has given out, and below the turns of this release.
+ * Only nodes of earlier releases take their claim numbers from this sequence. It starts at a tenth of the time in microseconds:
+ * above any number that a lost sequence issued, and below the claim numbers of this release.
  */
 export function createSequence(table: string): string {
   return `CREATE SEQUENCE IF NOT EXISTS ${sequenceOf(table)} START ${Math.floor(realClock.now().wallMs) * 100}`;
@@ -61,7 +61,8 @@ export function commentOn(table: string): string {
 }
 
 /**
- * `emptied_at` says since when there is no state, and is set only then. Saves that leave it and the alarm alone change no index.
+ * Returns the SQL that creates the table. `emptied_at` is set only while a row has no state, and records since when. Saves that
+ * change neither it nor the alarm update no index.
  */
 export function createTables(table: string): string {
   const object = quoted(table);

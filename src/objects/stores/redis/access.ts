@@ -11,13 +11,13 @@ import { explain, RedisFailure } from "./failure.ts";
 import type { Commands } from "./script.ts";
 import { Watchdog } from "./watchdog.ts";
 
-/** How long the dial may take, and then the login. */
+/** Timeout for connecting, and again for logging in. */
 const CONNECT_MS = 5_000;
 
-/** Who finds no server need not be followed by all the others at once: they get the same error for so long. */
+/** After a failed connect, requests get the same error for this long instead of each trying to connect. */
 const REST_MS = 100;
 
-/** How a store gets at its server. */
+/** A store's access to its Redis server, through its own connection or the user's client. */
 export interface RedisAccess extends AsyncDisposable {
   /** Names the server in messages, without a password. */
   readonly place: string;
@@ -25,11 +25,11 @@ export interface RedisAccess extends AsyncDisposable {
   /** Changes with each new connection, which may reach another server. Undefined for a `Cluster`. */
   readonly connection: unknown;
   warn(message: string): void;
-  /** What is sent on it arrives in order, or not at all. @throws RedisFailure */
+  /** Returns a channel on which commands arrive in order, or not at all. @throws RedisFailure */
   commands(): Promise<Commands>;
 }
 
-/** The part of a client of `ioredis` that is used, which `Redis` and `Cluster` have. */
+/** The subset of an `ioredis` client that Rollcall uses. Both `Redis` and `Cluster` provide it. */
 export interface RedisClient {
   pipeline(): {
     callBuffer(
@@ -39,10 +39,10 @@ export interface RedisClient {
   };
 }
 
-/** The place of the server of such a client, in messages. */
+/** Replaces the server's address in messages when the user supplied the client. */
 const GIVEN = "(of the given client)";
 
-/** The client of a program, which connects and ends it. */
+/** Access through a client that the user supplies, connects and closes. */
 export class GivenClient implements RedisAccess {
   readonly place = GIVEN;
   readonly mayBeCluster: boolean;
@@ -58,7 +58,8 @@ export class GivenClient implements RedisAccess {
       async command(request, name, ...args) {
         watch(client, watchdog, request, args);
         try {
-          // By itself, `callBuffer` ends the program when the client has `enableAutoPipelining` (ioredis 6.0).
+          // Use a pipeline, because a plain `callBuffer` crashes the process if the client has `enableAutoPipelining` (ioredis
+          // 6.0).
           const given = args as readonly (string | Buffer | number)[];
           const [[error, result] = [null, undefined]] =
             (await client
@@ -85,7 +86,7 @@ export class GivenClient implements RedisAccess {
   async [Symbol.asyncDispose](): Promise<void> {}
 }
 
-/** A connection of its own, dialled when it is needed, and again when it has ended. */
+/** Access through the store's own connection. It is opened on demand, and again after it has closed. */
 export class OwnConnection implements RedisAccess {
   readonly place: string;
   readonly mayBeCluster = false;
@@ -111,7 +112,7 @@ export class OwnConnection implements RedisAccess {
     return this.#commands;
   }
 
-  /** The next use makes another one. */
+  /** Closes the connection. The next use opens a new one. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#connection?.close();
   }
@@ -155,7 +156,7 @@ export class OwnConnection implements RedisAccess {
   }
 }
 
-/** While nothing is asked, the connection does not keep the OS process alive: a program need not end it. */
+/** Wraps a connection so that it keeps the OS process alive only while commands are in flight. Programs then need not close it. */
 function commandsOf(connection: RedisConnection, place: string): Commands {
   let underWay = 0;
   connection.hold(false);
@@ -170,7 +171,7 @@ function commandsOf(connection: RedisConnection, place: string): Commands {
         return await connection.command(name, ...args);
       } catch (error) {
         const failure = explain(error, place);
-        // Another server may have taken its place behind the same address.
+        // After a failover, a new connection to the same address may reach the new primary.
         if (failure.code === "READONLY") void connection.close();
         throw failure;
       } finally {
@@ -187,24 +188,27 @@ function socketOf(client: unknown): Socket | undefined {
 
 function watch(client: unknown, watchdog: Watchdog, request: RequestTime, args: readonly Argument[]): void {
   watchdog.onSent(args, request.timeoutMs);
-  // Replies come in order, so whatever arrives on the connection brings this one nearer. A `Cluster` has no single connection.
+  // Replies come in order, so any received data counts as progress for this request. A `Cluster` has no single connection.
   const stream = socketOf(client);
   if (stream !== undefined) extendWhileReceiving(request, () => stream.bytesRead);
 }
 
-/** @throws RedisFailure for a server that cannot be used */
+/** Logs in and names the connection. @throws RedisFailure if the server cannot be used */
 async function greet(connection: RedisConnection, address: RedisAddress, warn: Warn): Promise<void> {
   const { databaseError, userError, warning } = await logIn(connection, address);
   const error = userError ?? databaseError;
   if (error !== undefined) throw new RedisFailure(`Redis ${address.text} cannot be used. ${error}`);
   if (warning !== undefined) warn(warning);
-  // Only for people who look at the server. Managed ones may forbid it.
+  // The name only helps operators. Managed servers may forbid the command.
   await outcome(connection.command("CLIENT", "SETNAME", "rollcall-objects"));
 }
 
 type Warn = (message: string) => void;
 
-/** A store has nobody else to tell. The same is told once, however often the connection begins anew. */
+/**
+ * Reports warnings with `process.emitWarning`, because a store has no logger. Each message is emitted once, even across
+ * reconnects.
+ */
 function warnerOf(place: string): Warn {
   const told = new Set<string>();
   return (message) => {

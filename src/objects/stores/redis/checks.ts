@@ -5,13 +5,13 @@ import { RedisFailure } from "./failure.ts";
 import { judgeForObjects } from "./fitness.ts";
 import { INFO, runScript } from "./script.ts";
 
-/** `CONFIG SET`, a failover and a slot migration all change the settings unannounced. A server in use is asked again after this time. */
+/** How long a check is cached. `CONFIG SET`, a failover and a slot migration can all change the settings without notice. */
 const VALID_MS = 2_000;
 
 /** Checks the settings of each server that keeps states. */
 export class ServerChecks {
   readonly #access: RedisAccess;
-  /** One for each type in a Redis Cluster, otherwise one. */
+  /** One check per object type in a Redis Cluster, and otherwise a single check. */
   readonly #checks = new Map<string, CachedCheck>();
   #isForbidden = false;
   /** The connection on which the last check ran. */
@@ -22,8 +22,8 @@ export class ServerChecks {
   }
 
   /**
-   * @param prefix of the keys of a type, which selects the server
-   * @throws RedisFailure for a server that cannot keep objects
+   * @param prefix the key prefix of an object type, which selects the server in a cluster
+   * @throws RedisFailure if the server cannot keep objects
    */
   ensure(prefix: string, request: StoreRequest): Promise<void> | undefined {
     if (this.#isForbidden) return undefined;
@@ -42,7 +42,8 @@ export class ServerChecks {
     const commands = await this.#access.commands();
     let info: unknown;
     try {
-      // A plain INFO has no key, so a `Cluster` sends it to any server. But some servers do not let scripts call it.
+      // Prefer a script, because a `Cluster` sends a keyless INFO to any server. Some servers forbid INFO in scripts, so fall
+      // back.
       info = await runScript(commands, request, INFO, [prefix], []).catch(unlessForbidden);
       info ??= await commands.command(request, "INFO");
     } catch (error) {

@@ -1,6 +1,6 @@
 import { messageOf } from "../../../kernel/errors.ts";
 
-/** What an operator can do about an answer that begins with this word. */
+/** Advice for the operator, by Redis error code. */
 const REMEDIES: ReadonlyMap<string, string> = new Map([
   ["OOM", "It is full: no new states can be saved. Raise `maxmemory`, or delete other data."],
   ["READONLY", "It is a replica, which accepts no writes. Use its primary."],
@@ -19,9 +19,9 @@ const REMEDIES: ReadonlyMap<string, string> = new Map([
   ["CLUSTERDOWN", "Some servers of the cluster are down."],
 ]);
 
-/** The server did not do what it was asked to, or nobody knows whether it did. */
+/** A Redis command failed, or its outcome is unknown. */
 export class RedisFailure extends Error {
-  /** The first word of the server's answer, such as `OOM`. Undefined: there was none. */
+  /** The Redis error code, such as `OOM`. Undefined if the server did not reply. */
   readonly code: string | undefined;
 
   constructor(message: string, code?: string) {
@@ -32,9 +32,10 @@ export class RedisFailure extends Error {
 }
 
 /**
- * In words that an operator understands. The error itself is not kept: the client puts the command beside it, state and all.
+ * Converts a client error to one that an operator can act on. The original is not kept, because `ioredis` attaches the command,
+ * including the object's state.
  *
- * @param place of the server, without a password
+ * @param place the server's address, without a password
  */
 export function explain(error: unknown, place: string): RedisFailure {
   // A `Cluster` that gives up reports the last answer only in its message.
@@ -42,7 +43,7 @@ export function explain(error: unknown, place: string): RedisFailure {
   const message = last ?? messageOf(error);
   const isAnswer = last !== undefined || (error instanceof Error && error.name === "ReplyError");
   if (!isAnswer) return new RedisFailure(`The connection to Redis ${place} failed: ${message}`);
-  // "script: …, on @user_script:62." says nothing to users.
+  // Strip the suffix "script: …, on @user_script:62.", which means nothing to users.
   const answer = message.replace(/ script: [0-9a-f]{40}, on @user_script:\d+\.?$/, "");
   const [code = ""] = answer.split(" ", 1);
   const remedy = REMEDIES.get(code) ?? "Check its log.";

@@ -1,13 +1,13 @@
-/** The scripts need effects replication, which is the only kind from then on. */
+/** The oldest supported Redis version. The scripts need effects replication. */
 const OLDEST_VERSION = 6;
 
 export interface Fitness {
-  /** Why states must not be kept there. */
+  /** Why the server must not be used for states. Undefined if it is acceptable. */
   readonly refusal: string | undefined;
   readonly warnings: readonly string[];
 }
 
-/** By what `INFO` says. */
+/** Checks a server's `INFO` output for settings that could lose states. */
 export function judgeForObjects(info: string): Fitness {
   const fields = new Map(
     info.split(/\r?\n/).map((line) => [line.split(":", 1)[0] ?? "", line.slice(line.indexOf(":") + 1)]),
@@ -24,7 +24,7 @@ export function judgeForObjects(info: string): Fitness {
     warnings.push(
       "Its maxmemory-policy is unknown. Make sure that it is noeviction, or it may delete states.",
     );
-  // Only objects without a state have an expiry. This is the default of several hosted services, and loses no state.
+  // A `volatile-*` policy, the default of several hosted services, loses no state: only objects without a state have an expiry.
   if (policy?.startsWith("volatile-") === true)
     warnings.push(
       `Its maxmemory-policy is ${policy}. When it is full, it evicts objects that have no state yet, and their first save fails. Set \`maxmemory-policy noeviction\`.`,

@@ -8,16 +8,16 @@ import { GivenClient, OwnConnection, type RedisAccess, type RedisClient } from "
 
 export interface RedisObjectsOptions {
   /**
-   * The keys are `rollcall:objects:{<namespace>/<type>}:…`. Clusters that share a server need one each. 1 to 64 letters, digits,
-   * dots, dashes and underscores. Default `default`.
+   * Part of every key: `rollcall:objects:{<namespace>/<type>}:…`. Clusters that share a server each need their own namespace. 1
+   * to 64 letters, digits, dots, dashes and underscores. Default `default`.
    */
   readonly namespace?: string | undefined;
   /**
-   * How many replicas must have a state before it counts as saved: a whole number from 0 to 10. Makes it unlikely that a failover
-   * loses what was acknowledged. Only with a URL. Default 0.
+   * How many replicas must have a state before it counts as saved: a whole number from 0 to 10. This makes it unlikely that a
+   * failover loses acknowledged saves. Requires a URL rather than a client. Default 0.
    */
   readonly replicas?: number | undefined;
-  /** Passed to `tls.connect`, for a server given as `rediss://`: a certificate authority of your own, a client certificate. */
+  /** Passed to `tls.connect` for a `rediss://` server, for example to set your own certificate authority or a client certificate. */
   readonly tls?: ConnectionOptions | undefined;
 }
 
@@ -46,7 +46,7 @@ const schema: z.ZodType<RedisObjectsOptions> = z.strictObject({
   tls: z.custom<ConnectionOptions>(isRecord).optional(),
 });
 
-/** @throws InvalidArgumentError for the server, or the first option, that is wrong */
+/** @throws InvalidArgumentError if the server or an option is invalid */
 export function checkRedisObjects(server: unknown, input: unknown): RedisObjectsSettings {
   const { namespace = "default", replicas = 0, tls } = checkBusOptions(OWNER, schema, input, TAKES);
   return { access: accessTo(server, { replicas, tls }), namespace, replicas };
@@ -56,7 +56,7 @@ function accessTo(server: unknown, { replicas, tls }: RedisObjectsOptions): Redi
   if (typeof server !== "string") {
     if (!hasMethod(server, "pipeline"))
       throw new InvalidArgumentError(`${OWNER}.server`, "(hidden)", TAKES_SERVER);
-    // A client may connect anew between a write and the question who has it, and then gets a wrong answer.
+    // A user's client may reconnect between a write and its `WAIT`, which would then give a wrong answer.
     if (replicas !== 0) throw onlyWithUrl("replicas");
     if (tls !== undefined) throw onlyWithUrl("tls");
     return new GivenClient(server as unknown as RedisClient);

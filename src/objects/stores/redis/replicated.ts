@@ -4,7 +4,7 @@ import { RedisFailure } from "./failure.ts";
 import { numberOf } from "./replies.ts";
 import type { Commands } from "./script.ts";
 
-/** How long replicas may take. After it a write has failed, which means that it may be there. */
+/** How long to wait for replicas. After that the write is reported as failed, although it may have been applied. */
 const REPLICAS_MS = 2_000;
 
 interface Waiting {
@@ -14,8 +14,8 @@ interface Waiting {
 }
 
 /**
- * Writes that count when so many replicas have them. `WAIT` holds up its connection, so one of them is for all writes that came while
- * the one before was under way.
+ * Acknowledges writes only once enough replicas have them. `WAIT` blocks its connection, so all writes that arrive during one
+ * `WAIT` share the next.
  */
 export class ReplicatedWrites {
   readonly #access: RedisAccess;
@@ -39,7 +39,7 @@ export class ReplicatedWrites {
   async #run(): Promise<void> {
     this.#isRunning = true;
     while (this.#waiting.length > 0) {
-      // Those that are begun in the same turn belong together.
+      // Yield, so that writes started in the same tick join one batch.
       await undefined;
       const writes = this.#waiting.splice(0);
       try {
@@ -51,7 +51,7 @@ export class ReplicatedWrites {
     this.#isRunning = false;
   }
 
-  /** All on one connection: `WAIT` is for what was written on its own. */
+  /** Sends the writes and their `WAIT` on one connection, because `WAIT` covers only its own connection's writes. */
   async #carryOut(writes: readonly Waiting[]): Promise<void> {
     const commands = await this.#access.commands();
     const results = await Promise.allSettled(writes.map(({ send }) => send(commands)));

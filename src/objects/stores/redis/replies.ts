@@ -3,7 +3,7 @@ import { quote } from "../../../kernel/quote.ts";
 import type { Claimed } from "../../store.ts";
 import { RedisFailure } from "./failure.ts";
 
-// The client is the program's, and its options decide whether a value arrives as bytes, as a string or as a number.
+// The client may be the user's, and its options decide whether a value arrives as bytes, as a string or as a number.
 
 export function listOf(reply: unknown): readonly unknown[] {
   if (Array.isArray(reply)) return reply;
@@ -39,11 +39,11 @@ export function claimOf(reply: unknown): Claimed | "superseded" {
   if (!isUint8Array(state)) throw unexpected(typeof state, "a state as bytes");
   const [version, alarm] = about.split(" ");
   const alarmMs = alarm === "-" ? undefined : numberOf(alarm);
-  // A copy: what the client gives is a part of all that came from the socket with it.
+  // Copy the state, because the client returns a view of a larger socket buffer.
   return { turn, record: { version: numberOf(version), alarmMs, state: new Uint8Array(state) } };
 }
 
-/** The client takes a `Buffer` for bytes, and any other `Uint8Array` for something to be written as text. */
+/** Wraps bytes in a `Buffer` without copying. `ioredis` would convert any other `Uint8Array` to a string. */
 export function bufferOf(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

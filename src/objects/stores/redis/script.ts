@@ -7,17 +7,17 @@ import { RedisFailure } from "./failure.ts";
 export const KEY_PREFIX = "rollcall:objects:";
 
 /**
- * An object without a state has an entry that only says whose saves count. It goes after so long: after a claim, when no activation
- * can live any more that never saved anything; after a deletion, when nothing can be on its way any more that is older.
+ * Expiry of the key of an object without a state, which only records the current claim. After a claim, it outlasts any activation
+ * that never saves. After a deletion, it outlasts any older request that may still be in flight.
  */
 const EMPTY_MS = { claimed: 30 * 86_400_000, deleted: 600_000 } as const;
 
 export interface Commands {
-  /** Texts in the answer are bytes. @throws RedisFailure */
+  /** Strings in the reply are Buffers. @throws RedisFailure */
   command(request: RequestTime, name: string, ...args: readonly Argument[]): Promise<unknown>;
 }
 
-/** A script, and what Redis knows it by. */
+/** A Lua script and its SHA-1 hash for `EVALSHA`. */
 export interface Script {
   readonly source: string;
   readonly sha: string;
@@ -30,13 +30,13 @@ function script(source: string): Script {
 /** A state of this size may take long to send over a slow link. */
 const LARGE_BYTES = 65_536;
 
-/** The state of a save, which is its last argument, if it is large. */
+/** Returns the last argument of a save, which is its state, if that is large. */
 export function largeStateIn(args: readonly unknown[]): Uint8Array | undefined {
   const state = args.at(-1);
   return state instanceof Buffer && state.length >= LARGE_BYTES ? state : undefined;
 }
 
-/** A server that was restarted has lost its scripts, and has done nothing when it says so. */
+/** Runs a script by its hash, and falls back to its source on NOSCRIPT, as after a restart. The first attempt then had no effect. */
 export async function runScript(
   commands: Commands,
   request: RequestTime,
@@ -44,7 +44,7 @@ export async function runScript(
   keys: readonly string[],
   args: readonly Argument[],
 ): Promise<unknown> {
-  // With its source, so that a large state is never sent twice.
+  // Send the source right away, so that a large state is never sent twice.
   if (largeStateIn(args) !== undefined)
     return commands.command(request, "EVAL", source, keys.length, ...keys, ...args);
   try {
@@ -55,13 +55,13 @@ export async function runScript(
   }
 }
 
-// The scripts reply with words: how numbers and nil arrive depends on the options of the client.
+// The scripts reply with strings, because the form of numbers and nil depends on the client's options.
 
 const DAMAGED = "return redis.error_reply('DAMAGED The key ' .. KEYS[1] .. ' does not hold a valid object')";
 
 /**
- * `about` has the fence (turn, seq, token), then what belongs to the state: version, alarm and shard; nothing if there is none.
- * One field for all of it takes half the memory of one for each.
+ * Parses the hash field `about`: the fencing data (turn, seq, token), followed by version, alarm and shard if there is a state.
+ * One combined field takes half the memory of separate ones.
  */
 const READ = `
 local about = redis.call('HGET', KEYS[1], 'about') or '0 0 0 '
@@ -70,13 +70,13 @@ if not turn then ${DAMAGED} end
 `;
 
 /**
- * KEYS: the object. ARGV: the token, or nothing.
+ * Claims an object. KEYS: the object's hash. ARGV: the fencing token, or an empty string.
  *
- * Turns are the time in microseconds, so a server that has lost its latest data gives none that it gave before. If the object's turn is
- * not in the past, the next is higher by a step that another server is unlikely to repeat.
+ * Claim numbers (`turn`) are the time in microseconds, so a server that has lost its latest data does not reuse one. If the
+ * object's number is not in the past, the next is higher by a step that another server is unlikely to repeat.
  *
- * \`PERSIST\` needs no memory, and after a first write Redis lets a script have what it needs: objects can be
- * taken over and read while the server is full.
+ * `PERSIST` needs no memory, and Redis does not refuse a script for memory after its first write. So objects can be claimed and
+ * read while the server is full.
  */
 export const CLAIM = script(`${READ}
 if ARGV[1] ~= '' then
@@ -95,12 +95,13 @@ return {turn, record, state or ''}
 `);
 
 /**
- * KEYS: the object, and what the alarms of its type begin with: a sorted set for each shard. ARGV: turn, seq, the object's key, then
- * version, alarm and shard as one text, and the state; or nothing and nothing.
+ * Saves an object. KEYS: the object's hash, and the prefix of its type's alarm sets (one sorted set per shard). ARGV: turn, seq,
+ * the object's key, then version, alarm and shard as one string, and the state. The last two are empty for a deletion.
  *
- * Without the second key, it replies `alarm` to a save that changes the alarm, and does nothing.
+ * Without the second key, a save that changes the alarm does nothing and replies `alarm`.
  *
- * A deletion begins with what needs no memory, so that it works when the server is full; any other save begins with what is refused then.
+ * A deletion starts with a command that needs no memory, so that it works on a full server. Any other save starts with one that a
+ * full server refuses.
  */
 export const SAVE = script(`${READ}
 if turn ~= ARGV[1] or tonumber(ARGV[2]) < tonumber(seq) then return 'superseded' end
@@ -129,7 +130,8 @@ return 'saved'
 `);
 
 /**
- * KEYS: what the alarms of a type begin with, and any other key of the type. ARGV: the upper end of the range.
+ * Lists the shards with due alarms. KEYS: the prefix of a type's alarm sets, and any other key of the type. ARGV: the latest due
+ * time.
  *
  * The first key never exists. So while the slot migrates, Redis refuses the script, which would see only some of the alarms.
  */
@@ -141,7 +143,7 @@ end
 return shards
 `);
 
-/** KEYS: any key of the server that is meant. Replies nil if scripts may not call INFO. */
+/** Runs INFO. KEYS: any key on the target server. Replies nil if scripts may not call INFO. */
 export const INFO = script(`
 local info = redis.pcall('INFO')
 return type(info) == 'string' and info

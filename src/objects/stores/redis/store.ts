@@ -12,8 +12,8 @@ import { bufferOf, claimOf, listOf, numberOf, textOf, wordOf } from "./replies.t
 import { CLAIM, type Commands, DUE_SHARDS, KEY_PREFIX, runScript, SAVE } from "./script.ts";
 
 /**
- * An object is a hash. All of a type share a hash tag, so that their scripts work on a Redis Cluster as well, and an alarm is set in
- * one step with the state that it belongs to.
+ * Stores each object as a Redis hash. All keys of a type share a hash tag, so that the scripts also work on a Redis Cluster and
+ * an alarm is set atomically with its state.
  */
 export class RedisObjectStore implements ObjectStore, AsyncDisposable {
   readonly #access: RedisAccess;
@@ -79,7 +79,7 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
     const reply = await this.#read(prefix, given, (commands, request) =>
       commands.command(request, "ZRANGEBYSCORE", ...args),
     );
-    // Some versions of the protocol have pairs, others one list.
+    // Depending on the protocol version, the reply is a list of pairs or a flat list.
     const found = listOf(reply).flat();
     return Array.from({ length: Math.ceil(found.length / 2) }, (_, index) => ({
       key: readKey(textOf(found[2 * index])),
@@ -122,7 +122,7 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
       const write = () => this.#writes.write((commands) => send(commands, request));
       const checked = this.#checks.ensure(prefix, request);
       if (checked === undefined) return write();
-      // A claim that the caller has given up would take the object from its next owner.
+      // Do not send a claim that the caller has abandoned, because it would take the object from its next owner.
       return checked.then(() => request.signal.throwIfAborted()).then(write);
     };
     return withRequest(given, run, bytes);

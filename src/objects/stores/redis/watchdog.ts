@@ -5,7 +5,7 @@ import { hasMethod, valueAt } from "../../../kernel/unknown-fields.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
 import { KEY_PREFIX, largeStateIn } from "./script.ts";
 
-/** The parts of an `ioredis` connection that are read. A program's wrapper may lack them. */
+/** The parts of an `ioredis` connection that the watchdog reads. A user's wrapper may lack them. */
 interface Connection {
   readonly stream?: Socket;
   readonly commandQueue?: {
@@ -28,7 +28,7 @@ interface Silence {
 }
 
 const LOOK_MS = 250;
-/** A program's client gets this many deadlines: its connection may be in use for other things. */
+/** Timeouts are multiplied by this for a user's client, because its connection may be busy with other commands. */
 const SHARED_FACTOR = 2;
 
 /**
@@ -38,13 +38,13 @@ const SHARED_FACTOR = 2;
 export class Watchdog {
   readonly #client: unknown;
   readonly #isShared: boolean;
-  /** The deadlines of large saves, by their states. */
+  /** The timeouts of large saves, by their state buffers. */
   readonly #uploads = new WeakMap<object, number>();
   #latestTimeoutMs = 0;
   #silences = new Map<Connection, Silence>();
   #isWatching = false;
 
-  /** @param isShared the client is the program's */
+  /** @param isShared true if the client belongs to the user */
   constructor(client: unknown, isShared: boolean) {
     this.#client = client;
     this.#isShared = isShared;
@@ -60,7 +60,7 @@ export class Watchdog {
   #lookLater(): void {
     if (this.#isWatching) return;
     this.#isWatching = true;
-    // At the end of the turn: after a stall of the event loop, replies that have arrived are read first.
+    // Check after I/O, so that replies that arrived during an event loop stall are read first.
     realClock.after(LOOK_MS, () => realClock.endOfTurn(() => this.#look()));
   }
 
@@ -84,7 +84,7 @@ export class Watchdog {
     if (this.#silences.size > 0) this.#lookLater();
   }
 
-  /** A `Cluster` has one for each server. */
+  /** Returns the client's connections. A `Cluster` has one for each server. */
   #connections(): readonly Connection[] {
     const client = this.#client;
     const nodes: unknown = hasMethod(client, "nodes") ? client.nodes() : undefined;
@@ -97,7 +97,7 @@ export class Watchdog {
     return this.#isShared ? SHARED_FACTOR * timeoutMs : timeoutMs;
   }
 
-  /** Not if the client would send the program's own commands twice, or would stay disconnected. */
+  /** False if closing the connection would make the client resend the user's own commands, or stay disconnected. */
   #mayClose({ commandQueue, options }: Connection): boolean {
     if (!this.#isShared) return true;
     const isOurs = ({ command }: Sent): boolean =>

@@ -2,13 +2,13 @@ import { SHARDS } from "../../shards.ts";
 import type { StoreRequest } from "../../store.ts";
 import type { BucketFiles } from "./bucket.ts";
 
-/** Times in names have so many digits, so that names sort by time. */
+/** Times in file names are padded to this many digits, so that the names sort by time. */
 const TIME_DIGITS = 16;
 
-/** Most shards have few alarms that are due, so the first page for one shard is small. The others have the server's size. */
+/** Size of the first page when listing one shard, as most have few due alarms. Later pages use the server's default size. */
 const FIRST_PAGE = 10;
 
-/** `dueShards` requests at most so many pages at once. */
+/** Maximum number of pages that `dueShards` requests at once. */
 const MAX_PAGES_AT_ONCE = 16;
 
 /** If a full page covers fewer shards than this, a small first page for each shard is cheaper. */
@@ -27,7 +27,7 @@ export interface AlarmEntry {
   readonly seq: number;
 }
 
-/** @param type as it is in file names */
+/** @param type the object type, encoded as in file names */
 export function shardFolder(type: string, shard: number | string): string {
   return `${type}/alarms/${shard}/`;
 }
@@ -37,7 +37,7 @@ export function entryName(folder: string, atMs: number, object: string, turn: bi
   return `${folder}${time}/${object}/${turn}.${seq}`;
 }
 
-/** The entries of one shard that are before that time, a page at a time, the earliest first. */
+/** Yields one shard's alarm entries before `beforeMs`, a page at a time, earliest first. */
 export async function* entriesBefore(
   files: BucketFiles,
   folder: string,
@@ -54,11 +54,11 @@ export async function* entriesBefore(
 }
 
 /**
- * The shards that may have an entry before that time.
+ * Returns the shards that may have an alarm entry before `beforeMs`.
  *
- * Names sort by shard first, so no list returns only the early entries. One page is enough for up to 1,000 alarms. For more, pages
- * are requested side by side, each starting at a shard that no page has covered. That skips the rest of a crowded shard. When most
- * shards are crowded, the search stops and names all that it has not covered.
+ * Names sort by shard first, so no listing returns only the early entries. One page is enough for up to 1,000 alarms. For more,
+ * pages are requested in parallel, each starting at a shard that no page has covered. That skips the rest of a crowded shard.
+ * When most shards are crowded, the search stops and returns all uncovered shards too.
  */
 export async function findDueShards(
   files: BucketFiles,
@@ -67,7 +67,7 @@ export async function findDueShards(
   request: StoreRequest,
 ): Promise<readonly number[]> {
   const due = new Set<string>();
-  // Sorted as text, like the names.
+  // The shards not yet covered, sorted as strings like the file names.
   let open = Array.from({ length: SHARDS }, (_, shard) => `${shard}`).sort();
 
   const cover = async (first: string): Promise<void> => {
@@ -90,13 +90,13 @@ export async function findDueShards(
     const step = Math.max(MIN_SHARDS_PER_PAGE, Math.ceil(before / pages));
     const starts = open.filter((_, index) => index % step === 0);
     await Promise.all(starts.map(cover));
-    // The first page alone proves nothing: only its shard may be crowded.
+    // Do not give up after the first page, because its shard may be the only crowded one.
     if (pages > 1 && before - open.length < starts.length * MIN_SHARDS_PER_PAGE) break;
   }
   return [...new Set([...due, ...open])].map(Number).filter((shard) => shard < SHARDS);
 }
 
-/** Nothing for other files, such as the markers that consoles create for folders. */
+/** Parses an alarm entry's name. Returns an empty array for other files, such as the folder markers that S3 consoles create. */
 function readEntry(name: string): readonly AlarmEntry[] {
   const [, shard = "", time = "", object = "", turn, seq] = ENTRY.exec(name) ?? [];
   return turn === undefined ? [] : [{ name, shard, time, object, turn: BigInt(turn), seq: Number(seq) }];
@@ -107,7 +107,7 @@ function endsDueEntries(entry: AlarmEntry | undefined, beforeMs: number): boolea
   return entry !== undefined && Number(entry.time) >= beforeMs && !/^0.*e/.test(entry.time);
 }
 
-/** Not every kind of bucket sorts its lists. */
+/** True if the listing is sorted. Not every kind of bucket sorts its listings. */
 function isSorted(entries: readonly AlarmEntry[]): boolean {
   const places = entries.map(({ shard, time }) => `${shard}/${time}`);
   return places.every((place, index) => (places[index - 1] ?? "") <= place);

@@ -1,18 +1,18 @@
 import { z } from "zod";
 import type { ObjectRecord } from "../../store.ts";
 
-/** What is known of an object, apart from its state. */
+/** The header of an object's file: everything except its state. */
 export interface Head {
-  /** As `writeId` gives it: file names do not tell it. */
+  /** The key as JSON, from `writeId`. It cannot be recovered from the file name, which may be a hash. */
   readonly key: string;
   readonly turn: bigint;
   readonly seq: number;
-  /** The highest that it was claimed with. */
+  /** The highest fencing token that the object was claimed with. */
   readonly token: bigint;
-  /** Undefined: it has no state. */
+  /** Undefined if the object has no state. */
   readonly version: number | undefined;
   readonly alarmMs: number | undefined;
-  /** The entry in the list of alarms that counts. */
+  /** The file name of the object's current alarm entry. Any other entry is stale. */
   readonly alarm: string | undefined;
 }
 
@@ -22,8 +22,8 @@ export interface Decoded {
 }
 
 /**
- * One file for each object: a line of JSON, then the state. The fence stands in the file itself: ETags are made of that, and not of
- * metadata, so two files with different turns never have the same.
+ * Encodes an object's file: a line of JSON, then the state. The fencing data is in the body and not in metadata, because ETags
+ * depend only on the body. So files of different claims never have the same ETag.
  */
 export function encodeBody(head: Head, state: Uint8Array): Buffer {
   const line = JSON.stringify({ ...head, turn: `${head.turn}`, token: `${head.token}` });

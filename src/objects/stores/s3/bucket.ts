@@ -22,7 +22,7 @@ import { type Page, readBody, readEtag, readPage } from "./replies.ts";
 /** Cloudflare R2 takes one write a second for each name, and answers others with 429. The SDK's own retries may all come sooner. */
 const THROTTLED = { pauseMs: 1_000, tries: 5 } as const;
 
-/** A prefix that every server leaves as it is. */
+/** Matches prefixes that no server normalizes. */
 const PLAIN_PREFIX = /^([\w-][\w.-]*\/)*[\w.-]*$/;
 
 const EMPTY = new Uint8Array();
@@ -37,8 +37,8 @@ export interface StoredFile {
 export type Written =
   | { readonly kind: "written"; readonly etag: string }
   /**
-   * Another client has written the file. `isCertain`: this write is not in the file, and never was. Otherwise it was sent more than
-   * once, and an earlier try may have been written without a reply.
+   * Another client has written the file. If `isCertain`, this write was never applied. Otherwise it was sent more than once, and
+   * an earlier attempt may have succeeded without a reply.
    */
   | { readonly kind: "changed"; readonly isCertain: boolean };
 
@@ -61,7 +61,7 @@ export class BucketFiles {
   readonly #random: Random;
   readonly #conditionsCheck = new CachedCheck((request) => this.#checkConditions(request));
   readonly #prefixCheck = new CachedCheck((request) => this.#checkPrefix(request));
-  /** The prefix as the server has it in lists. */
+  /** The prefix as it appears in the server's listings. */
   #listedPrefix: string;
   #refusesMissing = false;
 
@@ -73,12 +73,12 @@ export class BucketFiles {
     this.#random = random;
   }
 
-  /** Whether `replace` with an ETag is known to fail if the file is gone. Older versions of MinIO write it. */
+  /** True if `replace` with an ETag is known to fail for a missing file. Older versions of MinIO write the file anyway. */
   get refusesMissing(): boolean {
     return this.#refusesMissing;
   }
 
-  /** For messages. */
+  /** Describes a file's location for error messages. */
   describe(name: string): string {
     return `${this.#prefix}${name} in the S3 bucket ${this.#bucket}`;
   }
@@ -93,14 +93,14 @@ export class BucketFiles {
         return { etag: readEtag(reply.ETag), body };
       } catch (error) {
         if (isMissing(error)) return undefined;
-        // An empty file has no range.
+        // A range request on an empty file fails with 416.
         if (statusOf(error) === 416) return { etag: "", body: EMPTY };
         throw error;
       }
     });
   }
 
-  /** @param former ETag of the file that this one replaces. Undefined: there must be none */
+  /** @param former the ETag of the file to replace, or undefined if the file must not exist yet */
   async replace(
     name: string,
     body: Uint8Array,
@@ -149,7 +149,7 @@ export class BucketFiles {
     });
   }
 
-  /** Some servers ignore conditions. Two owners could save side by side there. */
+  /** Verifies that the server honours conditional writes. Some ignore the conditions, which would let two owners save at once. */
   async #checkConditions(request: StoreRequest): Promise<void> {
     const isWritten = async (name: string, former: string | undefined): Promise<boolean> =>
       (await this.#writeIf(name, EMPTY, former, request)).kind === "written";
@@ -165,7 +165,10 @@ export class BucketFiles {
     if (!this.#refusesMissing) await this.discard(missing);
   }
 
-  /** MinIO and SeaweedFS normalize names as paths when they write a file, but not when they list. Amazon S3 never does. */
+  /**
+   * Finds out how the server lists the prefix. MinIO and SeaweedFS normalize names on write but not on list. Amazon S3 never
+   * does.
+   */
   async #checkPrefix(request: StoreRequest): Promise<void> {
     const name = this.#unusedName();
     await this.write(name, request);
@@ -184,7 +187,7 @@ export class BucketFiles {
     );
   }
 
-  /** No other node's check uses it, and no type has it. */
+  /** Returns a random file name that collides with no object type and no other node's check. */
   #unusedName(): string {
     return `~check-${this.#random.u32()}-${this.#random.u32()}`;
   }
@@ -246,12 +249,15 @@ function statusOf(error: unknown): unknown {
   return valueAt(error, ["$metadata", "httpStatusCode"]);
 }
 
-/** Status 404 alone is not enough: a missing bucket or a proxy gives that too. */
+/** True if the file does not exist. Status 404 alone is not enough: a missing bucket or a proxy gives that too. */
 function isMissing(error: unknown): boolean {
   return error instanceof Error && error.name === "NoSuchKey";
 }
 
-/** Without a leading slash, empty segments, `.` and `..`. A name follows the prefix, so its last segment is incomplete. */
+/**
+ * Normalizes a prefix like a path: no leading slash, empty segments, `.` or `..`. Its last segment is incomplete, as a name
+ * follows.
+ */
 function normalized(prefix: string): string {
   return posix.normalize(`/${prefix.replaceAll("\\", "/")}x`).slice(1, -1);
 }

@@ -8,12 +8,12 @@ import { extendWhileReceiving } from "../request.ts";
 // The client belongs to the program, and a proxy may answer in the server's place. The SDK reads any reply with status 200 as a
 // success, so a login page would pass for a written file or an empty list.
 
-/** A download gets more time for as long as it brings this much within each deadline. */
+/** A download's deadline is extended as long as at least this many bytes arrive in each period. */
 const PROGRESS_BYTES = 65_536;
 
 export interface Page {
   readonly names: readonly string[];
-  /** Continues the list. Undefined: this is its last page. */
+  /** The continuation token. Undefined on the last page. */
   readonly next: string | undefined;
 }
 

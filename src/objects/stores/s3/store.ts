@@ -10,16 +10,16 @@ import { type AlarmEntry, entriesBefore, entryName, findDueShards, shardFolder }
 import { type Decoded, decodeBody, encodeBody, type Head, recordOf } from "./body.ts";
 import type { BucketFiles } from "./bucket.ts";
 
-/** Of so many objects it is remembered what the file was last, so that a save is one request. Others are read before. */
+/** Size of the cache of ETags and headers, which lets a save take one request. Uncached objects need a read first. */
 const MAX_KNOWN = 100_000;
 
-/** How often a file is read again because somebody else has written it meanwhile. Each time somebody else got on. */
+/** Limit on retries after another writer changed the file. Each retry means that some other writer made progress. */
 const MAX_ROUNDS = 100;
 
-/** Enough for the line that a file begins with: most of it is the key. */
+/** Enough bytes for a file's header line, most of which is the key. */
 const HEAD_RANGE = "bytes=0-4095";
 
-/** The lower bits of a turn are drawn. */
+/** Number of random low bits in a claim number (`turn`). */
 const TURN_CHANCE_BITS = 64n;
 
 interface DueAlarm {
@@ -33,13 +33,13 @@ interface Known {
 }
 
 /**
- * `<type>/objects/<key>` has an object, and an `AlarmEntry` says that its alarm may be due. The two cannot be written in one step, so
- * an alarm counts only if the object names that very entry.
+ * Stores each object in the file `<type>/objects/<key>`. A separate `AlarmEntry` file shows that its alarm may be due. The two
+ * cannot be written atomically, so an entry is valid only if the object's header refers to it.
  */
 export class S3ObjectStore implements ObjectStore {
   readonly #bucket: BucketFiles;
   readonly #random: Random;
-  /** In the order in which they were written. */
+  /** The last ETag and header written for each file, oldest write first. */
   readonly #known = new Map<string, Known>();
 
   constructor(bucket: BucketFiles, random: Random) {
@@ -98,7 +98,7 @@ export class S3ObjectStore implements ObjectStore {
       };
       const state = former?.state ?? new Uint8Array();
       const written = await this.#bucket.replace(name, encodeBody(head, state), former?.etag, request);
-      // If this claim was written all the same, nobody has its turn: the next round takes the object over from it.
+      // Even if this claim was written after all, no owner uses its number, and the next round supersedes it.
       if (written.kind === "changed") continue;
       this.#remember(name, { etag: written.etag, head });
       return { turn: head.turn, record: recordOf(head, state) };
@@ -115,7 +115,7 @@ export class S3ObjectStore implements ObjectStore {
   ): Promise<"saved" | "superseded"> {
     const name = fileOf(id);
     let known = this.#known.get(name);
-    // Where If-Match does not notice that a file is gone, a read must: else a former owner could revive a deleted object.
+    // If the server's If-Match ignores a missing file, read first. Otherwise a former owner could revive a deleted object.
     if (known?.head.turn !== turn || !this.#bucket.refusesMissing) known = undefined;
     let isCertain = true;
     for (let round = 0; round < MAX_ROUNDS; round += 1) {
@@ -136,7 +136,7 @@ export class S3ObjectStore implements ObjectStore {
       const written = await this.#bucket.replace(name, body, known.etag, request);
       if (written.kind === "written") {
         this.#remember(name, { etag: written.etag, head });
-        // Only to have fewer of them: it counts no more, and `due` removes it too.
+        // Best-effort cleanup: the old entry is stale now, and `due` would remove it too.
         if (former.alarm !== undefined && head.alarm !== former.alarm)
           void this.#bucket.discard(former.alarm);
         return "saved";
@@ -175,12 +175,12 @@ export class S3ObjectStore implements ObjectStore {
     return damage.throwIfEmpty(due);
   }
 
-  /** Undefined: it does not count, or not yet. */
+  /** Returns the alarm for an entry, or undefined if the entry is stale or its save has not completed yet. */
   async #alarmOf(type: string, entry: AlarmEntry, request: StoreRequest): Promise<DueAlarm | undefined> {
     const { head } = (await this.#read(`${type}/objects/${entry.object}`, request, HEAD_RANGE)) ?? {};
     if (head?.alarm === entry.name && head.alarmMs !== undefined)
       return { key: readKey(head.key), atMs: head.alarmMs };
-    // It is written before its object is: that may be about to come, unless there has been a later save.
+    // An entry is written before its object's file, so delete it only if its save can no longer be in progress.
     if (head?.turn !== entry.turn || entry.seq <= head.seq) await this.#bucket.remove(entry.name, request);
     return undefined;
   }
@@ -199,15 +199,15 @@ export class S3ObjectStore implements ObjectStore {
 
   #remember(name: string, known: Known): void {
     this.#known.delete(name);
-    // An object that was deleted is not saved again soon.
+    // Do not cache a deleted object, which is unlikely to be saved again soon.
     if (known.head.version === undefined && known.head.seq > 0) return;
     this.#known.set(name, known);
     forgetOldest(this.#known, MAX_KNOWN);
   }
 
   /**
-   * By the calendar, so that none comes again when the file was deleted by hand; and by chance, so that of two that claim at once
-   * each knows its own.
+   * Returns the next claim number. Its high bits follow the wall clock, so that no number repeats after a file is deleted by
+   * hand. Its low bits are random, so that two concurrent claims get different numbers.
    */
   #turnAfter(former = 0n): bigint {
     const next = (former >> TURN_CHANCE_BITS) + 1n;
@@ -217,7 +217,7 @@ export class S3ObjectStore implements ObjectStore {
   }
 }
 
-/** What a file is to say after a save. */
+/** Returns a file's header after a save. */
 function headAfter(former: Head, id: ObjectId, seq: number, record: ObjectRecord | undefined): Head {
   const { alarmMs, version } = record ?? {};
   const { key, token, turn } = former;
@@ -235,13 +235,13 @@ function fileOf(id: ObjectId): string {
   return `${nameOf(type)}/objects/${nameOfKey(key)}`;
 }
 
-/** @param written as `writeId` gives it */
+/** @param written the key as JSON, from `writeId` */
 function nameOfKey(written: string): string {
   const [, text = ""] = /^"(.*)"$/.exec(written) ?? [];
   return nameOf(text, written);
 }
 
-/** Itself, where people can read it and no server changes it. Else a hash. */
+/** Returns the string itself if it is readable and safe as a file name on every server, and otherwise a hash. */
 function nameOf(text: string, whole = text): string {
   return /^[\w-][\w.-]{0,99}$/.test(text) ? text : hashOf(whole);
 }

@@ -6,64 +6,64 @@ import type { ArbiterMembershipMessage } from "./messages.ts";
 
 type Standing = "joining" | "active" | "leaving";
 
-/** A peer of this scope, and how far each has taken note of the other. */
+/** State of the join and leave handshakes with one peer in this scope. */
 interface Peer {
   readonly id: NodeId;
   readonly hash: number;
-  /** joining: it may not know yet what was decided without it, so it is asked, but never alone. */
+  /** A joining peer may not yet know the names granted without it, so it is never the only arbiter asked. */
   standing: Standing;
-  /** Claims made under an older view did not ask it. */
+  /** The view in which the peer joined or began to leave. Claims from older views do not take that into account. */
   view: number;
-  /** Its question that waits until those claims are over. */
+  /** Session of the peer's `joinAsk`, to be acknowledged once the claims from older views have ended. */
   owed: number | undefined;
-  /** The latest question of it that we answered: what it says of an earlier session is out of date. */
+  /** Session of the last `joinAsk` that this node acknowledged. Messages about earlier sessions are stale. */
   answered: number | undefined;
-  /** Our first question to it since it came up. */
+  /** Session of the first `joinAsk` sent to the peer since it came up. */
   readonly since: number;
   owesLeave: boolean;
-  /** What it said about us: its log position when nothing it asked without us was open any more. */
+  /** The log position in the peer's `joinAck`. By then, none of its open claims bypassed this node. */
   ackedAt: number | undefined;
-  /** Told that we are active. */
+  /** True once this node has sent `active` to the peer. */
   toldActive: boolean;
   askedAtMs: number;
   leaveAckedAt: number | undefined;
   leaveSynced: boolean;
-  /** Log positions it asked to be told of, before it leaves. */
+  /** Log positions that the leaving peer asked this node to apply and confirm. */
   leaveWants: readonly { readonly node: NodeId; readonly position: number }[] | undefined;
 }
 
 /**
- * Who may be asked for a free name, while nodes come and go. Nodes choose a name's arbiter by rendezvous hashing over the
- * nodes they know, and they do not learn of a newcomer, or of a leaver, at the same moment. So:
+ * Tracks which nodes can be arbiters while nodes join and leave. Each node picks a name's arbiter by rendezvous hashing over the
+ * nodes it knows, but nodes learn of a join or leave at different times. Therefore:
  *
- * 1. A newcomer is asked as soon as it is known, but not alone: every node down to the first active one must grant.
- * 2. A peer acknowledges the newcomer when none of its claims made without it is open, and says where its log stands then.
- * 3. Acknowledged by all, and with those logs applied, the newcomer knows every name given out without it: it is active.
+ * 1. A new node is asked as soon as it is known, but not alone: every node down to the first active one must grant.
+ * 2. A peer acknowledges the new node, with its own log position, once none of its open claims bypasses the new node.
+ * 3. With all acknowledgements and those logs applied, the new node knows every name granted without it, and becomes active.
  *
- * Leaving runs the other way: acknowledged by all, the leaver tells everyone how far to read before they do without it.
+ * Leaving is the reverse: once all peers have acknowledged, the leaving node tells them how far to apply the logs first.
  */
 export class ArbiterMembership {
   readonly #context: NameContext;
   readonly #oldestOpenView: () => number;
   readonly #peers = new Map<NodeId, Peer>();
-  /** Nodes that a peer knows and we do not yet, each with a peer that named it. */
+  /** Nodes that a peer knows but this node has not met yet, each mapped to the peer that reported it. */
   readonly #unknown = new Map<NodeId, NodeId>();
   readonly #selfHash: number;
   #view = 0;
   #session = 0;
   #leaving = false;
   #syncSentAtMs = Number.NEGATIVE_INFINITY;
-  /** Whether anything is owed, wanted or not yet told: most of the time nothing is, and a review costs nothing. */
+  /** True while a handshake message is still to be sent. Usually false, which lets `review` return at once. */
   #unsettled = false;
 
-  /** @param oldestOpenView the oldest view that an open claim of this node was made under; Infinity without any */
+  /** @param oldestOpenView returns the oldest view of this node's open claims, or Infinity if there are none */
   constructor(context: NameContext, oldestOpenView: () => number) {
     this.#context = context;
     this.#oldestOpenView = oldestOpenView;
     this.#selfHash = hashText(context.node.self);
   }
 
-  /** Goes up whenever a node comes, or begins to leave. */
+  /** Version of the arbiter set. Increases whenever a node joins or begins to leave. */
   get view(): number {
     return this.#view;
   }
@@ -76,12 +76,12 @@ export class ArbiterMembership {
     return this.#peers.has(node);
   }
 
-  /** Whether this node has been told by the peer that it knows every name that was given out without it. */
+  /** True if the peer has reported that it knows every name that was granted without it. */
   isActive(node: NodeId): boolean {
     return this.#peers.get(node)?.standing === "active";
   }
 
-  /** Whether everyone who matters has taken note of us, and we know all that was decided before. */
+  /** True once all unsuspected peers have acknowledged this node, and their logs are applied up to the acknowledged positions. */
   get joined(): boolean {
     for (const [unknown] of this.#unknown) {
       if (!this.#peers.has(unknown) && !this.#context.node.isGone(unknown)) return false;
@@ -94,7 +94,7 @@ export class ArbiterMembership {
     return true;
   }
 
-  /** Whom the joining, or the leaving, still waits for. */
+  /** Returns the peers that this node's join or leave is still waiting for. */
   waitingFor(): readonly NodeId[] {
     const waiting = [...this.#peers.values()].filter((peer) =>
       this.#leaving
@@ -117,8 +117,8 @@ export class ArbiterMembership {
   }
 
   /**
-   * The arbiters of a name, in the order in which to ask them: down to the first that is neither joining nor leaving.
-   * The order is by weight, the same everywhere, so that claimers who differ about who is here still meet.
+   * Returns a name's arbiters in the order to ask them, down to the first that is neither joining nor leaving. All nodes sort by
+   * the same weight, so claimers with different views of the membership still share an arbiter.
    */
   arbitersOf(name: string, skipped: ReadonlySet<NodeId>): readonly NodeId[] {
     const nameHash = hashText(name);
@@ -147,7 +147,7 @@ export class ArbiterMembership {
       .map((candidate) => candidate.id);
   }
 
-  /** As it is most of the time: then the first in order is the only one to ask. */
+  /** True if no node is joining or leaving. This is the usual case, in which a name has a single arbiter. */
   #everyoneIsActive(): boolean {
     if (this.#leaving) return false;
     for (const peer of this.#peers.values()) {
@@ -168,7 +168,7 @@ export class ArbiterMembership {
     return heaviest;
   }
 
-  /** The peer is here, for the first time or anew: nothing agreed with it before counts. */
+  /** Starts the join handshake with a new or returning peer, and discards any earlier state for it. */
   peerUp(node: NodeId, nowMs: number): void {
     this.#view += 1;
     this.#unsettled = true;
@@ -202,7 +202,7 @@ export class ArbiterMembership {
     this.review();
   }
 
-  /** Nobody waits for a suspect. */
+  /** Forces a review, because joins and leaves do not wait for suspected peers. */
   suspicionChanged(): void {
     this.#unsettled = true;
   }
@@ -260,7 +260,7 @@ export class ArbiterMembership {
     this.review();
   }
 
-  /** Pays what is owed, as far as claims and logs now allow. Called whenever one of those may have changed. */
+  /** Sends the acknowledgements that open claims and log positions now allow. Called whenever either may have changed. */
   review(): void {
     if (!this.#unsettled) return;
     this.#payOwed();
@@ -358,7 +358,7 @@ export class ArbiterMembership {
     }
   }
 
-  /** Sent when all have acknowledged, and again, not too often, until each has read that far. */
+  /** Sends `leaveSync` once all peers have acknowledged the leave, and resends it every `RETRY_MS` until each has caught up. */
   #sendLeaveSync(nowMs: number): void {
     if (nowMs - this.#syncSentAtMs < RETRY_MS) return;
     const acked: { node: NodeId; position: number }[] = [];

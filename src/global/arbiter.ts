@@ -6,27 +6,27 @@ import type { ClaimMessage } from "./messages.ts";
 import { type EntryRef, pidOf, sameRegistration } from "./name-entry.ts";
 import type { Superseded } from "./name-ops.ts";
 
-/** One node's wish to write a registration of a name. */
+/** A node's request for permission to register a name. */
 export interface Claim {
   readonly from: NodeId;
   readonly claim: number;
   readonly name: string;
   readonly takeover: boolean;
   readonly expect: EntryRef | undefined;
-  /** What the claimer sees under the name. It is over, or this node has not read of it yet. */
+  /** Registrations of the name that the claimer sees. Each has either ended or not yet reached the arbiter. */
   readonly seen: readonly EntryRef[];
 }
 
-/** The claims for one name. Exists only while one is granted or waits. */
+/** The claims for one name. Exists only while a claim is granted or waiting. */
 interface ClaimQueue {
   granted: Claim | undefined;
-  /** When the grant was given, or its claimer last said that the claim is open. */
+  /** When the claim was granted, or its claimer last confirmed that it is still open. */
   grantedAtMs: number;
-  /** Those that wait, in the order in which they came. */
+  /** Waiting claims, in order of arrival. */
   readonly claims: Claim[];
-  /** When a claimer last asked. Whoever waits asks again and again. */
+  /** When a claim last arrived. Waiting claimers resend their claims periodically. */
   askedAtMs: number;
-  /** Asked of the owner of what stands in the way. */
+  /** Pending `confirm` request to the node whose registration or grant blocks the queue. */
   asked:
     | {
         readonly owner: NodeId;
@@ -37,27 +37,27 @@ interface ClaimQueue {
       }
     | undefined;
   /**
-   * The log that has to be applied up to here first. Then what stands in the way is gone, as its owner said, or what is to be
-   * taken over is known.
+   * The queue waits until this log is applied up to this position. By then the blocking registration is gone, as its owner
+   * reported, or the registration to be taken over is known here.
    */
   awaited: { readonly owner: NodeId; readonly position: number; readonly sinceMs: number } | undefined;
 }
 
 /**
- * Gives out names, one claim at a time. A grant lasts until the registration it was for is applied here, or its claimer gives
- * it back or is down: never by a timer, because a slow claimer would then write beside its successor. A claim for a name
- * that somebody seems to hold is refused only on the word of that holder's own node: the release may be under way.
+ * Grants names to claimers, one claim per name at a time. A grant lasts until its registration is applied here, or its claimer
+ * releases it or goes down. It never expires, because a slow claimer could then write alongside the next one. A claim for a name
+ * that appears to be held is refused only after the holder's node confirms it, since a release may be in flight.
  */
 export class Arbiter {
   readonly #context: NameContext;
   readonly #isOpen: (claim: number) => boolean;
   readonly #queues = new HashTable<string, ClaimQueue>();
-  /** The names that wait for a log to be applied further. */
+  /** Names whose queues wait for a log to be applied further. */
   readonly #awaiting = new Set<string>();
-  /** Claims that wait, over all names. */
+  /** Number of waiting claims, over all names. */
   #waiting = 0;
 
-  /** @param isOpen whether a claim of this very node is still open */
+  /** @param isOpen returns whether a claim made by this node is still open */
   constructor(context: NameContext, isOpen: (claim: number) => boolean) {
     this.#context = context;
     this.#isOpen = isOpen;
@@ -82,7 +82,7 @@ export class Arbiter {
     }
     const place = queue.claims.findIndex((waiting) => sameClaim(waiting, claim));
     if (place >= 0) {
-      // What the claimer saw may have gone down since with its node, which this one, when it is new, has never met.
+      // Use the newer copy. A holder that the old copy listed may have gone down with a node that this arbiter never met.
       queue.claims[place] = claim;
     } else {
       if (this.#waiting >= WAITING_CLAIMS) {
@@ -93,7 +93,8 @@ export class Arbiter {
       this.#waiting += 1;
     }
     this.#review(claim.name, queue, nowMs);
-    // While what it waits for does not answer either, it is told nothing: it then goes on to the next arbiter in time.
+    // If the node we are waiting for is unresponsive, send no "queued" reply, so the claimer times out and tries the next
+    // arbiter.
     const waiting = queue.asked ?? queue.awaited;
     const blocked = waiting !== undefined && nowMs - waiting.sinceMs > 2 * RETRY_MS;
     if (!blocked && queue.claims.some((waiting) => sameClaim(waiting, claim))) {
@@ -101,7 +102,7 @@ export class Arbiter {
     }
   }
 
-  /** The claimer does not want it any more. */
+  /** Removes a claim, granted or waiting, that its claimer has withdrawn. */
   release(from: NodeId, claim: number, name: string, nowMs: number): void {
     const queue = this.#queues.get(name);
     if (queue === undefined) return;
@@ -110,22 +111,22 @@ export class Arbiter {
     this.#review(name, queue, nowMs);
   }
 
-  /** A registration was applied. It may be gone again by the time the name is reviewed, so its grant ends here. */
+  /** Ends the grant of a registration that was just applied. This cannot wait for the next review: it may be gone by then. */
   written(owner: NodeId, name: string, claim: number): void {
     const queue = this.#queues.get(name);
     if (queue?.granted?.from !== owner || queue.granted.claim !== claim) return;
     queue.granted = undefined;
-    // Those that waited behind it are refused on what was just applied: it stood while they asked.
+    // Refuse the waiting claims: the name was held at some point while they were pending.
     if (queue.claims.length > 0) this.#refuseAll(queue, name);
     else this.#close(name, queue);
   }
 
-  /** Whether claims wait for the name. */
+  /** True if claims are waiting for the name. */
   isWanted(name: string): boolean {
     return this.#waiting > 0 && this.#queues.has(name);
   }
 
-  /** The table changed under this name: what was in the way may be gone. */
+  /** Re-examines the name's queue after a table change, since the blocking registration may be gone. */
   nameTouched(name: string, nowMs: number): void {
     const queue = this.#queues.get(name);
     if (queue !== undefined) this.#review(name, queue, nowMs);
@@ -147,7 +148,7 @@ export class Arbiter {
     }
   }
 
-  /** The log of `owner` is applied further. */
+  /** Resumes the queues that were waiting for the log of `owner` to reach `position`. */
   advanced(owner: NodeId, position: number, nowMs: number): void {
     if (this.#awaiting.size === 0) return;
     for (const name of this.#awaiting) {
@@ -176,7 +177,7 @@ export class Arbiter {
       if (asked === undefined) {
         this.#doubtGrant(name, queue, nowMs);
       } else if (asked.claim === 0 && nowMs - asked.sinceMs >= this.#context.limits.arbiterTimeoutMs) {
-        // Its owner hangs. What it registered stands until it is down; nobody is kept waiting for that.
+        // The holder's node is unresponsive. Its registration is valid until it is declared down, so refuse instead of waiting.
         queue.asked = undefined;
         this.#refuseAll(queue, name);
         this.#review(name, queue, nowMs);
@@ -188,14 +189,17 @@ export class Arbiter {
     }
   }
 
-  /** That they were given up was lost. What they wait for may never come here: the log of a node that this one never meets. */
+  /**
+   * Drops waiting claims that are no longer resent, because their release was lost. They may be waiting for a log that never
+   * arrives, from a node that this one never meets.
+   */
   #forgetWaiting(name: string, queue: ClaimQueue): void {
     const { self } = this.#context.node;
     this.#remove(queue, ({ from, claim }) => from !== self || !this.#isOpen(claim));
     this.#close(name, queue);
   }
 
-  /** That it was given back may have been lost. Nobody may come to ask about this name again: it would be kept for ever. */
+  /** Asks the claimer whether an old grant is still in use. If its release was lost, the grant could otherwise stay for ever. */
   #doubtGrant(name: string, queue: ClaimQueue, nowMs: number): void {
     const { granted, grantedAtMs } = queue;
     if (granted === undefined || nowMs - grantedAtMs < this.#context.limits.arbiterTimeoutMs) return;
@@ -212,12 +216,12 @@ export class Arbiter {
     const awaited = queue.awaited;
     queue.awaited = undefined;
     this.#awaiting.delete(name);
-    // The claimer said that it is over with that claim, and all it wrote before saying so is applied here.
+    // The claimer reported that the claim is closed, and everything it wrote before that is now applied here.
     if (awaited !== undefined && queue.granted?.from === awaited.owner) queue.granted = undefined;
     this.#review(name, queue, nowMs);
   }
 
-  /** Grants, refuses or goes on waiting, for whoever is first. */
+  /** Grants or refuses claims from the front of the queue until one has to wait. */
   #review(name: string, queue: ClaimQueue, nowMs: number): void {
     for (;;) {
       const first = queue.claims[0];
@@ -252,8 +256,8 @@ export class Arbiter {
   }
 
   /**
-   * A registration that the claimer knows of and this node has not read of: it has just joined, or sides are meeting, and it
-   * may not even know the owner. To give the name out now would be to take it from whoever holds it.
+   * Returns a registration that the claimer knows of but this node has not applied yet. That happens just after a join or while a
+   * partition heals, when even the owner may be unknown here. Granting the name now would take it from its holder.
    */
   #ahead(claim: Claim): EntryRef | undefined {
     const known = claim.takeover ? (claim.expect === undefined ? [] : [claim.expect]) : claim.seen;
@@ -262,7 +266,7 @@ export class Arbiter {
     );
   }
 
-  /** Neither the claimer nor this node knows of a holder, as for most claims. */
+  /** Fast path for most claims: true if neither the claimer nor this node knows of a holder. */
   #isPlainlyFree({ name, takeover, seen }: Claim): boolean {
     return !takeover && seen.length === 0 && this.#context.table.holder(name) === undefined;
   }
@@ -281,7 +285,7 @@ export class Arbiter {
     const asked = queue.asked;
     if (asked !== undefined && asked.owner === owner && asked.id === id && asked.claim === claim) return;
     queue.asked = { owner, id, claim, atMs: nowMs, sinceMs: nowMs };
-    // A fresh grant needs no question: its registration is on the way. Asked only when it takes long.
+    // A fresh grant needs no confirmation, since its registration is on the way. `tick` asks only if that takes long.
     if (claim === 0) this.#sendConfirm(name, queue.asked);
   }
 

@@ -4,15 +4,15 @@ import { ENDS_REMEMBERED, ENDS_REMEMBERED_PER_NAME } from "./limits.ts";
 import { type EntryRef, type NameEntry, sameRegistration } from "./name-entry.ts";
 import type { Superseded } from "./name-ops.ts";
 
-/** What a write says of other registrations of its name. */
+/** What a log entry declares about other registrations of the same name. */
 interface Superseding {
-  /** Some node may still show these, if nothing superseded them. */
+  /** Registrations that some node might still show as the holder unless they are superseded. */
   readonly supersedes: readonly Superseded[];
-  /** These are over by their own nodes' word, and are superseded no longer. Told once; undefined: none. */
+  /** Registrations that their own nodes have ended, and that no longer need superseding. Sent once; undefined if there are none. */
   readonly ended: readonly EntryRef[] | undefined;
 }
 
-/** What this node knows of the registrations of others: `NameContext` has it. */
+/** The part of `NameContext` that describes other nodes' registrations. */
 interface Known {
   readonly log: { follows(node: NodeId): boolean };
   readonly table: { isOpen(ref: EntryRef, name: string): boolean };
@@ -21,8 +21,8 @@ interface Known {
 const NONE: Superseding = { supersedes: [], ended: undefined };
 
 /**
- * What arbiters see standing, what is superseded under the name here, what has ended here (an arbiter that has just joined may not
- * know), and what is to be taken over.
+ * Lists all registrations that a new one replaces: those the arbiters reported, those superseded or ended on this node (a newly
+ * joined arbiter may not know them), and those being taken over.
  */
 export function allOver(
   current: readonly Superseded[],
@@ -39,7 +39,7 @@ export function allOver(
   ];
 }
 
-/** What a new registration of `self` supersedes: what its former entry did, and what is over since, each once. */
+/** Merges the superseded list of this node's previous entry with newly superseded registrations, without duplicates. */
 export function unitedWith(
   kept: readonly Superseded[],
   since: readonly Superseded[],
@@ -48,13 +48,13 @@ export function unitedWith(
   const over = new Map<string, Superseded>(kept.map((each) => [`${each.owner}:${each.id}`, each]));
   for (const each of since) {
     const key = `${each.owner}:${each.id}`;
-    // The loser of a clash is told so, though its winner has been taken over since.
+    // A clash reason wins over "takenOver", so that a loser learns of the clash even if the winner was taken over since.
     if (each.owner !== self && (each.how !== "takenOver" || !over.has(key))) over.set(key, each);
   }
   return [...over.values()];
 }
 
-/** What an entry supersedes once it takes the place of others that superseded something. */
+/** Returns the entry's superseded list, extended by the registrations that the entries it replaces had superseded. */
 export function inheriting(entry: NameEntry, others: readonly Superseded[]): readonly Superseded[] {
   const all = [...entry.supersedes];
   for (const ref of others) {
@@ -63,7 +63,7 @@ export function inheriting(entry: NameEntry, others: readonly Superseded[]): rea
   return all;
 }
 
-/** Of what was superseded so far, or has ended: what has to be superseded further on, and what has not. */
+/** Splits registrations into those that must still be superseded and those that have ended. */
 export function superseding({ log, table }: Known, name: string, before: readonly Superseded[]): Superseding {
   if (before.length === 0) return NONE;
   const supersedes: Superseded[] = [];
@@ -73,7 +73,8 @@ export function superseding({ log, table }: Known, name: string, before: readonl
       ended.push({ owner: ref.owner, id: ref.id });
       continue;
     }
-    // With its node down it is over for this one; another may still hear that node, and nothing is known of it there.
+    // Omit registrations of down nodes. They are gone here, but must not be declared ended: another node may still reach the
+    // owner.
     if (!log.follows(ref.owner)) continue;
     if (table.isOpen(ref, name)) supersedes.push(ref);
     else ended.push({ owner: ref.owner, id: ref.id });
@@ -82,16 +83,16 @@ export function superseding({ log, table }: Known, name: string, before: readonl
 }
 
 /**
- * Registrations that are over, by the word of some node that has read further in their owner's log than this one:
+ * Registrations that another node, which has read further in their owner's log, has reported as ended:
  *
- * 1. n1 holds a name as r; n2 takes it over as x, which supersedes r. 2. n1 gives way. n2 reads so, and releases x without a
- * tombstone. 3. n3 reads of x and of its end, and only then what n1 wrote: without this it would show r again.
+ * 1. n1 holds a name as r; n2 takes it over as x, which supersedes r. 2. n1 yields. n2 reads that, and releases x without a
+ * tombstone. 3. n3 applies x and its release, and only then n1's log. Without this record it would show r again.
  *
- * Each is kept until this node has read of the end itself. A log is applied in order, and a snapshot never takes it back, so
- * from then on the registration cannot come any more.
+ * Each record is kept until this node has applied the end itself. Logs are applied in order and snapshots never go back, so the
+ * registration cannot reappear after that.
  */
 export class Ended {
-  /** By owner and name, the latest: what its owner registered before that is over as well. */
+  /** The highest ended registration id, by owner and name. The owner's earlier registrations of the name have ended too. */
   readonly #ids = new Map<NodeId, Map<string, number>>();
 
   get isEmpty(): boolean {
@@ -118,7 +119,7 @@ export class Ended {
     return id <= (this.#ids.get(owner)?.get(name) ?? 0);
   }
 
-  /** The owner's log has passed this registration's end. */
+  /** Drops the record once the owner's log has been applied past the registration's end. */
   passed(owner: NodeId, name: string, id: number): void {
     const ids = this.#ids.get(owner);
     if (ids === undefined || (ids.get(name) ?? 0) > id) return;
@@ -126,26 +127,26 @@ export class Ended {
     if (ids.size === 0) this.#ids.delete(owner);
   }
 
-  /** The owner's log was replaced by what stood at `upTo`. */
+  /** Drops the records made redundant by a snapshot of the owner's log at position `upTo`. */
   replaced(owner: NodeId, upTo: number, idOf: (name: string) => number | undefined): void {
     for (const [name, id] of this.#ids.get(owner) ?? []) {
       if (id <= upTo && idOf(name) !== id) this.passed(owner, name, id);
     }
   }
 
-  /** The owner is down, and all that it wrote goes with it. */
+  /** Drops all records of an owner that is down. */
   forget(owner: NodeId): void {
     this.#ids.delete(owner);
   }
 }
 
 /**
- * Which registrations ended lately, as their own nodes wrote. The next registration of the name tells of them:
+ * Registrations that their own nodes ended recently. The next registration of the name lists them as ended:
  *
- * 1. n1 registers a name as r, and releases it. 2. n2 registers it as x. 3. n3 reads of x, and only then what n1 wrote. Did x
- * not say that r is over, n3 would show x, then r, which is older, then x again.
+ * 1. n1 registers a name as r, and releases it. 2. n2 registers it as x. 3. n3 applies x, and only then n1's log. If x did not
+ * declare r ended, n3 would show x, then the older r, then x again.
  *
- * It is told for as long as is remembered, which is longer than logs commonly lag behind each other.
+ * An end is listed for as long as it is remembered, which is longer than logs usually lag behind each other.
  */
 export class RecentEnds {
   #recent = new HashTable<string, readonly EntryRef[]>();

@@ -11,34 +11,34 @@ import type { Superseded } from "./name-ops.ts";
 
 /** How a claim ended. */
 export type ClaimEnd =
-  /** Write it now, with the number of the claim. `current`: what the arbiters saw standing, and what that superseded. */
+  /** The registration may be written now. `current` lists the registrations that the arbiters saw, and those they superseded. */
   | { readonly kind: "granted"; readonly claim: number; readonly current: readonly Superseded[] }
   | { readonly kind: "refused"; readonly holder: Pid | undefined };
 
-/** A claim under way. */
+/** A claim that has not yet been granted or refused. */
 export interface OpenClaim<T> {
   readonly subject: T;
-  /** Its number on the wire, a new one each time it starts over: a grant of an earlier start, given back since, must not count. */
+  /** The claim's number on the wire. Each restart gets a new number, so that a late grant for an earlier attempt is ignored. */
   claim: number;
   readonly name: string;
   readonly takeover: boolean;
   readonly expect: EntryRef | undefined;
-  /** When its command arrived here. It may have been queued behind others for the same name since. */
+  /** When the claim's command arrived at this node, before any time spent queued behind other commands for the name. */
   readonly sinceMs: number;
   view: number;
-  /** None: it waits to hear of a holder first. */
+  /** The arbiters to ask, in order. Empty while the claim waits for the log of a holder that this node has not met. */
   arbiters: readonly NodeId[];
-  /** How many of them have granted: the one at this index is being asked. */
+  /** Number of arbiters that have granted, which is also the index of the arbiter being asked. */
   granted: number;
   current: readonly Superseded[];
   /** Arbiters that did not answer in time. */
   skipped: ReadonlySet<NodeId>;
   askedAtMs: number;
-  /** When the arbiter being asked last gave a sign of life about it. */
+  /** When the current arbiter last replied about this claim. */
   heardAtMs: number;
 }
 
-/** Who has a name by the word of its former holder, on a node that this one has not met. */
+/** A name's new holder, as reported by its previous holder, on a node that this node has not met yet. */
 interface UnmetHolder extends EntryRef {
   readonly untilMs: number;
 }
@@ -47,23 +47,23 @@ const NOBODY: ReadonlySet<NodeId> = new Set();
 const NOTHING: readonly Superseded[] = [];
 
 /**
- * The claims of this node: each asks its arbiters in order, and gives back what it got when one of them refuses.
+ * Runs this node's claims. Each claim asks its arbiters in order, and releases its grants if any of them refuses.
  *
- * @typeParam T whatever the claims are made for
+ * @typeParam T the caller's context for a claim
  */
 export class Claimer<T extends { readonly sinceMs: number }> {
   readonly #context: NameContext;
   readonly #membership: ArbiterMembership;
   readonly #arbiter: Arbiter;
   readonly #ended: (subject: T, end: ClaimEnd) => boolean;
-  /** By the numbers they have on the wire now, in the order of their views. */
+  /** Open claims by their current wire number, oldest membership view first. */
   readonly #open = new HashTable<number, OpenClaim<T>>();
   readonly #unmet = new Map<string, UnmetHolder>();
   /** When each peer last left a claim unanswered for `arbiterTimeoutMs`. */
   readonly #timedOutAtMs = new Map<NodeId, number>();
   #last = 0;
 
-  /** @param ended the claim is over. After a grant, the registration is written before it returns; false when it was not. */
+  /** @param ended called when a claim ends. On a grant it writes the registration before returning, or returns false. */
   constructor(
     context: NameContext,
     membership: ArbiterMembership,
@@ -80,17 +80,17 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     return this.#open.size;
   }
 
-  /** @param claim the number on the wire */
+  /** @param claim the claim's number on the wire */
   isOpen(claim: number): boolean {
     return this.#open.has(claim);
   }
 
-  /** Asked after every message while a node joins or leaves. */
+  /** Returns the oldest membership view of any open claim. Called after every message while a node joins or leaves. */
   oldestView(): number {
     return this.#open.get(this.#open.firstKey() ?? 0)?.view ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Begins a claim. It may end before this returns. */
+  /** Starts a claim. The claim may end before this method returns. */
   begin(
     subject: T,
     name: string,
@@ -119,15 +119,17 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     return open;
   }
 
-  /** Gives up a claim, if it has not ended. */
+  /** Withdraws a claim, unless it has already ended. */
   withdraw(open: OpenClaim<T>, nowMs: number): void {
     if (!this.#open.delete(open.claim)) return;
     this.#giveBack(open, nowMs);
   }
 
   /**
-   * 1. Two sides meet. Each has a holder; one of them loses, and says to whom. 2. Another node of its side has not met the winner
-   * yet. It would see the name free, and have a second clash with the winner. So it waits, for as long as for a silent arbiter.
+   * Records that the name is held on a node that this node has not met. Claims for it then wait up to `arbiterTimeoutMs`:
+   *
+   * 1. A partition heals. Each side has a holder; one loses, and its log names the winner. 2. Another node on the loser's side
+   * has not met the winner yet. It would see the name as free, and cause a second clash.
    */
   heldBy(name: string, holder: EntryRef, nowMs: number): void {
     const { owner, id } = holder;
@@ -135,12 +137,12 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     forgetOldest(this.#unmet, UNMET_HOLDERS_KEPT);
   }
 
-  /** An arbiter's word. */
+  /** Handles an arbiter's reply. */
   message(from: NodeId, message: ClaimMessage, nowMs: number): void {
     if (message.kind !== "granted" && message.kind !== "refused" && message.kind !== "queued") return;
     const open = this.#open.get(message.claim);
     if (open === undefined || open.arbiters[open.granted] !== from) {
-      // A late grant, of a claim that is over or was asked elsewhere since: it must not stay.
+      // Release a late grant, for a claim that has ended or has moved on to another arbiter.
       if (message.kind === "granted") this.#returnLate(from, message.claim, message.name, open);
       return;
     }
@@ -151,7 +153,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
       case "granted":
         open.granted += 1;
         open.current = open.current.length === 0 ? message.current : [...open.current, ...message.current];
-        // It knew every name given out without it when it granted: it said so before. Nobody further down need be asked.
+        // An active arbiter knows every name that was granted without it, so the remaining arbiters need not be asked.
         if (this.#membership.isActive(from)) this.#complete(open, nowMs);
         else this.#askNext(open, nowMs);
         return;
@@ -161,7 +163,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     }
   }
 
-  /** Called after `ArbiterMembership` knows. */
+  /** Restarts the claims that involve the node. Call this after `ArbiterMembership` has removed it. */
   peerDown(node: NodeId, nowMs: number): void {
     this.#timedOutAtMs.delete(node);
     for (const open of this.#open.values()) {
@@ -175,7 +177,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     for (const open of this.#open.values()) {
       if (this.#refuseIfHolderHangs(open, nowMs)) continue;
       if (open.arbiters.length === 0 && this.#open.delete(open.claim)) {
-        // Behind all others, as it gets the latest view.
+        // Reinsert at the end, because the claim gets the latest view.
         this.#open.set(open.claim, open);
         this.#start(open, nowMs);
       }
@@ -191,8 +193,9 @@ export class Claimer<T extends { readonly sinceMs: number }> {
   }
 
   /**
-   * 1. The holder's node hangs, and is also the name's arbiter. 2. The claim waits for it, then goes to the next arbiter. 3. That
-   * one would wait just as long again for the holder's node, and then refuse. So the claimer refuses in its place.
+   * Refuses the claim locally if the holder's node is unresponsive, to avoid waiting twice: 1. The holder's node hangs and is
+   * also the name's arbiter. 2. The claim times out and goes to the next arbiter. 3. That arbiter would wait just as long for the
+   * holder's node, and then refuse.
    */
   #refuseIfHolderHangs(open: OpenClaim<T>, nowMs: number): boolean {
     if (open.takeover || open.sinceMs === nowMs || !this.#open.has(open.claim)) return false;
@@ -208,7 +211,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     this.#ended(open.subject, { kind: "refused", holder });
   }
 
-  /** A command that was queued while an arbiter timed out has waited for that arbiter already. */
+  /** Returns the arbiters that timed out after `sinceMs`. A command queued since then has already waited for them. */
   #timedOutSince(sinceMs: number): ReadonlySet<NodeId> {
     if (this.#timedOutAtMs.size === 0) return NOBODY;
     const nodes = new Set<NodeId>();
@@ -216,7 +219,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     return nodes;
   }
 
-  /** Nobody is kept waiting by a node that hangs: the next in order is asked, and all others that hang are passed over too. */
+  /** Retries the claim without the arbiter that timed out. All other suspected nodes are skipped too, to avoid further waits. */
   #skip(open: OpenClaim<T>, silent: NodeId, nowMs: number): void {
     this.#timedOutAtMs.set(silent, nowMs);
     const skipped = new Set(open.skipped).add(silent);
@@ -293,7 +296,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     });
   }
 
-  /** What this node sees under the name, of others. */
+  /** Returns the visible registrations of the name that belong to other nodes. */
   #seen(name: string): readonly EntryRef[] {
     const visible = this.#context.table.visible(name);
     if (visible.length === 0) return visible;
@@ -301,7 +304,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     return visible.flatMap(({ owner, id }) => (owner === self ? [] : [{ owner, id }]));
   }
 
-  /** What was granted, and what may be granted while this is under way. */
+  /** Releases the claim at every arbiter that has granted it, and at the one being asked, whose grant may be in flight. */
   #giveBack(open: OpenClaim<T>, nowMs: number): void {
     const { claim, name } = open;
     for (let index = 0; index <= open.granted; index += 1) {
@@ -313,8 +316,9 @@ export class Claimer<T extends { readonly sinceMs: number }> {
   }
 
   /**
-   * 1. The claim is sent again because the answer is slow. 2. It is refused. 3. The second copy finds the name free.
-   * The grant would stand for nothing; unless it was written on, and the arbiter is about to read so.
+   * Releases a grant that arrived late, unless the claim counted it or the registration was already written under it.
+   *
+   * 1. A claim is resent because the reply is slow. 2. The first copy is refused. 3. The second copy finds the name free.
    */
   #returnLate(from: NodeId, claim: number, name: string, open: OpenClaim<T> | undefined): void {
     const counted =

@@ -7,33 +7,33 @@ import { byAge, type EntryRef, type NameEntry, pidOf, sameRegistration, toConten
 import type { SettledClash } from "./name-ops.ts";
 import type { Owner } from "./owner.ts";
 
-/** What the user's resolver came to. The shell has checked the form; that the winner is a contender is checked here. */
+/** Result of the user's resolver. The runtime has validated its shape; the coordinator checks that the winner is a contender. */
 export type ResolverOutcome =
   | {
       readonly kind: "keep";
       readonly winner: Pid;
-      /** Absent: the winner's metadata stays. */
+      /** Undefined keeps the winner's current metadata. */
       readonly meta: Value | undefined;
       readonly losers: "exit" | "notify";
     }
   | { readonly kind: "none"; readonly notify: boolean }
-  /** It threw, or gave junk. One that takes too long is judged here. */
+  /** The resolver threw or returned an invalid verdict. The coordinator detects timeouts itself. */
   | { readonly kind: "failed" };
 
 interface Decision {
   readonly clash: string;
   readonly name: string;
-  /** In the order of their pids, which is the order of asking: coordinators that compete do not wait for each other in a circle. */
+  /** Sorted by pid. Promises are requested in this order, so competing coordinators cannot deadlock. */
   contenders: readonly NameEntry[];
   phase: "promising" | "resolving" | "pinning" | "waiting";
-  /** How many have promised. */
+  /** Number of contenders whose owners have promised. */
   promised: number;
-  /** What those who promised have read: the resolver runs when this has been read here too. */
+  /** Log positions that the promising nodes have applied. The resolver runs only after this node has applied them too. */
   readonly known: LogPosition[];
   sinceMs: number;
   askedAtMs: number;
   verdict: Verdict | undefined;
-  /** While waiting: when to begin again. */
+  /** In the "waiting" phase, the time of the next attempt. */
   againAtMs: number;
 }
 
@@ -45,7 +45,7 @@ interface LogPosition {
 interface Announced {
   readonly clash: string;
   readonly losers: readonly EntryRef[];
-  /** Whose log tells of the verdict, and from where on. */
+  /** The winner's node. Its log contains the verdict from `position` on. */
   readonly winner: NodeId;
   readonly position: number;
 }
@@ -57,19 +57,19 @@ interface Verdict {
 }
 
 /**
- * Settles the clashes of which this node owns the oldest contender: collects a promise from every contender's owner, runs
- * the resolver on what they promised, and pins the winner at its owner. The losers learn it from what the winner then
- * supersedes, through the log: nobody is ended before the winner stands.
+ * Two-phase commit coordinator for the clashes whose oldest contender is on this node. It collects a promise from each
+ * contender's owner, runs the resolver, and asks the winner's owner to commit ("pin") the verdict. Losers learn the verdict from
+ * the winner's log entry, which supersedes them, so no process is ended before the commit.
  */
 export class ClashCoordinator {
   readonly #context: NameContext;
   readonly #owner: Owner;
   readonly #scopeResolver: () => number;
-  /** By name. */
+  /** Clashes being decided, by name. */
   readonly #decisions = new Map<string, Decision>();
-  /** Those that wait for the resolver, by clash. */
+  /** Decisions that are waiting for the resolver, by clash id. */
   readonly #resolving = new Map<string, Decision>();
-  /** Settled, but not every loser's owner has read of it: until then its promise counts. */
+  /** Committed verdicts, by name, that some loser's owner has not applied yet. Its promise stays in force until then. */
   readonly #announced = new Map<string, readonly Announced[]>();
   #last = 0;
 
@@ -83,7 +83,7 @@ export class ClashCoordinator {
     return this.#decisions.size;
   }
 
-  /** Called when anything about the name changed. */
+  /** Starts, advances or ends the decision for a name. Called whenever the name's entries change. */
   nameTouched(name: string, nowMs: number): void {
     const decision = this.#decisions.get(name);
     const visible = this.#context.table.visible(name);
@@ -109,7 +109,7 @@ export class ClashCoordinator {
         else if (decision.promised === decision.contenders.length) this.#runResolver(decision, nowMs);
         return;
       case "pinning":
-        // The winner died, or went elsewhere, before it was pinned: the rest is a clash still.
+        // The winner exited or moved before the commit. The remaining contenders still clash.
         if (
           !visible.some(
             (entry) => decision.verdict !== undefined && sameRegistration(entry, decision.verdict.winner),
@@ -119,12 +119,12 @@ export class ClashCoordinator {
         }
         return;
       case "resolving":
-        // What came or went meanwhile is judged when the resolver has spoken.
+        // Changes to the contenders are handled once the resolver has returned.
         return;
     }
   }
 
-  /** Nodes went: some losers may be gone for good. What else ends them touches their names. */
+  /** Forgets verdicts whose losers went down with their nodes. A loser that ends in any other way triggers `nameTouched`. */
   sweep(): void {
     for (const name of this.#announced.keys()) this.#sweepName(name);
   }
@@ -243,7 +243,7 @@ export class ClashCoordinator {
     const asked = decision.contenders[decision.promised];
     if (decision.phase !== "promising" || asked?.owner !== from || asked.id !== message.id) return;
     if (message.status.kind === "gone") {
-      // Its end is on the way here; a real clash is still one without it.
+      // The contender has ended, and that log entry is on its way here. Retry later, since the others may still clash.
       this.#wait(decision, nowMs);
       return;
     }
@@ -251,15 +251,18 @@ export class ClashCoordinator {
       this.#wait(decision, nowMs);
       return;
     }
-    // What the owner knows and we do not yet must have its say. Its promise is kept meanwhile: asked again, it may always be ahead.
+    // Apply everything the owner has applied before deciding. Keep its promise meanwhile: if asked again, it might always be
+    // ahead.
     decision.known.push({ owner: from, sequence: message.position }, ...message.known);
     decision.promised += 1;
     this.#askNext(decision, nowMs);
   }
 
   /**
-   * 1. n0 holds a name, and its bus goes. 2. n2 takes it over; n3 takes it over from n2. 3. n0 comes back, and decides between
-   * itself and n3. Did it not read first what n3 knows of n2, it could end n3 for a registration that is over.
+   * True if this node has not yet applied the owner's log up to `sequence`. The resolver must wait for that:
+   *
+   * 1. n0 holds a name and loses its bus connection. 2. n2 takes the name over; n3 takes it over from n2. 3. n0 reconnects and
+   * decides between itself and n3. Without first reading n2's log, it could end n3 in favor of a registration that has ended.
    */
   #isUnheard({ owner, sequence }: LogPosition): boolean {
     return this.#context.log.follows(owner) && this.#context.log.positionOf(owner) < sequence;
@@ -359,10 +362,10 @@ export class ClashCoordinator {
   }
 
   /**
-   * The losers' promises hold until their owners read of it: nobody else may decide about them meanwhile. Whoever turned up
-   * while this was decided now stands against the winner.
+   * Records a committed verdict. The losers' promises stay in force until their owners apply it, so no other coordinator can
+   * decide about them meanwhile. Contenders that appeared during the decision now clash with the winner.
    *
-   * @param position from here on the log of the winner's owner tells of the verdict
+   * @param position the position from which the log of the winner's owner contains the verdict
    */
   #announce(decision: Decision, position: number, nowMs: number): void {
     this.#decisions.delete(decision.name);
@@ -390,10 +393,10 @@ export class ClashCoordinator {
   }
 
   /**
-   * Whether a loser's owner has yet to read of the verdict. Not when nothing here says any more that it lost:
+   * True if a loser's owner has yet to apply the verdict. False once no entry on this node records the loss any more:
    *
-   * 1. n1 is the winner, n0 the loser, and n0 cannot hear n1. 2. n1 writes the name anew, and supersedes nothing of n0, which is
-   * down for it; or is gone itself. 3. They meet. Unless n0's promise is void by now, that clash is never decided.
+   * 1. n1 wins, n0 loses, and n0 cannot hear n1. 2. n1 rewrites the name without superseding n0, which it considers down; or n1
+   * goes down itself. 3. The nodes reconnect. Unless n0's promise is void by now, the clash is never decided.
    */
   #awaits(loser: EntryRef, name: string, isYetToCome: boolean): boolean {
     const { table } = this.#context;

@@ -14,8 +14,8 @@ interface Promised {
 }
 
 /**
- * The owner's side of a clash: each registration is promised to one coordinator at a time, so that no two verdicts are given on
- * it. A promise ends when the registration does, when its coordinator lets go, or when that is down.
+ * Participant in the two-phase commit of a clash. Each registration is promised to one coordinator at a time, so it never gets
+ * two verdicts. A promise ends when the registration ends, or when the coordinator releases it or goes down.
  */
 export class ClashParticipant {
   readonly #context: NameContext;
@@ -27,7 +27,7 @@ export class ClashParticipant {
     this.#owner = owner;
   }
 
-  /** Promises to coordinators that are not up: there are none, or those registrations could never be promised again. */
+  /** Number of promises to coordinators that are down. Must be 0, or those registrations could never be promised again. */
   get stray(): number {
     const { self } = this.#context.node;
     const isHere = (node: NodeId) => node === self || this.#context.log.follows(node);
@@ -50,7 +50,7 @@ export class ClashParticipant {
     }
   }
 
-  /** A promise about a registration that is over is over too. */
+  /** Drops the promise if its registration has ended. */
   nameTouched(name: string): void {
     const promised = this.#promised.get(name);
     if (promised !== undefined && this.#owner.entry(name)?.id !== promised.id) this.#promised.delete(name);
@@ -89,7 +89,7 @@ export class ClashParticipant {
     });
   }
 
-  /** Only the coordinator that holds the promise may pin: another may have been given it since, if this one was thought dead. */
+  /** Commits a verdict, but only for the coordinator that holds the promise. If it was presumed dead, another may hold it now. */
   #pin(from: NodeId, message: Pin): void {
     const { scope, clash, name } = message;
     const entry = this.#owner.entry(name);
@@ -128,7 +128,7 @@ export class ClashParticipant {
   }
 }
 
-/** The same pin came twice, because the answer to the first was lost. */
+/** True if all losers are already superseded, which means that the pin is a retry after a lost reply. */
 function supersedesAll(superseded: readonly EntryRef[], losers: readonly EntryRef[]): boolean {
   return losers.every((loser) => superseded.some((ref) => ref.owner === loser.owner && ref.id === loser.id));
 }

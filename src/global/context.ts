@@ -8,7 +8,7 @@ import type { NameOperation } from "./name-ops.ts";
 import type { NameTable } from "./name-table.ts";
 import type { NameAnswer, NameEvent, Notice } from "./types.ts";
 
-/** What names have the node do. */
+/** Effects that the name machine asks the node to carry out. */
 export type NameEffect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: NameMessage }
   | { readonly kind: "answer"; readonly request: number; readonly answer: NameAnswer }
@@ -16,7 +16,7 @@ export type NameEffect =
   | { readonly kind: "notify"; readonly pid: Pid; readonly notice: Notice }
   | { readonly kind: "nameEvent"; readonly scope: string; readonly event: NameEvent }
   | { readonly kind: "resolve"; readonly clash: string; readonly resolver: number; readonly details: Clash }
-  /** No registration names this resolver any more. */
+  /** No registration uses this resolver any more. */
   | { readonly kind: "forgetResolver"; readonly resolver: number };
 
 export interface NameLimits {
@@ -36,24 +36,24 @@ export interface NameCounts {
   granted: number;
 }
 
-/** The table as the rules see it. Only `NameMachine` changes it: when a log is applied, or a node is down. */
+/** Read-only view of the name table. Only `NameMachine` changes the table, when it applies a log or a node goes down. */
 export type ReadableNameTable = Omit<NameTable, "apply" | "reset" | "extend" | "complete" | "purge">;
 
-/** What the rules for the names of one scope have in common. */
+/** State and services shared by all components of one scope's name machine. */
 export interface NameContext {
   readonly node: Surroundings;
   readonly log: ScopeLog<NameOperation>;
   readonly limits: NameLimits;
   readonly table: ReadableNameTable;
   readonly counts: NameCounts;
-  /** Of the present step. */
+  /** The time of the current step. */
   readonly nowMs: number;
   emit(effect: NameEffect): void;
-  /** To a node; to this one too: it hears of it before the step ends, and never within this call. */
+  /** Sends a message to a node. A message to this node is delivered before the step ends, but never during this call. */
   send(to: NodeId, message: NameMessage): void;
 }
 
-/** Whether a command from `sinceMs` has had all the delay that a hanging node may cause it, and this node hangs. */
+/** True if the peer is suspected and a command that started at `sinceMs` has already waited `arbiterTimeoutMs`. */
 export function hasWaitedOut({ limits, node, nowMs }: NameContext, peer: NodeId, sinceMs: number): boolean {
   return nowMs - sinceMs >= limits.arbiterTimeoutMs && node.isSuspect(peer);
 }

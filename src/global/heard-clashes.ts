@@ -3,11 +3,11 @@ import { nodeOfPid } from "../kernel/ids.ts";
 import { CLASHES_REMEMBERED } from "./limits.ts";
 import type { SettledClash } from "./name-ops.ts";
 
-/** The clashes that this node has heard of: it may be told of one by every node that it meets, and tells its watchers once. */
+/** Deduplicates clash events. Several peers may report the same clash, but watchers must see it only once. */
 export class HeardClashes {
   readonly #heard = new Map<string, true>();
 
-  /** Whether this node hears of it for the first time. */
+  /** Records the clash, and returns true if it was not known before. */
   isNews(settled: SettledClash): boolean {
     const key = keyOf(settled);
     if (this.#heard.has(key)) return false;
@@ -17,7 +17,10 @@ export class HeardClashes {
   }
 }
 
-/** The verdict writes the winner's entry anew, or ends the oldest: as it was before, that is in no other clash. */
+/**
+ * Returns a unique key for a clash. The verdict rewrites the winner's entry or ends the oldest, so that revision is in no other
+ * clash.
+ */
 function keyOf({ contenders, winner }: SettledClash): string {
   const written = contenders.find(({ pid }) => pid === winner) ?? contenders[0];
   return written === undefined ? "" : `${nodeOfPid(written.pid)}:${written.revision}`;

@@ -1,53 +1,53 @@
-/** Claims that one arbiter lets wait at once, over all names. Past that a claim gets no answer, and is sent again. */
+/** Maximum claims queued at one arbiter, over all names. Further claims get no reply, so their senders retry. */
 export const WAITING_CLAIMS = 100_000;
 
-/** How long a question between nodes waits for its answer before it is asked again. */
+/** How long a node waits for a peer's reply before it resends the request. */
 export const RETRY_MS = 300;
 
-/** Unanswered commands that are sent again in one tick, in bytes. Those that have waited longest go first. */
+/** Maximum bytes of unanswered commands that are resent in one tick. The longest-waiting commands go first. */
 export const RESENT_BYTES = 128 * 1024;
 
 /**
- * What a command of another node counts against `limits.inboundBytes`, besides its name and metadata. It takes a quarter of that:
- * mailboxes may be full at the same time.
+ * Bytes that a command from another node counts against `limits.inboundBytes`, besides its name and metadata. It really uses a
+ * quarter of that, because mailboxes may be full at the same time.
  */
 export const SERVED_BYTES = 4_096;
 
-/** Answers kept to requests of other nodes, in case they did not arrive and the request comes again. */
+/** Replies cached per requesting node, in case a reply is lost and the request is retried. */
 export const ANSWERS_KEPT = 4_096;
 
 /**
- * The nodes that are down for which it is remembered what was given up at them, and what was registered for them: should they
- * come back, it is withdrawn. Past that the one that went first is forgotten.
+ * Number of down nodes for which abandoned requests and completed registrations are remembered, so that they can be withdrawn if
+ * the node returns. Beyond this, the node that went down first is forgotten.
  */
 export const DOWN_NODES_KEPT = 64;
 
-/** Names whose registrations are kept as they were last looked up. Past that all are made anew. */
+/** Maximum names in the lookup cache. A full cache is cleared. */
 export const LOOKUPS_KEPT = 131_072;
 
 /**
- * Names of which it is remembered that a node has them that this one has not met. Past that the oldest is forgotten, and whoever
- * takes that name may have a clash about it.
+ * Maximum names remembered as held on a node that this node has not met. Beyond this the oldest is forgotten, and registering
+ * that name may cause a clash.
  */
 export const UNMET_HOLDERS_KEPT = 100_000;
 
-/** Commands that may wait at one owner for one name. */
+/** Maximum commands queued for one name on one node. */
 export const QUEUED_PER_NAME = 10_000;
 
-/** A coordinator that could not collect all promises within this time lets go of them and starts again. */
+/** A coordinator that has not collected all promises within this time releases them and starts again. */
 export const PROMISE_MS = 2_000;
 
 /**
- * The names of which each node remembers lately ended registrations, twice over: at 100,000 ends a second, those of the last
- * 40 ms at least. Past that a reader whose log of one node lags more than this may see such a registration for a moment.
+ * Number of names whose recently ended registrations are remembered, in each of two generations. At 100,000 ends a second this
+ * covers at least 40 ms. A node whose copy of a log lags further may briefly show an ended registration.
  */
 export const ENDS_REMEMBERED = 4_096;
 
-/** The same, of one name: one for each of the nodes that held it last. */
+/** Ended registrations remembered per name: one for each of the nodes that held the name last. */
 export const ENDS_REMEMBERED_PER_NAME = 4;
 
 /**
- * The clashes that each node remembers having heard of, and those among its own names that it tells of whoever was out
- * of reach. Past that the oldest is forgotten: some watchers are not told of it, or told twice.
+ * Maximum clashes that a node remembers having reported, and maximum verdicts on its own names that it keeps for unreachable
+ * nodes. Beyond this the oldest is forgotten, so some watchers miss that clash or see it twice.
  */
 export const CLASHES_REMEMBERED = 4_096;

@@ -18,7 +18,7 @@ import type { RemoteCommands } from "./remote-commands.ts";
 import type { Task } from "./task.ts";
 import type { NameAnswer } from "./types.ts";
 
-/** What a caller on this node wants of a name. */
+/** A name operation requested by a caller on this node. */
 export type NameCommand =
   | {
       readonly kind: "register";
@@ -26,9 +26,9 @@ export type NameCommand =
       readonly name: string;
       readonly pid: Pid;
       readonly meta: Value;
-      /** Take the name from whoever holds it. */
+      /** Take the name from its current holder. */
       readonly takeover: boolean;
-      /** Only for a process of this node. 0: that of the scope. */
+      /** Id of the registration's resolver, or 0 for the scope's resolver. Applies only to a local process. */
       readonly resolver: number;
     }
   | {
@@ -47,9 +47,9 @@ export type NameCommand =
       readonly pid: Pid | undefined;
     };
 
-/** Asked of an owner, or waiting until this node has applied what the owner wrote: its caller reads its own writes. */
+/** A command that waits for the owner's reply, or for the owner's write to be applied here so that callers read their own writes. */
 class Pending {
-  /** What has to be given up with it: a task of this node, or a request to another. */
+  /** The local task to cancel if the command is abandoned. For a request to another node, `cancel` is set instead. */
   task: Task | undefined;
   cancel: (() => void) | undefined;
   outcome: Outcome | undefined;
@@ -63,27 +63,27 @@ class Pending {
   ) {}
 }
 
-/** What is wrong, by the limit that the owner names. */
+/** Error message for each limit that an owner can report. */
 const FULL: ReadonlyMap<string, string> = new Map([
   ["namesPerNode", "The node of this process has too many names"],
   ["tableBytes", "Names and group members take too much memory on the node of this process"],
   ["inboundBytes", "Too many name operations are waiting on the node of this process"],
 ]);
 
-/** A name may be handed from owner to owner under a command that follows it: so often it is followed. */
+/** Maximum number of times that a command is redirected because the name has moved to another node. */
 const MAX_TRIES = 16;
 
-/** The commands that callers on this node gave: each goes to the node that owns the process, and is answered once. */
+/** Handles name commands from local callers. Each is routed to the node that owns the process, and answered exactly once. */
 export class LocalCommands {
-  /** The latest that other nodes wrote because this one asked for it, by their logs: `settled` waits for that too. */
+  /** For each other node, the log position of its last write on this node's behalf. `settled` waits for these writes too. */
   readonly written = new Map<NodeId, number>();
   readonly #context: NameContext;
   readonly #owner: Owner;
   readonly #remoteCommands: RemoteCommands;
   readonly #pending = new HashTable<number, Pending>();
-  /** Those that have their outcome, and wait for it to show here. */
+  /** Commands that have their outcome and are waiting for it to become visible on this node. */
   readonly #waiting = new HashTable<number, Pending>();
-  /** By name, requests that wait for another holder to go. Thousands of takeovers do, so they are not looked at in every step. */
+  /** Requests waiting for another holder to go, by name. Thousands of takeovers can wait, so they are not checked on every step. */
   readonly #parked = new SetsByKey<string, number>();
 
   constructor(context: NameContext, owner: Owner, remoteCommands: RemoteCommands) {
@@ -97,7 +97,7 @@ export class LocalCommands {
   }
 
   isBusyBefore(request: number): boolean {
-    // Requests are numbered in the order in which they are given.
+    // Request numbers increase in submission order.
     return (this.#pending.firstKey() ?? request) < request;
   }
 
@@ -161,12 +161,12 @@ export class LocalCommands {
     if (pending.task !== undefined) this.#owner.cancel(pending.task);
     pending.cancel?.();
     const { command, outcome, owner } = pending;
-    // It is written, and its caller has waited in vain for an older contender to go: it must not stand for nobody.
+    // The registration was written, but the caller gave up waiting for an older contender to go. Undo it.
     if (owner === this.#context.node.self && command.kind === "register" && outcome?.kind === "registered")
       this.#owner.giveBack(command.name, outcome.id);
   }
 
-  /** What waits for a change of this name is looked at in the next `review`. */
+  /** Schedules the commands parked on this name for the next `review`. */
   wake(name: string): void {
     for (const request of this.#parked.take(name)) {
       const pending = this.#pending.get(request);
@@ -174,12 +174,12 @@ export class LocalCommands {
     }
   }
 
-  /** Time has passed, or a node went. */
+  /** Wakes all parked commands. Called on each tick and when a node goes down. */
   wakeAll(): void {
     for (const name of this.#parked.keys()) this.wake(name);
   }
 
-  /** A log went further, a name changed, or a node went: some answers may be due. */
+  /** Answers the commands whose outcome has become visible after a log advanced, a name changed or a node went down. */
   review(): void {
     if (this.#waiting.size === 0) return;
     for (const [request, pending] of this.#waiting.entries()) {
@@ -208,7 +208,7 @@ export class LocalCommands {
   }
 
   #wroteAt(owner: NodeId, position: number): void {
-    // Of a node that is gone nothing stands any more, and who never met it can never have applied it. Its own log is known.
+    // Skip down nodes, whose entries are gone and which some peers never met, and this node, whose log position is known.
     if (this.#context.log.follows(owner) && position > (this.written.get(owner) ?? 0))
       this.written.set(owner, position);
   }
@@ -264,7 +264,7 @@ export class LocalCommands {
         return;
       }
       case "nodeDown":
-        // What a dead node held is free already.
+        // The names of a down node are already free.
         if (command.kind === "unregister") this.#answer(request, { kind: "flag", value: false });
         else {
           const error = new NodeDownError(outcome.node, outcome.leaving === true ? "leaving" : "down");
@@ -283,7 +283,7 @@ export class LocalCommands {
     }
   }
 
-  /** The name has moved to another owner since the command was sent there. */
+  /** Redirects the command if the name has moved to another node since it was sent. Returns true if it did. */
   #follow(request: number, pending: Pending): boolean {
     const holder = this.#context.table.holder(pending.command.name);
     if (holder === undefined || holder.owner === pending.owner || pending.tries >= MAX_TRIES) return false;
@@ -299,7 +299,7 @@ export class LocalCommands {
     return true;
   }
 
-  /** Answers once the registration shows here, or has been and gone: never before, so that the caller finds what it wrote. */
+  /** Answers once the registration is visible here or has already ended, so that callers read their own writes. */
   #registered(request: number, pending: Pending, owner: NodeId, id: number, position: number): void {
     if (!this.#applied(owner, position)) return;
     const { name } = pending.command;
@@ -328,7 +328,7 @@ export class LocalCommands {
     }
   }
 
-  /** An older holder shows still: the news of its end is on the way, or this is a clash, which is decided soon. */
+  /** True if an older holder is still shown. Either its release is in flight, or this is a clash that will be settled soon. */
   #isBehindOlder(entry: NameEntry): boolean {
     const { table } = this.#context;
     const { name } = entry;
@@ -340,9 +340,10 @@ export class LocalCommands {
   }
 
   /**
-   * 1. n2 takes the name over from n1, and releases it; n1 has heard of neither. 2. A process of n1 that held it registers it
-   * again: n1 believes that it holds it, and agrees. 3. So does whoever is asked by n3, which registers it too.
-   * Hence a takeover is answered when the former holder has given way; but nobody is kept waiting by a node that hangs.
+   * True while a takeover must wait for the previous holder's node to yield. An unresponsive node is not waited for.
+   *
+   * 1. n2 takes the name over from n1, and releases it; n1 has seen neither. 2. The old holder on n1 registers it again, and n1
+   * accepts, believing that it still holds the name. 3. n3 registers it too, and its arbiter accepts as well.
    */
   #isNewsToFormer(pending: Pending, entry: NameEntry): boolean {
     const { command, outcomeAtMs, sinceMs } = pending;

@@ -3,13 +3,13 @@ import type { Registration } from "../resolve/types.ts";
 import { LOOKUPS_KEPT } from "./limits.ts";
 
 /**
- * Registrations as they were last looked up. Most names are looked up again and again between two changes, and to write out a
- * pid and a revision takes longer than to find the entry.
+ * Cache of lookup results. Most names are looked up many times between changes, and formatting the pid and revision strings costs
+ * more than finding the entry.
  */
 export class Lookups {
   readonly #found = new Map<string, Registration>();
 
-  /** The reader's own object, to change as it likes. */
+  /** Returns a copy of the cached result, which the caller may modify. */
   get(name: string): Registration | undefined {
     const found = this.#found.get(name);
     if (found === undefined) return undefined;
@@ -28,7 +28,7 @@ export class Lookups {
     this.#found.set(found.name, { ...found });
   }
 
-  /** Something about the name has changed. */
+  /** Invalidates the cached result for the name. */
   forget(name: string): void {
     if (this.#found.size > 0) this.#found.delete(name);
   }

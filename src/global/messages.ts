@@ -20,26 +20,26 @@ const MAX_NODES = 10_000;
 const refs = list(tuple({ owner: nodeId, id: nat }), MAX_CONTENDERS);
 const losers = oneOf({ exit: [0, {}], notify: [1, {}] });
 
-/** Who may decide about free names while nodes come and go: docs/architecture.md, "Joining and leaving". */
+/** Messages that change the set of arbiters when nodes join or leave. See "Nodes that join and leave" in docs/architecture.md. */
 export const arbiterMembershipMessages = {
-  /** To a peer: tell me when nothing you asked without me is open any more. */
+  /** Asks a peer to acknowledge once it has no open claims that bypassed the sender. */
   joinAsk: [30, { scope: text, session: nat }],
-  /** Nothing is, and all of it stands in my log up to `position`. `peers`: whom else I know. */
+  /** The sender has no such claims, and their results are in its log up to `position`. `peers` lists the other nodes it knows. */
   joinAck: [31, { scope: text, session: nat, position: nat, peers: list(nodeId, MAX_NODES) }],
-  /** I know all that was decided without me: from now on I may be asked alone. */
+  /** The sender knows every name that was granted without it, and may now be the sole arbiter of a claim. */
   active: [32, { scope: text, session: nat }],
-  /** Have you all that you need of me? */
+  /** Asks a joining peer to resend `active` if it has finished joining. */
   activeAsk: [33, { scope: text, session: nat }],
   leaving: [34, { scope: text }],
   leaveAck: [35, { scope: text, position: nat }],
-  /** What was decided by me alone stands in these logs: apply them, so that you can do without me. */
+  /** Asks a peer to apply these logs, which contain the names that the leaving sender granted alone. */
   leaveSync: [36, { scope: text, positions: list(tuple({ node: nodeId, position: nat }), MAX_NODES) }],
   leaveSynced: [37, { scope: text }],
 } as const satisfies Variants;
 
-/** How a free name is given out, by the arbiter that the nodes' ids and the name choose. */
+/** Messages for claiming a free name from its arbiter, which is chosen by hashing the name and the node ids. */
 export const claimMessages = {
-  /** `expect`: take it over only from this registration (a transfer). `seen`: what the claimer sees under the name. */
+  /** For a transfer, `expect` is the only registration that may be taken over. `seen` lists the registrations the claimer sees. */
   claim: [
     40,
     {
@@ -53,15 +53,15 @@ export const claimMessages = {
   ],
   granted: [41, { scope: text, claim: nat, name: text, current: supersedes }],
   refused: [42, { scope: text, claim: nat, holder: optional(pid) }],
-  /** It will be answered; somebody else is being waited for. */
+  /** The claim is queued, and will be answered once the arbiter has heard from another node. */
   queued: [43, { scope: text, claim: nat }],
   claimReleased: [44, { scope: text, claim: nat, name: text }],
-  /** To an owner: does this registration of yours stand? `id` 0: is this claim of yours open? */
+  /** Asks an owner whether registration `id` is still live or, if `id` is 0, whether `claim` is still open. */
   confirm: [45, { scope: text, name: text, id: nat, claim: nat }],
   confirmed: [46, { scope: text, name: text, id: nat, claim: nat, stands: flag, position: nat }],
 } as const satisfies Variants;
 
-/** How one of several contenders is chosen, once. */
+/** Messages of the two-phase commit that settles a clash. */
 export const clashMessages = {
   promise: [50, { scope: text, clash: text, name: text, id: nat }],
   promised: [
@@ -73,7 +73,7 @@ export const clashMessages = {
       id: nat,
       status: oneOf({ promised: [0, {}], busy: [1, {}], gone: [2, {}] }),
       position: nat,
-      /** All entries of the name that the promiser knows of, with what wrote them: the coordinator must have read as far. */
+      /** The sender's entries for the name, as log positions. The coordinator must apply the logs that far before it decides. */
       known: list(tuple({ owner: nodeId, sequence: nat }), MAX_CONTENDERS),
     },
   ],
@@ -89,32 +89,32 @@ export const clashMessages = {
       how: losers,
       meta: optional(value),
       contenders: list(tuple({ pid, meta: value, stamp, revision: nat }), MAX_CONTENDERS),
-      /** What the losers had superseded: it must not come back with their end. */
+      /** Registrations that the losers had superseded. They must not reappear when the losers are removed. */
       inherited: optional(supersedes),
     },
   ],
   pinned: [54, { scope: text, clash: text, name: text, done: flag, position: nat }],
-  /** To the coordinator a promise was given to: is that clash still open? */
+  /** Asks the coordinator that holds a promise whether its clash is still open. */
   promiseCheck: [55, { scope: text, clash: text, name: text }],
 } as const satisfies Variants;
 
 const outcome = oneOf({
-  /** It stands as operation `id`, last written as number `position`. */
+  /** Success. `id` identifies the registration, and `position` is the log position of its latest write. */
   registered: [0, { id: nat, position: nat }],
   flag: [1, { value: flag, position: nat }],
-  /** Somebody wrote in between: look again once this much is applied. */
+  /** A concurrent write came first. Read the name again after applying the owner's log up to `position`. */
   conflict: [2, { position: nat }],
   taken: [3, { holder: optional(pid) }],
   noSuchName: [4, {}],
   noSuchProcess: [5, {}],
-  /** `leaving`: it answered that itself, for it is about to stop. */
+  /** `leaving` is set if the node itself sent this reply because it is about to stop. */
   nodeDown: [6, { node: nodeId, leaving: optional(flag) }],
   limit: [7, { limit: text, allowed: nat }],
-  /** The process lives elsewhere now: the same question goes to that node. */
+  /** The name was transferred to a process on node `owner`, whose log has the new registration. */
   elsewhere: [8, { owner: nodeId, id: nat, position: nat }],
 });
 
-/** What is asked of the node of a process: the only writer of its entries. */
+/** Commands sent to the node of a process, which is the only writer of that process's entries. */
 export const requestMessages = {
   request: [
     60,
@@ -125,14 +125,14 @@ export const requestMessages = {
         register: [0, { name: text, pid, meta: value, takeover: flag }],
         update: [1, { name: text, id: nat, sequence: nat, meta: value }],
         transfer: [2, { name: text, to: pid }],
-        /** From the owner that gives the name away. */
+        /** Second half of a transfer, sent by the node that gives the name away. */
         adopt: [3, { name: text, pid, meta: value, from: tuple({ owner: nodeId, id: nat }) }],
         unregister: [4, { name: text, pid: optional(pid) }],
       }),
     },
   ],
   response: [61, { scope: text, request: nat, outcome }],
-  /** The caller gave up: withdraw it, or give back what it got. Said again until it is confirmed. */
+  /** The caller gave up: cancel the request, or undo its registration. Resent until `requestWithdrawn` confirms it. */
   requestAbandoned: [62, { scope: text, request: nat }],
   requestWithdrawn: [63, { scope: text, request: nat }],
 } as const satisfies Variants;

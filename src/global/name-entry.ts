@@ -11,7 +11,7 @@ import { showMeta, type Value } from "../kernel/value.ts";
 import type { Contender, Registration } from "../resolve/types.ts";
 import type { NameEnd, NamePut, Successor, Superseded } from "./name-ops.ts";
 
-/** What an entry says. */
+/** The fields from which a `NameEntry` is built. */
 interface EntryContent extends Successor {
   readonly name: string;
   readonly claim: number;
@@ -22,21 +22,21 @@ interface EntryContent extends Successor {
 const NOTHING: readonly Superseded[] = [];
 
 /**
- * One node's entry for one name, as every node holds it. What it says never changes: a write puts another in its place.
- * There may be a million of them, so this has no room for what only an `EntryWithHistory` needs.
+ * One node's entry for one name, as replicated on every node. Its content is immutable: a write replaces the entry. There may be
+ * a million entries, so rarely used fields exist only in `EntryWithHistory`.
  */
 export class NameEntry {
   readonly name: string;
   readonly owner: NodeId;
-  /** The number of the operation that last wrote it. */
+  /** Log sequence number of the operation that last wrote the entry. */
   readonly sequence: number;
-  /** 0: over; kept for what it supersedes. */
+  /** Serial of the process. 0 marks a tombstone, which is kept for the registrations that it supersedes. */
   readonly serial: number;
   readonly meta: Value;
   readonly claim: number;
   readonly high: number;
   readonly low: number;
-  /** Where it stands among the entries of its process. That belongs to `Several`. */
+  /** Index in the list of its process's entries. Maintained by `Several`. */
   place = 0;
 
   protected constructor(content: EntryContent) {
@@ -57,7 +57,7 @@ export class NameEntry {
     return isOrdinary ? new NameEntry(content) : new EntryWithHistory(content);
   }
 
-  /** With the owner, names the registration for ever: the number of the operation that began it. */
+  /** Log sequence number of the operation that created the registration. With the owner, it identifies the registration for ever. */
   get id(): number {
     return this.sequence;
   }
@@ -70,17 +70,17 @@ export class NameEntry {
     return NOTHING;
   }
 
-  /** Of what is over: the process that had it. */
+  /** For a tombstone, the serial of the process that held the name. */
   get was(): number {
     return 0;
   }
 
-  /** Told by the former owner, ahead of the new owner's own word. */
+  /** True if the previous holder announced this entry and the new owner's own log entry has not arrived yet. */
   get provisional(): boolean {
     return false;
   }
 
-  /** As its owner would write it again: what a snapshot is made of. `OwnVerdicts` has what was news then. */
+  /** The operation that recreates this entry, for snapshots. It omits the clash verdict, which `OwnVerdicts` keeps. */
   get operation(): NamePut {
     const { name, id, serial, meta, stamp, claim, supersedes, was } = this;
     return {
@@ -101,7 +101,7 @@ export class NameEntry {
   }
 }
 
-/** One that was written again, takes the place of others, or is over. */
+/** An entry that was rewritten, supersedes others, is provisional, or is a tombstone. */
 class EntryWithHistory extends NameEntry {
   readonly #id: number;
   readonly #supersedes: readonly Superseded[];
@@ -153,15 +153,15 @@ export function entryFrom(owner: NodeId, sequence: number, put: NamePut): NameEn
   });
 }
 
-/** An entry with its rows in the tables. */
+/** Estimated memory of an entry and its index slots, without name and metadata. */
 const ENTRY_BYTES = 176;
 
-/** What an entry counts against `limits.tableBytes`. */
+/** Returns the bytes that an entry counts against `limits.tableBytes`. */
 export function memoryOfName(name: string, meta: Value): number {
   return ENTRY_BYTES + 2 * name.length + memoryOfMeta(meta);
 }
 
-/** A registration without its content. */
+/** Identifies a registration. */
 export interface EntryRef {
   readonly owner: NodeId;
   readonly id: number;
@@ -175,7 +175,7 @@ export function pidOf(entry: NameEntry): Pid {
   return makePid(entry.owner, entry.serial);
 }
 
-/** Oldest first; the same on every node. */
+/** Comparator that sorts entries oldest first, in the same order on every node. */
 export function byAge(left: NameEntry, right: NameEntry): number {
   return compareText(left.stamp, right.stamp) || compareText(left.owner, right.owner) || left.id - right.id;
 }
@@ -211,16 +211,16 @@ export interface HolderChange {
   readonly name: string;
   readonly before: NameEntry | undefined;
   readonly after: NameEntry | undefined;
-  /** Why `before` is gone, where it is. */
+  /** Why `before` lost the name, if it did. */
   readonly end: NameEnd;
 }
 
-/** All entries of one owner, by process; under 0, those that are over. Most processes have one, which needs no list. */
+/** All name entries of one node, by process serial; tombstones are under 0. A process's only entry is stored without a list. */
 export class OwnEntries {
   readonly #bySerial = new HashTable<number, NameEntry | Several>();
   readonly #budget: ByteBudget;
   size = 0;
-  /** The same on two nodes that know the same: which operation last wrote each entry. */
+  /** Order-independent checksum of the entries' sequence numbers. Equal on nodes that have the same entries. */
   digest = 0;
 
   constructor(budget: ByteBudget) {
@@ -260,9 +260,9 @@ export class OwnEntries {
   }
 }
 
-/** The entries of one process, oldest first. Not a `Set`, which holds the event loop up each time that a large one grows. */
+/** The entries of one process, oldest first. Not a `Set`, because a large one blocks the event loop each time it grows. */
 class Several {
-  /** With gaps where entries were removed. These are closed when they are more than half. */
+  /** Removed entries leave gaps. The array is compacted when more than half of it is gaps. */
   #entries: (NameEntry | undefined)[] = [];
   #gaps = 0;
 
@@ -285,7 +285,7 @@ class Several {
     entry.place = this.#entries.push(entry) - 1;
   }
 
-  /** @returns how many are left */
+  /** @returns the number of remaining entries */
   remove(entry: NameEntry): number {
     invariant(this.#entries[entry.place] === entry, "an entry is removed from its own process, once");
     this.#entries[entry.place] = undefined;

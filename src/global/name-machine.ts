@@ -22,7 +22,7 @@ import { RemoteCommands } from "./remote-commands.ts";
 import type { Task } from "./task.ts";
 import type { NameEvent, UnregisterReason } from "./types.ts";
 
-/** The available names of one scope on one node. */
+/** State machine for the available (non-strict) names of one scope on one node. */
 export class NameMachine {
   readonly counts: NameCounts = {
     clashes: 0,
@@ -34,7 +34,7 @@ export class NameMachine {
     refused: 0,
     granted: 0,
   };
-  /** Whether anyone wants events. */
+  /** True if the scope's names have a watcher. Events are emitted only then. */
   watched = false;
   readonly #table: NameTable;
   readonly #context: NameContext & { nowMs: number };
@@ -48,17 +48,17 @@ export class NameMachine {
   readonly #localCommands: LocalCommands;
   readonly #heardClashes = new HeardClashes();
   readonly #verdicts = new OwnVerdicts();
-  /** Names to look at again before this step ends. */
+  /** Names that changed and must be re-examined before this step ends. */
   readonly #touched: string[] = [];
-  /** How many of them have been. */
+  /** Number of names in `#touched` that have been processed. */
   #looked = 0;
-  /** Messages of this node to itself. */
+  /** Queued messages from this node to itself. */
   readonly #toSelf: NameMessage[] = [];
   #scopeResolver = 0;
-  /** Until two first hold one name, nobody decides or promises anything. */
+  /** False until the first clash, so that the clash coordinator and participant can be skipped. */
   #hasClashed = false;
 
-  /** @param namesHere entries that this node has in all its scopes */
+  /** @param namesHere returns the number of entries that this node has in all its scopes */
   constructor(
     { node, log, limits, emit }: Pick<NameContext, "node" | "log" | "limits" | "emit">,
     namesHere: () => number,
@@ -102,20 +102,20 @@ export class NameMachine {
     return this.#table;
   }
 
-  /** The latest that other nodes wrote because this one asked for it, by their logs. */
+  /** For each other node, the log position of the last write that it made on this node's behalf. */
   get written(): ReadonlyMap<NodeId, number> {
     return this.#localCommands.written;
   }
 
-  /** Sizes now, for the counters. */
+  /** Current sizes of the internal tables, for the node's statistics. */
   get sizes(): {
     readonly claims: number;
-    /** Names that claims wait for at this arbiter. Called so in `NodeStats.cluster`, which programs read. */
+    /** Names with claims at this arbiter. The field name is public, in `NodeStats.cluster`. */
     readonly dockets: number;
     readonly decisions: number;
     readonly strayPromises: number;
     readonly requests: number;
-    /** Names that commands are under way for, whoever gave them, at this owner. */
+    /** Names for which this node is running commands, from local or remote callers. */
     readonly commands: number;
     readonly endedAhead: number;
   } {
@@ -136,7 +136,7 @@ export class NameMachine {
     this.#scopeResolver = resolver;
   }
 
-  /** Whether a command given before this request has not been answered yet. */
+  /** True if a command submitted before this request is still unanswered. */
   isBusyBefore(request: number): boolean {
     return this.#localCommands.isBusyBefore(request);
   }
@@ -147,14 +147,14 @@ export class NameMachine {
     this.#finish();
   }
 
-  /** One that a caller on this node gave. */
+  /** Handles a command from a caller on this node. */
   command(command: NameCommand, nowMs: number): void {
     this.#begin(nowMs);
     this.#localCommands.give(command);
     this.#finish();
   }
 
-  /** The caller does not wait any more. */
+  /** Cancels a request whose caller has stopped waiting. */
   abandon(request: number, nowMs: number): void {
     this.#begin(nowMs);
     this.#localCommands.abandon(request);
@@ -183,7 +183,7 @@ export class NameMachine {
       this.#arbiter.written(owner, operation.name, operation.claim);
   }
 
-  /** For a snapshot: with the clashes that these entries came out of, for whoever was out of reach then. */
+  /** Returns this node's entries for a snapshot, with the verdicts of clashes they won, for nodes that were unreachable then. */
   ownEntries(): readonly Written<NamePut>[] {
     const entries = this.#table.entriesOf(this.#context.node.self);
     if (this.#verdicts.isEmpty) return entries;
@@ -200,7 +200,7 @@ export class NameMachine {
     for (const { operation } of entries) this.#arbiter.written(owner, operation.name, operation.claim);
   }
 
-  /** @param upTo undefined: more is to come */
+  /** @param upTo the snapshot's log position, or undefined if more parts follow */
   extend(owner: NodeId, upTo: number | undefined, entries: readonly Written<NamePut>[]): void {
     for (const { operation } of entries) this.#tellClash(operation);
     this.#table.extend(owner, entries);
@@ -208,7 +208,7 @@ export class NameMachine {
     for (const { operation } of entries) this.#arbiter.written(owner, operation.name, operation.claim);
   }
 
-  /** A log went further. Called when everything in it is applied. */
+  /** Called after a batch of operations from the log of `owner` has been applied. */
   advanced(owner: NodeId, nowMs: number): void {
     this.#begin(nowMs);
     this.#arbiter.advanced(owner, this.#context.log.positionOf(owner), nowMs);
@@ -222,7 +222,7 @@ export class NameMachine {
     this.#finish();
   }
 
-  /** It had lost us, and knows nothing of what was agreed before. */
+  /** Resets all state shared with a peer that had declared this node down and has now reconnected. */
   peerRejoined(node: NodeId, nowMs: number): void {
     this.#begin(nowMs);
     this.#arbiter.peerDown(node, nowMs);
@@ -247,7 +247,7 @@ export class NameMachine {
     this.#finish();
   }
 
-  /** A process of this node ends. True when entries of it are left, for the `exit` operation to take away. */
+  /** Prepares the exit of a local process. Returns true if it has entries left that the `exit` operation must remove. */
   prepareExit(pid: Pid, reason: ExitReason): boolean {
     return this.#owner.prepareExit(pid, reason);
   }
@@ -270,14 +270,14 @@ export class NameMachine {
     this.#claimer.tick(nowMs);
     this.#arbiter.tick(nowMs);
     this.#remoteCommands.tick(nowMs);
-    // Not at every step of a log: each time it looks at all there are.
+    // Sweep on ticks rather than on every log entry, because a sweep scans all tombstones.
     this.#owner.sweep();
     this.#coordinator.tick(nowMs);
     this.#localCommands.wakeAll();
     this.#finish();
   }
 
-  /** Looks at what changed until nothing is left to look at. */
+  /** Processes all pending name changes and messages to self. */
   settle(nowMs: number): void {
     this.#begin(nowMs);
     this.#finish();
@@ -287,7 +287,7 @@ export class NameMachine {
     this.#context.nowMs = nowMs;
   }
 
-  /** Looks at what the step has changed, until nothing is left to look at. */
+  /** Ends a step: processes changed names and messages to self until none are left. */
   #finish(): void {
     const touched = this.#touched;
     while (this.#looked < touched.length || this.#toSelf.length > 0) {
@@ -371,7 +371,7 @@ export class NameMachine {
     }
   }
 
-  /** An arbiter asks about an entry, or an open claim, of this node. */
+  /** Replies to an arbiter that asks whether a registration or claim of this node is still live. */
   #confirm(from: NodeId, message: Extract<NameMessage, { kind: "confirm" }>): void {
     const { scope, name, id, claim } = message;
     const stands = claim === 0 ? this.#owner.entry(name)?.id === id : this.#claimer.isOpen(claim);
@@ -390,9 +390,9 @@ export class NameMachine {
     const port: NameTablePort = {
       holderChanged: this.#holderChanged,
       nameTouched: (name, isNew) => {
-        // A lone holder supersedes nobody and clashes with nobody.
+        // A name's only entry supersedes nothing and cannot clash.
         if (isNew && !this.#hasClashed && !this.#arbiter.isWanted(name)) return;
-        // Often the same one several times in a row, which is looked at once.
+        // The same name often changes several times in a row. Queue it once.
         const isDue = this.#looked < this.#touched.length && this.#touched.at(-1) === name;
         if (!isDue) this.#touched.push(name);
       },

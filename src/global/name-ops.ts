@@ -21,9 +21,9 @@ import {
 import type { EntryRef } from "./name-entry.ts";
 
 /**
- * How a registration was put aside: taken over or handed on, or lost in a clash. `clashFreed`: the verdict kept none, and
- * the process is told; `clashDropped`: kept none, and nobody is told. `ended`: not put aside, but over by its own node's
- * word, as an arbiter tells whoever registers the name next.
+ * Why a registration was superseded: it was taken over or transferred, or it lost a clash. With `clashFreed` the verdict kept no
+ * contender and the process is notified; `clashDropped` is the same without a notice. `ended` means that its own node ended it,
+ * which an arbiter passes on to the next claimer of the name.
  */
 export type SupersededHow =
   | "takenOver"
@@ -34,8 +34,8 @@ export type SupersededHow =
   | "ended";
 
 /**
- * A registration, by the node that wrote it and the number of the operation that did. Frames of different owners overtake
- * each other; whoever knows both a registration and one that supersedes it shows only the latter.
+ * A superseded registration, identified by its node and the sequence number that created it. Logs of different nodes arrive in
+ * any order; a node that has both a registration and one that supersedes it shows only the latter.
  */
 export interface Superseded {
   readonly owner: NodeId;
@@ -43,41 +43,41 @@ export interface Superseded {
   readonly how: SupersededHow;
 }
 
-/** What a node writes of a name of one of its processes. */
+/** Log operation that creates or rewrites a node's entry for a name. */
 export interface NamePut {
   readonly kind: "namePut";
   readonly name: string;
-  /** The number of the operation that began this registration; 0: this one. */
+  /** Sequence number of the operation that created the registration, or 0 if this operation creates it. */
   readonly id: number;
-  /** The process. 0: the registration is over, and the entry stays only for what it supersedes. */
+  /** Serial of the process. 0 marks a tombstone, which is kept only for the registrations that it supersedes. */
   readonly serial: number;
   readonly meta: Value;
   readonly stamp: Stamp;
-  /** The claim that an arbiter granted for it; 0: none was needed. */
+  /** The claim that an arbiter granted for the registration, or 0 if none was needed. */
   readonly claim: number;
   readonly supersedes: readonly Superseded[];
-  /** With serial 0: why it is over. */
+  /** For a tombstone, why the registration ended. */
   readonly reason: NameEnd | undefined;
-  /** A clash that this write settles, or in a snapshot, that it came out of: for whoever watches, not part of the state. */
+  /** The clash that this write settles or, in a snapshot, that the entry won. Only for watchers; not part of the state. */
   readonly settled: SettledClash | undefined;
-  /** With serial 0: what came in its place, as in `NameDrop`. */
+  /** For a tombstone, the registration that replaced it, as in `NameDrop`. */
   readonly successor: Successor | undefined;
-  /** As in `NameDrop`. */
+  /** See `NameDrop.ended`. */
   readonly ended: readonly EntryRef[] | undefined;
-  /** With serial 0: the process that had it, for those from whom it took the name. 0: that does not matter any more. */
+  /** For a tombstone, the serial of the process that held the name, to notify holders it took the name from. 0 if not needed. */
   readonly was: number;
 }
 
-/** The entry goes. */
+/** Log operation that removes a node's entry for a name. */
 export interface NameDrop {
   readonly kind: "nameDrop";
   readonly name: string;
   readonly reason: NameEnd;
-  /** What came in its place, in case this arrives first: readers must never see a gap. */
+  /** The registration that replaced this one. Readers show it at once, so they see no gap if the drop arrives first. */
   readonly successor: Successor | undefined;
   /**
-   * Registrations of the name that are over, as the writer has read in their own nodes' logs, and that nothing supersedes any
-   * more: whoever has not read so far must not show them again.
+   * Registrations of the name whose end the writer has read in their owners' logs, and that are no longer superseded. Nodes that
+   * have not read that far must not show them again.
    */
   readonly ended: readonly EntryRef[] | undefined;
 }
@@ -85,7 +85,7 @@ export interface NameDrop {
 export interface Successor {
   readonly owner: NodeId;
   readonly id: number;
-  /** The number of the operation that last wrote it: what is told here may be later than what began it. */
+  /** Sequence number of the entry's last write, which may be later than `id`. */
   readonly sequence: number;
   readonly serial: number;
   readonly meta: Value;
@@ -98,10 +98,10 @@ export type NameEnd =
   | { readonly kind: "takenOver"; readonly by: Pid }
   | { readonly kind: "ended"; readonly reason: ExitReason };
 
-/** A clash and its verdict, as told to every node. */
+/** A clash and its verdict, as replicated to every node. */
 export interface SettledClash {
   readonly contenders: readonly SettledContender[];
-  /** Undefined: none was kept. */
+  /** Undefined if the verdict kept no contender. */
   readonly winner: Pid | undefined;
   readonly losers: "exit" | "notify" | "none";
 }
@@ -115,7 +115,7 @@ interface SettledContender {
 
 export type NameOperation = NamePut | NameDrop | ProcessExit;
 
-/** The contenders of one clash, and the registrations that one entry supersedes: one for each node at the very most. */
+/** Maximum contenders in one clash, and maximum registrations that one entry supersedes. There is at most one per node. */
 export const MAX_CONTENDERS = 10_000;
 
 const HOWS: readonly SupersededHow[] = [

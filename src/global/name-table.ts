@@ -26,17 +26,17 @@ import type {
   SupersededHow,
 } from "./name-ops.ts";
 
-/** Called at once when an operation has been applied. */
+/** Callbacks that the table calls synchronously while it applies an operation. */
 export interface NameTablePort {
-  /** Another registration holds the name here, or the same one was written again. */
+  /** The name has a different holder, or the holder's entry was rewritten. */
   holderChanged(change: HolderChange): void;
-  /** Anything about the name changed: contenders, what is superseded, who holds it. `isNew`: it had no entry, and now a holder. */
+  /** Any of the name's entries changed. `isNew` is true if the name had no entry and now has a holder. */
   nameTouched(name: string, isNew: boolean): void;
-  /** The log of `owner` is applied up to here. Infinity: it is not followed, and nothing is expected of it. */
+  /** Returns how far the log of `owner` is applied, or Infinity if this node does not replicate that log. */
   positionOf(owner: NodeId): number;
 }
 
-/** What one node wrote. */
+/** The entries written by one node. */
 interface OwnerTable {
   readonly owner: NodeId;
   readonly entries: OwnEntries;
@@ -46,20 +46,20 @@ interface OwnerTable {
 const RELEASED: NameEnd = { kind: "released" };
 
 /**
- * All that this node knows of the names of one scope: what every node wrote of its own processes, and from that, who holds
- * each name. Holder is the oldest live registration that no other entry supersedes: a function of the entries alone, so
- * nodes that know the same agree, in whatever order they learnt it.
+ * This node's replica of one scope's names: the entries that each node wrote for its own processes, and the resulting holders.
+ * The holder is the oldest live registration that no other entry supersedes. That depends only on the set of entries, so nodes
+ * with the same entries agree, whatever order they arrived in.
  */
 export class NameTable {
   readonly budget: ByteBudget;
   readonly #port: NameTablePort;
   readonly #byName = new HashTable<string, NameEntry | readonly NameEntry[]>();
   readonly #owners = new Map<NodeId, OwnerTable>();
-  /** Successors told ahead of their owners, by owner. */
+  /** New holders announced by the previous holder before their own node's entry arrived, by owner and name. */
   readonly #provisional = new Map<NodeId, Map<string, NameEntry>>();
   readonly #ended = new Ended();
   readonly #recentEnds = new RecentEnds();
-  /** Nodes that never look names up need none. */
+  /** Created on first use, since some nodes never look up a name. */
   #lookups: Lookups | undefined;
   #held = 0;
 
@@ -86,7 +86,7 @@ export class NameTable {
     return found;
   }
 
-  /** Live registrations that nothing supersedes, oldest first. Two or more: a clash, or frames that overtook each other. */
+  /** Returns the live registrations that nothing supersedes, oldest first. More than one means a clash, or reordered frames. */
   visible(name: string): readonly NameEntry[] {
     const present = this.#byName.get(name);
     if (present === undefined) return [];
@@ -97,7 +97,7 @@ export class NameTable {
     return shown.sort(byAge);
   }
 
-  /** All entries of the name, live or over, but for what was told ahead of its owner. */
+  /** Returns all entries of the name, including tombstones but not provisional entries. */
   entriesUnder(name: string): readonly NameEntry[] {
     const present = this.#byName.get(name);
     if (present === undefined) return [];
@@ -108,7 +108,7 @@ export class NameTable {
         : [present];
   }
 
-  /** The entry that supersedes this registration, if one here does, and how. */
+  /** Returns the entry that supersedes this registration and how, or undefined if there is none. */
   superseder(
     ref: EntryRef,
     name: string,
@@ -123,11 +123,11 @@ export class NameTable {
   }
 
   /**
-   * What is superseded under the name, live here or not. A new registration has to go on superseding it:
+   * Returns all registrations that the name's entries supersede. A new registration must supersede them too:
    *
    * 1. n1 holds a name as r; n2 takes it over as x, which supersedes r. 2. n3 takes it over as y, which supersedes x; or n2
-   * releases it, and n3 registers it as y. 3. n1 reads of y before it reads of x. Did y not supersede r as well, n1 would
-   * see two holders, and have a clash decided that never was.
+   * releases it, and n3 registers it as y. 3. n1 applies y before x. If y did not also supersede r, n1 would see two holders and
+   * resolve a clash that never happened.
    */
   supersededUnder(name: string): readonly Superseded[] {
     const present = this.#byName.get(name);
@@ -135,7 +135,7 @@ export class NameTable {
     return isMany(present) ? present.flatMap((entry) => entry.supersedes) : present.supersedes;
   }
 
-  /** What `owner` itself wrote of the name, live or over. */
+  /** Returns the entry that `owner` itself wrote for the name. It may be a tombstone. */
   entryOf(owner: NodeId, name: string): NameEntry | undefined {
     const present = this.#byName.get(name);
     if (present === undefined) return undefined;
@@ -144,18 +144,18 @@ export class NameTable {
     return undefined;
   }
 
-  /** Registrations of the name that ended lately, by their own nodes' word. */
+  /** Returns the registrations of the name that their own nodes recently ended. */
   endedUnder(name: string): readonly EntryRef[] {
     return this.#recentEnds.of(name);
   }
 
   /**
-   * Whether this node has not read of the registration's end: it stands here, or may yet turn up in its owner's log. A tombstone
-   * is its end:
+   * True if this node has not applied the registration's end: it is live here, or may still appear in its owner's log. A
+   * tombstone counts as an end:
    *
-   * 1. n1 holds a name as r, and its bus goes. 2. n2 takes it over as x; n3 takes it over from n2. 3. n1 comes back, and wins a
-   * clash with n3 before it reads of x, which it so supersedes too. 4. It reads that x supersedes r, and gives way. Did each
-   * tombstone wait for the other to be gone, both would stand for ever.
+   * 1. n1 holds a name as r, and loses its bus connection. 2. n2 takes it over as x; n3 takes it over from n2. 3. n1 reconnects
+   * and wins a clash with n3 before it applies x, so it supersedes x too. 4. n1 reads that x supersedes r, and yields. If each
+   * tombstone waited for the other to be removed, both would stay for ever.
    */
   isOpen(ref: EntryRef, name: string): boolean {
     return this.#port.positionOf(ref.owner) < ref.id || liveId(this.entryOf(ref.owner, name)) === ref.id;
@@ -172,12 +172,12 @@ export class NameTable {
     return node === undefined ? this.#held : (this.#owners.get(node)?.held ?? 0);
   }
 
-  /** Entries of all kinds that `owner` has written: what its limit is about. */
+  /** Returns the number of entries of `owner`, including tombstones. This is what `limits.namesPerNode` limits. */
   sizeOf(owner: NodeId): number {
     return this.#owners.get(owner)?.entries.size ?? 0;
   }
 
-  /** Registrations that are known to be over ahead of their owners' logs. */
+  /** Number of registrations known to have ended although their owners' logs are not applied that far. */
   get endedAhead(): number {
     return this.#ended.size;
   }
@@ -193,7 +193,7 @@ export class NameTable {
     });
   }
 
-  /** The entries of a process of `owner`, shown or not. */
+  /** Returns all entries of one process of `owner`, visible or not. */
   entriesOfSerial(owner: NodeId, serial: number): readonly NameEntry[] {
     return serial === 0 ? [] : (this.#owners.get(owner)?.entries.of(serial) ?? []);
   }
@@ -224,7 +224,7 @@ export class NameTable {
     this.#forgetProvisional(owner, sequence);
   }
 
-  /** A snapshot: what `owner` has is this, and nothing else. Only differences are told. */
+  /** Replaces all entries of `owner` with a snapshot. Only the differences are reported. */
   reset(owner: NodeId, upTo: number, entries: readonly Written<NamePut>[]): void {
     this.extend(owner, entries);
     const table = this.#table(owner);
@@ -235,7 +235,7 @@ export class NameTable {
     this.complete(owner, upTo);
   }
 
-  /** Part of a snapshot. */
+  /** Applies one part of a snapshot. */
   extend(owner: NodeId, entries: readonly Written<NamePut>[]): void {
     const table = this.#table(owner);
     for (const { sequence, operation } of entries) {
@@ -245,20 +245,20 @@ export class NameTable {
     }
   }
 
-  /** All parts of a snapshot are there. */
+  /** Finishes a snapshot after its last part. */
   complete(owner: NodeId, upTo: number): void {
-    // First what was told ahead: it may be known to be over, and must not stand again.
+    // Remove provisional entries first. One of them may be marked as ended, and must not become live again.
     this.#forgetProvisional(owner, upTo);
     this.#ended.replaced(owner, upTo, (name) => liveId(this.entryOf(owner, name)));
   }
 
-  /** The node is down: all that it wrote goes, with what others told ahead of it. */
+  /** Removes all entries of a node that is down, including provisional ones. Returns how many it had written. */
   purge(owner: NodeId, end: NameEnd): number {
     this.#forgetProvisional(owner, Number.POSITIVE_INFINITY, end);
     const table = this.#owners.get(owner);
     const names = [...this.entriesOf(owner)].map(({ name }) => name);
     if (table !== undefined) for (const name of names) this.#remove(table, name, end);
-    // Not before: an entry known to be over would stand again, and those who watch be told of the end of what they never saw.
+    // Clear the end marks last. Otherwise an ended entry would revive, and watchers would see the end of a holder they never saw.
     this.#ended.forget(owner);
     this.#owners.delete(owner);
     return names.length;
@@ -293,7 +293,7 @@ export class NameTable {
     this.#tell(entry.name, before, reason ?? RELEASED);
   }
 
-  /** Of a name that nothing is known of, as most are when they are registered. */
+  /** Fast path for the usual registration: the name has no entries yet. */
   #putFirst(table: OwnerTable, entry: NameEntry): void {
     const { name } = entry;
     table.entries.add(entry);
@@ -305,12 +305,12 @@ export class NameTable {
     this.#port.nameTouched(name, true);
   }
 
-  /** What the owner wrote of the name before this is over by its own word, and so is this if it is a tombstone. */
+  /** Clears the end marks that this entry makes redundant: the owner's earlier registrations, and its own if it is a tombstone. */
   #passed({ owner, name, id, serial }: NameEntry): void {
     if (!this.#ended.isEmpty) this.#ended.passed(owner, name, serial === 0 ? id : id - 1);
   }
 
-  /** The owner's own word takes the place of what was told ahead of it, in one go: not a moment with both, or neither. */
+  /** Swaps a provisional entry for the owner's real one in a single change, so that readers never see both or neither. */
   #replaceProvisional(entry: NameEntry): void {
     const told = this.#provisional.get(entry.owner);
     const provisional = told?.get(entry.name);
@@ -319,7 +319,7 @@ export class NameTable {
     this.#absent(provisional);
   }
 
-  /** The owner's own word. */
+  /** Removes an entry that its owner ended, and records it as recently ended. */
   #drop(table: OwnerTable, name: string, end: NameEnd, news?: Pick<NameDrop, "successor" | "ended">): void {
     const former = this.#remove(table, name, end, news);
     if (former !== undefined) this.#recentEnds.note(name, former);
@@ -344,7 +344,7 @@ export class NameTable {
     return former;
   }
 
-  /** Shows a successor until its owner's own word has come, unless that has come already. */
+  /** Adds a provisional entry for the successor, unless its owner's log is already applied that far. */
   #expect(name: string, successor: Successor): void {
     if (this.#port.positionOf(successor.owner) >= successor.id) return;
     let expected = this.#provisional.get(successor.owner);
@@ -353,7 +353,7 @@ export class NameTable {
       this.#provisional.set(successor.owner, expected);
     }
     const former = expected.get(name);
-    // Another log, which lags, tells of an earlier one.
+    // A lagging log has announced an older successor.
     if (former !== undefined && former.sequence > successor.sequence) return;
     const entry = NameEntry.of({ name, ...successor, claim: 0, was: 0, provisional: true });
     expected.set(name, entry);
@@ -378,8 +378,8 @@ export class NameTable {
   }
 
   /**
-   * Keeps in mind what this node would show again, or may yet read of. What it shows now it goes on showing, until its owner
-   * says why it ended.
+   * Marks as ended the registrations that could become visible again or have yet to arrive. The current holder stays visible
+   * until its owner reports why it ended.
    */
   #noteEnded(name: string, ended: readonly EntryRef[], shown: NameEntry | undefined): void {
     for (const ref of ended) {
@@ -426,23 +426,23 @@ export class NameTable {
     this.#port.nameTouched(name, false);
   }
 
-  /** A holder that was superseded rather than dropped has not ended by itself: say by whom it was put aside. */
+  /** Returns why the previous holder lost the name. If it was superseded rather than dropped, the reason names its successor. */
   #reason(before: NameEntry | undefined, after: NameEntry | undefined, end: NameEnd): NameEnd {
     if (before === undefined) return end;
     if (after === undefined || sameRegistration(before, after)) return this.#reasonGone(before, end);
     const how = supersededBy(after, before);
-    // Or it stands still: an older contender was met, and shows until the clash is settled.
+    // It may also still be live: an older contender has appeared, and is shown until the clash is settled.
     const isContender = how === undefined && this.visible(before.name).includes(before);
     if (how === "clashExit" || how === "clashNotify" || isContender) {
       return { kind: "ended", reason: { kind: "nameClash", name: before.name, winner: pidOf(after) } };
     }
-    // 1. Two hold the name, and the older shows. 2. It is released. 3. The younger shows, which took nothing from it.
+    // Not a takeover: 1. Two nodes hold the name, and the older is shown. 2. The older is released. 3. The younger is shown.
     const left = this.entryOf(before.owner, before.name);
     const endedItself =
       before.owner !== after.owner && (left === undefined || left.serial === 0 || this.#ended.has(before));
     if (how === undefined && (end.kind === "ended" || endedItself)) return end;
     const taken: NameEnd = { kind: "takenOver", by: pidOf(after) };
-    // 1. Three hold the name. 2. The first loses a clash to the second. 3. The third, which is older than that, shows.
+    // 1. Three nodes hold the name. 2. The first loses a clash to the second. 3. The third, older than the second, is shown.
     return how === undefined ? this.#reasonGone(before, taken) : taken;
   }
 
@@ -456,17 +456,17 @@ export class NameTable {
   #countHeld(entry: NameEntry | undefined, by: number): void {
     if (entry === undefined) return;
     this.#held += by;
-    // Its owner may not have written anything yet, as far as is known here: it is told of ahead.
+    // A provisional entry's owner may have no table here yet.
     this.#table(entry.owner).held += by;
   }
 }
 
-/** Of the registration that the entry stands for, unless that is over. */
+/** Returns the entry's registration id, or undefined for a tombstone or a missing entry. */
 function liveId(entry: NameEntry | undefined): number | undefined {
   return entry === undefined || entry.serial === 0 ? undefined : entry.id;
 }
 
-/** An owner has one entry for a name at a time: what it registered before the one that is superseded is over as well. */
+/** Returns how `entry` supersedes `ref`, if it does. This covers the owner's earlier registrations, as it has one at a time. */
 function supersededBy(entry: NameEntry, ref: EntryRef): SupersededHow | undefined {
   for (const superseded of entry.supersedes) {
     if (superseded.owner === ref.owner && ref.id <= superseded.id) return superseded.how;

@@ -4,32 +4,36 @@ import type { EntryRef, NameEntry } from "./name-entry.ts";
 import type { SettledClash } from "./name-ops.ts";
 
 /**
- * The verdicts that this node's names were kept by, for whoever was out of reach:
+ * Verdicts of the clashes that this node's registrations won, kept for nodes that were unreachable at the time:
  *
- * 1. n1 is cut off from n2 and n3; n1 and n2 register one name. 2. n1 and n2 meet, and n1's registration is kept. 3. n3 meets n1,
- * and is sent what n1 has, not how that came about. So the verdict goes with it.
+ * 1. n1 is cut off from n2 and n3; n1 and n2 register the same name. 2. n1 and n2 reconnect, and n1 wins. 3. n3 reconnects to n1
+ * and gets a snapshot, which has no history. So the verdict is attached to the snapshot's entry.
  */
 export class OwnVerdicts {
-  /** By name, the latest. */
+  /** The latest verdict for each name. */
   readonly #kept = new Map<string, { readonly id: number; readonly settled: SettledClash }>();
 
   get isEmpty(): boolean {
     return this.#kept.size === 0;
   }
 
-  /** This node's entry of that name settles it. */
+  /** Records the verdict that this node's entry for the name commits. */
   keep(name: string, { id }: Pick<EntryRef, "id">, settled: SettledClash): void {
     this.#kept.delete(name);
     this.#kept.set(name, { id, settled });
     forgetOldest(this.#kept, CLASHES_REMEMBERED);
   }
 
-  /** @param entry this node's, if it has one now */
+  /**
+   * Forgets the verdict if its registration has ended.
+   *
+   * @param entry this node's current entry for the name, if any
+   */
   review(name: string, entry: Pick<EntryRef, "id"> | undefined): void {
     if (this.#kept.get(name)?.id !== entry?.id) this.#kept.delete(name);
   }
 
-  /** The latest clash that this registration came out of. */
+  /** Returns the latest clash that this registration won, if any. */
   of({ name, id }: Pick<NameEntry, "name" | "id">): SettledClash | undefined {
     const kept = this.#kept.get(name);
     return kept?.id === id ? kept.settled : undefined;

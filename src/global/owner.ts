@@ -13,24 +13,24 @@ import { exceededLimit } from "./table-limits.ts";
 import type { Task, TaskQueue } from "./task.ts";
 import type { Notice } from "./types.ts";
 
-/** Asks another node to take the name over for one of its processes. Returns what gives that up. */
+/** Asks another node to take the name over for one of its processes. Returns a function that cancels the request. */
 type Adopt = (to: Pid, entry: NameEntry, done: (outcome: Outcome) => void) => () => void;
 
-/** Writes this node's own entries: the only place that does. */
+/** Executes commands on this node's own name entries. No other class writes them. */
 export class Owner {
   readonly #context: NameContext;
   readonly #claimer: Claimer<Task>;
   readonly #adopt: Adopt;
   readonly #namesHere: () => number;
   readonly #queues = new HashTable<string, TaskQueue>();
-  /** The resolver that each name was registered with, where one was. */
+  /** Resolver id of each name that was registered with its own resolver. */
   readonly #resolvers = new HashTable<string, number>();
-  /** How often names were registered once more for the process that has them: whoever asked for that counts on them too. */
+  /** How often each name was registered again by its holder. Those callers rely on the registration too. */
   readonly #reasked = new HashTable<string, number>();
-  /** Names whose entry is over and stays only for what it supersedes. */
+  /** Names for which this node has a tombstone. */
   readonly #tombstones = new Set<string>();
 
-  /** @param namesHere entries that this node has in all its scopes */
+  /** @param namesHere returns the number of entries that this node has in all its scopes */
   constructor(context: NameContext, claimer: Claimer<Task>, adopt: Adopt, namesHere: () => number) {
     this.#context = context;
     this.#claimer = claimer;
@@ -38,7 +38,7 @@ export class Owner {
     this.#namesHere = namesHere;
   }
 
-  /** Names that commands are under way for. */
+  /** Number of names with running commands. */
   get size(): number {
     return this.#queues.size;
   }
@@ -48,7 +48,7 @@ export class Owner {
     return entry === undefined || entry.serial === 0 ? undefined : entry;
   }
 
-  /** One who asked for this registration gave it up: it goes, if nobody else has asked for it. */
+  /** Undoes a registration whose caller gave up, unless another caller has requested the same registration. */
   giveBack(name: string, id: number): void {
     const entry = this.entry(name);
     if (entry?.id !== id) return;
@@ -74,7 +74,7 @@ export class Owner {
     };
     const queue = this.#queues.get(command.name);
     if (command.kind === "adopt") {
-      // Not behind the others: two nodes that hand one name to each other would wait for each other.
+      // Bypass the queue. Otherwise two nodes that transfer the same name to each other would deadlock.
       task.begun = true;
       this.#run(task);
     } else if (queue === undefined) {
@@ -90,7 +90,7 @@ export class Owner {
     return task;
   }
 
-  /** Gives a task up. It does not answer any more. */
+  /** Cancels a task. Its `done` callback is not called. */
   cancel(task: Task): void {
     const queue = this.#queues.get(task.command.name);
     const index = queue?.tasks.indexOf(task) ?? -1;
@@ -107,11 +107,11 @@ export class Owner {
     this.#next(task);
   }
 
-  /** False when nothing was written on it. */
+  /** Continues a task whose claim was granted or refused. Returns true if a registration was written. */
   claimEnded(task: Task, end: ClaimEnd): boolean {
     const { command } = task;
     if (end.kind === "refused") {
-      // Whoever it was refused for is gone by now: it may have the name after all.
+      // The holder that caused the refusal is already gone, so try again.
       if (end.holder === undefined && command.kind === "register") this.#register(task, command);
       else this.#finish(task, { kind: "taken", holder: end.holder });
       return false;
@@ -128,7 +128,7 @@ export class Owner {
     }
     const former = this.entry(command.name);
     if (command.kind === "transfer" && former === undefined) {
-      // 1. The claim is under way. 2. The holder ends. 3. The claim is granted before word of that has come to the arbiter.
+      // 1. The claim is in flight. 2. The holder exits. 3. The arbiter grants the claim before it learns of the exit.
       this.#finish(task, { kind: "noSuchName" });
       return false;
     }
@@ -139,7 +139,7 @@ export class Owner {
           ? Value.undefined
           : command.meta;
     const takes = command.kind !== "register" || command.takeover;
-    // Those that were begun with it may have been written since.
+    // Check the limits again: concurrent registrations may have been written meanwhile.
     if (this.#refuseIfFull(task, meta)) return false;
     const { table } = this.#context;
     const taken: readonly EntryRef[] = takes ? table.visible(command.name) : [];
@@ -151,7 +151,7 @@ export class Owner {
     return true;
   }
 
-  /** A process of this node has ended: what its entries supersede must stay superseded. The entries go with its `exit`. */
+  /** Ends an exiting process's entries that supersede others, which may need tombstones. True if any are left for `exit`. */
   prepareExit(pid: Pid, reason: ExitReason): boolean {
     const entries = this.#context.table.entriesOfSerial(this.#context.node.self, serialOfPid(pid));
     let left = 0;
@@ -163,7 +163,7 @@ export class Owner {
     return left > 0;
   }
 
-  /** Called when anything about the name changed: it may have been taken over, or a tombstone have served its time. */
+  /** Called when a name's entries change. Yields if this node's entry was superseded, and drops a tombstone no longer needed. */
   nameTouched(name: string): void {
     const entry = this.entry(name);
     if (entry !== undefined) {
@@ -174,12 +174,12 @@ export class Owner {
     }
   }
 
-  /** Logs may have gone further, or nodes went: nothing may be left for some tombstones to supersede. */
+  /** Drops the tombstones that have nothing left to supersede, because logs advanced or nodes went down. */
   sweep(): void {
     for (const name of this.#tombstones) this.#sweep(name);
   }
 
-  /** The verdict of a clash keeps this registration, and it supersedes the others, with what those superseded. */
+  /** Commits a verdict that keeps this registration. It now supersedes the losers and everything they superseded. */
   pin(
     entry: NameEntry,
     losers: readonly EntryRef[],
@@ -199,7 +199,7 @@ export class Owner {
     });
   }
 
-  /** The verdict keeps none: the entry becomes what supersedes all of them. */
+  /** Commits a verdict that keeps no contender. The entry becomes a tombstone that supersedes all of them. */
   free(entry: NameEntry, losers: readonly NameEntry[], notify: boolean, settled: SettledClash): void {
     const how: SupersededHow = notify ? "clashFreed" : "clashDropped";
     const added = losers.map(({ owner, id }) => ({ owner, id, how }));
@@ -309,9 +309,9 @@ export class Owner {
   }
 
   /**
-   * Writes a new registration, which supersedes what was to be taken over, as the arbiters see it and as this node does, and
-   * what that superseded. Without a takeover nothing that still shows here is: it is on its way out, or else it is a clash for
-   * a resolver.
+   * Writes a new registration. It supersedes the registrations being taken over, as seen by the arbiters and by this node, and
+   * everything those superseded. Without a takeover it supersedes no entry that is still visible here: such an entry is either
+   * about to be removed, or a clash for the resolver.
    */
   #begin(
     name: string,
@@ -322,7 +322,7 @@ export class Owner {
     former: NameEntry | undefined,
   ): number {
     const { self } = this.#context.node;
-    // They counted on the former registration.
+    // The repeated requests applied to the previous registration.
     this.#reasked.delete(name);
     const kept = this.#context.table.entryOf(self, name)?.supersedes ?? [];
     const over = superseded.length === 0 ? kept : unitedWith(kept, superseded, self);
@@ -349,14 +349,14 @@ export class Owner {
     return id;
   }
 
-  /** Ends the task, and returns true, if there is no room for its name with this metadata. */
+  /** Fails the task and returns true if writing its name with this metadata would exceed a limit. */
   #refuseIfFull(task: Task, meta: Value): boolean {
     const exceeded = exceededLimit(this.#context, this.#namesHere(), task.command.name, meta);
     if (exceeded !== undefined) this.#finish(task, exceeded);
     return exceeded !== undefined;
   }
 
-  /** Other metadata, same registration. Equal metadata is no write at all. */
+  /** Updates a registration's metadata, and returns the entry's log position. Writes nothing if the metadata is unchanged. */
   #rewrite(entry: NameEntry, meta: Value): number {
     if (entry.meta.equals(meta)) return entry.sequence;
     return this.#context.log.write({
@@ -371,7 +371,7 @@ export class Owner {
     this.#end(entry, reason);
   }
 
-  /** Takes the entry away, but for what it still supersedes. */
+  /** Removes the entry, or leaves a tombstone if it must still supersede other registrations. */
   #end(entry: NameEntry, reason: NameEnd, successor?: Successor): void {
     const { name } = entry;
     const { supersedes, ended } = superseding(this.#context, name, entry.supersedes);
@@ -380,8 +380,8 @@ export class Owner {
   }
 
   /**
-   * 1. n1 holds a name as r; n2 takes it over as x, which supersedes r. 2. n2 releases x. 3. n3 reads of x and its end,
-   * and only then of r. Without a trace of x that still supersedes r, n3 would bring r back to life.
+   * Replaces the entry with a tombstone. 1. n1 holds a name as r; n2 takes it over as x, which supersedes r. 2. n2 releases x. 3.
+   * n3 applies x and its release, and only then r. Without a tombstone of x that supersedes r, n3 would revive r.
    */
   #bury(
     entry: NameEntry,
@@ -430,7 +430,7 @@ export class Owner {
           : { kind: "nameClash", name, scope, winner },
       );
     } else if (how === "takenOver") {
-      // Whoever took it may have released it before word of that came here.
+      // The new holder may already have released the name by the time this node learns of the takeover.
       const taker = winner ?? (by.was === 0 ? undefined : makePid(by.owner, by.was));
       if (taker !== undefined && taker !== pid)
         this.#notify(pid, { kind: "nameTakenOver", name, scope, by: taker });
@@ -455,7 +455,7 @@ export class Owner {
     const queue = this.#queues.get(name);
     if (queue?.tasks[0] !== task) return;
     queue.tasks.shift();
-    // Behind a task that ended at once, the loop that began it goes on: a long queue must not become a deep stack.
+    // If the task finished synchronously, the loop that started it continues. This keeps a long queue from deepening the stack.
     if (!queue.pumped) this.#pump(name, queue);
   }
 

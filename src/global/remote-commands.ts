@@ -8,7 +8,7 @@ import type { Command, Outcome, RequestMessage } from "./messages.ts";
 import type { Owner } from "./owner.ts";
 import type { Task } from "./task.ts";
 
-/** Asked of another node, not answered yet. */
+/** A request sent to another node and not yet answered. */
 interface Asked {
   readonly to: NodeId;
   readonly command: Command;
@@ -16,26 +16,26 @@ interface Asked {
   askedAtMs: number;
 }
 
-/** Asked by another node. */
+/** A request received from another node. */
 interface Serving {
   readonly name: string;
-  /** What it counts against the budget while it runs. */
+  /** Bytes that the request counts against the budget while it runs. */
   bytes: number;
   task: Task | undefined;
   outcome: Outcome | undefined;
-  /** A registration that this request began, or asked for once more. */
+  /** Id of the registration that this request created or repeated. */
   registered: number | undefined;
 }
 
-/** What one node asked. Apart, so that however much is under way, the oldest answer is found at once. */
+/** The requests from one node. Two maps, so that the oldest reply is found in O(1) however many requests are running. */
 interface Served {
   readonly running: Map<number, Serving>;
   readonly answered: Map<number, Serving>;
 }
 
 /**
- * Commands that cross nodes: asked of the node that owns the process, again until it answers, and carried out there once
- * however often they arrive.
+ * Sends name commands to the node that owns the process, and serves those of other nodes. A command is resent until it is
+ * answered, and executed only once however often it arrives.
  */
 export class RemoteCommands {
   readonly #context: NameContext;
@@ -43,16 +43,16 @@ export class RemoteCommands {
   readonly #owner: Owner;
   readonly #budget: ByteBudget;
   readonly #asked = new Map<number, Asked>();
-  /** Given up, and not known to be withdrawn yet. */
+  /** Abandoned requests whose withdrawal the other node has not confirmed yet. */
   readonly #abandoned = new Map<number, { readonly to: NodeId; saidAtMs: number }>();
-  /** The same, at nodes that are down: told to them should they come back. */
+  /** Abandoned requests to nodes that are down. They are withdrawn if the node comes back. */
   readonly #abandonedAtDown = new Map<NodeId, readonly number[]>();
   readonly #serving = new Map<NodeId, Served>();
-  /** Nodes that are down, with what was registered for them. */
+  /** Registrations made on behalf of nodes that are now down. */
   readonly #servedToDown = new Map<NodeId, Served>();
   #last = 0;
 
-  /** @param budget for the commands of other nodes that are under way here */
+  /** @param budget limits the memory of other nodes' commands that are running here */
   constructor(context: NameContext, membership: ArbiterMembership, owner: Owner, budget: ByteBudget) {
     this.#budget = budget;
     this.#context = context;
@@ -65,8 +65,8 @@ export class RemoteCommands {
   }
 
   /**
-   * Returns what gives the request up. The other node is told until it confirms: who gives up has often lost its connection,
-   * and what it says then is lost, while its question has long arrived.
+   * Sends a command, and returns a function that abandons it. The abandonment is resent until confirmed: a caller often gives up
+   * because the connection is lost, in which case the request has arrived but the abandonment would not.
    */
   ask(to: NodeId, command: Command, nowMs: number, done: (outcome: Outcome) => void): () => void {
     this.#last += 1;
@@ -107,7 +107,11 @@ export class RemoteCommands {
     }
   }
 
-  /** 1. A caller gives up while the nodes cannot reach each other. 2. Each declares the other down. 3. They meet again. */
+  /**
+   * Restores the requests kept while the node was down, so that abandoned ones can still be withdrawn:
+   *
+   * 1. A caller gives up while the nodes cannot reach each other. 2. Each declares the other down. 3. They meet again.
+   */
   peerUp(node: NodeId): void {
     for (const request of this.#abandonedAtDown.get(node) ?? [])
       this.#abandoned.set(request, { to: node, saidAtMs: Number.NEGATIVE_INFINITY });
@@ -127,7 +131,7 @@ export class RemoteCommands {
     for (const [request, asked] of [...this.#asked]) {
       if (asked.to !== node) continue;
       this.#asked.delete(request);
-      // The caller is told that it failed: it must not turn out to stand.
+      // The caller gets an error, so the registration must be withdrawn if it did succeed.
       if (asked.command.kind === "register") abandoned.push(request);
       asked.done({ kind: "nodeDown", node, leaving: undefined });
     }
@@ -153,7 +157,7 @@ export class RemoteCommands {
     }
   }
 
-  /** A slow node must not get all that it has not answered once more each time: that would make it slower still. */
+  /** Resends overdue requests, up to `RESENT_BYTES`. Resending the whole backlog each time would slow a slow node further. */
   #resend(nowMs: number): void {
     const due: [number, Asked][] = [];
     let bytes = 0;
@@ -220,14 +224,14 @@ export class RemoteCommands {
     this.#budget.take(bytes);
     const task = this.#owner.execute(command, 0, (outcome) => {
       serving.task = undefined;
-      // Not a transfer: it is done, and whom the name was taken from cannot be given it back.
+      // Only registrations can be undone. A transfer is final, since the name cannot be returned to its previous holder.
       if (outcome.kind === "registered" && command.kind === "register") serving.registered = outcome.id;
       this.#finish(from, request, serving, outcome);
     });
     if (serving.outcome === undefined) serving.task = task;
   }
 
-  /** A process can only be registered where it lives. */
+  /** False if the command registers a process of another node. A process can be registered only on its own node. */
   #isOurs(command: Command): boolean {
     return (
       (command.kind !== "register" && command.kind !== "adopt") ||
@@ -235,7 +239,7 @@ export class RemoteCommands {
     );
   }
 
-  /** Whether it would give a name to a process of this node. What they have can still be changed, and given away. */
+  /** True if the command would give a name to a local process. A leaving node still allows updating and giving away names. */
   #isNewHere(command: Command): boolean {
     const { self } = this.#context.node;
     return (
@@ -254,12 +258,15 @@ export class RemoteCommands {
     this.#context.send(to, { kind: "response", scope: this.#context.log.scope, request, outcome });
   }
 
-  /** 1. The answer is on its way. 2. The caller's time is up. 3. It got a name it does not know of: give it back. */
+  /**
+   * Cancels a request, or undoes it if it has finished: 1. The reply is in flight. 2. The caller times out. 3. It now holds a
+   * name that it does not know about, which must be released.
+   */
   #abandon(from: NodeId, request: number): void {
     const served = this.#servedFor(from);
     const serving = served.running.get(request) ?? served.answered.get(request);
     if (serving === undefined) {
-      // Abandoned before it arrived: remembered, so that a late copy is not carried out.
+      // The abandonment overtook the request. Remember it, so that a late copy is not executed.
       const never: Serving = {
         name: "",
         bytes: 0,
@@ -308,7 +315,7 @@ export class RemoteCommands {
   }
 }
 
-/** On the wire, roughly. */
+/** Approximate size of the command on the wire, in bytes. */
 function sizeOf(command: Command): number {
   return 128 + command.name.length + ("meta" in command ? command.meta.bytes.length : 0);
 }

@@ -3,13 +3,17 @@ import type { NameContext } from "./context.ts";
 import type { Outcome } from "./messages.ts";
 import { memoryOfName } from "./name-entry.ts";
 
-/** The scope of the names that say who owns the shards of objects. They are few, and must be able to move while the tables are full. */
+/**
+ * Scope of the names that record who owns each object shard. Exempt from `limits.tableBytes`: they are few, and shards must be
+ * able to move while the tables are full.
+ */
 export const SHARD_SCOPE = "rollcall:objects";
 
 /**
- * The limit that this node would exceed by writing the name, if any. A write that replaces an entry and is no larger always has room.
+ * Returns the limit that this node would exceed by writing the name, if any. Replacing an entry with one that is no larger is
+ * always allowed.
  *
- * @param namesHere entries that this node has in all its scopes
+ * @param namesHere number of entries that this node has in all its scopes
  */
 export function exceededLimit(
   { limits, log, node, table }: NameContext,

@@ -1,7 +1,7 @@
 import type { OpenClaim } from "./claimer.ts";
 import type { Command, Outcome } from "./messages.ts";
 
-/** A command under way or waiting for its turn. Commands for one name are carried out one after another. */
+/** A running or queued name command. Commands for the same name run one at a time. */
 export interface Task {
   readonly command: Command;
   readonly resolver: number;
@@ -9,14 +9,14 @@ export interface Task {
   /** When the command arrived at this node. */
   readonly sinceMs: number;
   begun: boolean;
-  /** What has to be given up with it. */
+  /** The claim to withdraw if the task is cancelled. */
   claim: OpenClaim<Task> | undefined;
   cancel: (() => void) | undefined;
 }
 
-/** The tasks for one name. The first is under way. */
+/** The tasks for one name. The first one is running. */
 export interface TaskQueue {
   readonly tasks: Task[];
-  /** It is being worked off further up the stack. */
+  /** True while a call further up the stack is draining this queue. */
   pumped: boolean;
 }

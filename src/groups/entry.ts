@@ -9,35 +9,35 @@ import type { Group } from "./group.ts";
 import type { MemberPut } from "./group-ops.ts";
 import type { Member } from "./types.ts";
 
-/** Up to this many entries of a process stand in a plain array: a scan of so few is as fast as a Map, and a Map takes 200 bytes empty. */
+/** A process with up to this many entries uses an array. Scanning so few is as fast as a Map, which takes 200 bytes empty. */
 const FEW = 8;
 
-/** What an entry with its row in the table counts against `limits.tableBytes`, without metadata. */
+/** Bytes that an entry and its index slot count against `limits.tableBytes`, without metadata. */
 export const MEMBER_BYTES = 128;
 
-/** What members that join one after another mostly have in common. They share one of these. */
+/** Fields that consecutively joining members usually have in common. Their entries share one such object to save memory. */
 export interface Terms {
   readonly owner: Owner;
   readonly meta: Value;
   readonly joins: number;
-  /** Entries in the table that have these terms. Their metadata is counted once. */
+  /** Number of entries that share this object. Their metadata counts against the budget once. */
   entries: number;
 }
 
 /**
- * One process in one group. There may be a million of these, so an entry holds the numbers that a pid is made of, not the
- * pid, and the list of a large group's members runs through the entries themselves. What it says never changes: a write puts
- * another in its place, so a snapshot may hold on to it.
+ * One process's membership in one group. There may be a million entries, so an entry stores the parts of the pid rather than the
+ * string, and doubles as a linked-list node in large groups. Its content is immutable (a write replaces the entry), so snapshots
+ * may reference it.
  */
 export class Entry {
-  /** Its neighbours among the members of the same group and node. They belong to `Group`. */
+  /** Links in the list of the group's members on the same node. Maintained by `Group`. */
   previous: Entry | undefined = undefined;
   next: Entry | undefined = undefined;
 
   constructor(
     readonly group: Group,
     readonly serial: number,
-    /** The number of the owner's operation that last wrote it. */
+    /** Log sequence number of the operation that last wrote the entry. */
     readonly sequence: number,
     readonly terms: Terms,
   ) {}
@@ -54,7 +54,7 @@ export class Entry {
     return this.terms.joins;
   }
 
-  /** As its owner would write it again: what a snapshot is made of. */
+  /** The operation that recreates this entry, for snapshots. */
   get operation(): MemberPut {
     const { group, serial, meta, joins } = this;
     return { kind: "memberPut", group: group.name, serial, meta, joins };
@@ -67,10 +67,10 @@ export class Entry {
   }
 }
 
-/** The entries of one process, in the order of joining. Most have one, and one that stands for subscribers may have a million. */
+/** The entries of one process, in join order. Most processes have one; the process that relays topics may have a million. */
 type Memberships = Entry | readonly Entry[] | Map<string, Entry>;
 
-/** All that is known of one node's members. */
+/** The group memberships of all processes of one node. */
 export class Owner {
   readonly #bySerial = new HashTable<number, Memberships>();
   #size = 0;
@@ -92,8 +92,8 @@ export class Owner {
   }
 
   /**
-   * A sum over the entries' numbers, so it does not depend on their order. A number stands for one operation of this owner
-   * and so for all that the entry says: equal digests are equal tables, but for a chance of one in 2^32.
+   * Order-independent checksum of the entries' sequence numbers. A sequence number identifies an operation, and so the entry's
+   * whole content. Equal digests therefore mean equal tables, except with probability 1 in 2^32.
    */
   get digest(): number {
     return this.#digest;
@@ -117,7 +117,7 @@ export class Owner {
 
   remove(entry: Entry): void {
     const held = this.#bySerial.get(entry.serial);
-    // A last entry stands alone, which `entries` counts on.
+    // A process's only entry must be stored without a collection, because `entries` relies on that.
     if (held instanceof Map && held.size > 2) held.delete(entry.group.name);
     else
       this.#keep(
@@ -129,7 +129,7 @@ export class Owner {
     this.#digest = (this.#digest - hashNumber(entry.sequence)) >>> 0;
   }
 
-  /** The same member, written again. In place: it keeps its place in the order. */
+  /** Replaces a member's entry with its rewritten version, keeping its position in the join order. */
   replace(before: Entry, after: Entry): void {
     this.#take(after);
     this.#release(before);
@@ -143,7 +143,7 @@ export class Owner {
     this.#digest = (this.#digest - hashNumber(before.sequence) + hashNumber(after.sequence)) >>> 0;
   }
 
-  /** For an entry that is about to be made. */
+  /** Returns the shared fields for a new entry, reusing the previous object if they are equal. */
   termsOf({ meta, joins }: MemberPut): Terms {
     if (meta === Value.undefined && joins === 1) return this.#plain;
     const isSame = this.#latest.joins === joins && Buffer.compare(this.#latest.meta.bytes, meta.bytes) === 0;
@@ -151,7 +151,7 @@ export class Owner {
     return this.#latest;
   }
 
-  /** The newest first. */
+  /** Returns the entries of one process, newest first. */
   entriesOf(serial: number): Entry[] {
     return listOf(this.#bySerial.get(serial)).toReversed();
   }

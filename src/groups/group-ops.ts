@@ -2,7 +2,7 @@ import { MalformedError } from "../kernel/malformed.ts";
 import type { ProcessExit } from "../replication/process-exit.ts";
 import { type Field, nat, type RecordOf, type Shape, text, type Variants, value } from "../wire/schema.ts";
 
-/** Serials and joins start at 1: a put of 0 joins would be a member that is none. */
+/** An integer of at least 1. Serials start at 1, and a member has joined at least once. */
 const positive: Field<number> = {
   read(wire) {
     const number = nat.read(wire);
@@ -12,7 +12,7 @@ const positive: Field<number> = {
   write: (number) => number,
 };
 
-/** A member as it is now, whole: applied to whatever was known of it, or to nothing. */
+/** Log operation with a member's complete state. It creates the member or overwrites its previous state. */
 export const memberPut = {
   group: text,
   serial: positive,
@@ -20,10 +20,10 @@ export const memberPut = {
   joins: positive,
 } as const satisfies Shape;
 
-/** A member that left as often as it had joined. */
+/** Log operation that removes a member, which has left as often as it joined. */
 export const memberDrop = { group: text, serial: positive } as const satisfies Shape;
 
-/** The wire forms of what this folder adds to a node's log, for the union of all operations. */
+/** Wire formats of the group operations in a node's log, for the union of all operations. */
 export const groupOperations = {
   memberPut: [3, memberPut],
   memberDrop: [4, memberDrop],
@@ -33,5 +33,5 @@ export type MemberPut = { readonly kind: "memberPut" } & RecordOf<typeof memberP
 
 export type MemberDrop = { readonly kind: "memberDrop" } & RecordOf<typeof memberDrop>;
 
-/** One change by an owner to its own members. The process is named by serial: the owner is whose log it stands in. */
+/** A node's change to its own members. The process is identified by serial only, since the log identifies its node. */
 export type GroupOperation = MemberPut | MemberDrop | ProcessExit;

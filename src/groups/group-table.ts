@@ -16,15 +16,15 @@ const RELEASED = { kind: "released" } as const;
 type LeaveReason = ExitReason | typeof RELEASED;
 
 /**
- * The groups of one scope as this node knows them, with the semantics of Erlang's `pg`, save that a member is listed once
- * however often it joined. Only the node of a process writes its memberships, so groups never clash: the table is the union
- * of what each owner says of its own. Its reading methods are the `GroupReader` of the node machine.
+ * This node's replica of one scope's groups. It has the semantics of Erlang's `pg`, except that a member is listed once however
+ * often it joined. Only a process's own node writes its memberships, so groups never clash: the table is the union of each node's
+ * members. The read methods implement the node machine's `GroupReader`.
  *
- * A `plan…` method says which operations a command of this node comes to, and changes nothing. The caller puts them into its
- * log and hands each to `apply`, before it plans again. What other owners' logs bring goes to `apply` and `reset` alike.
+ * The `plan…` methods return the operations for a local command without changing anything. The caller appends them to its log and
+ * passes each to `apply` before planning again. Other nodes' logs and snapshots go to `apply` and `reset`.
  */
 export class GroupTable {
-  /** Whether anyone watches. Without it no event is made, and the changing methods return none. */
+  /** True if the groups have a watcher. Otherwise the mutating methods create and return no events. */
   watched = false;
 
   readonly #self: NodeId;
@@ -42,7 +42,7 @@ export class GroupTable {
     this.#self = self;
   }
 
-  /** @param meta absent: as it was, or undefined */
+  /** @param meta if omitted, an existing member keeps its metadata and a new member has none */
   planJoin(group: string, pids: readonly Pid[], meta?: Value): readonly MemberPut[] {
     const operations: MemberPut[] = [];
     for (const [serial, times] of tally(pids)) {
@@ -58,7 +58,7 @@ export class GroupTable {
     return operations;
   }
 
-  /** Who joined n times must leave n times. Leaving more often, or without having joined, is no error. */
+  /** A process that joined n times must leave n times. Leaving more often, or without having joined, is not an error. */
   planLeave(group: string, pids: readonly Pid[]): readonly (MemberPut | MemberDrop)[] {
     const operations: (MemberPut | MemberDrop)[] = [];
     for (const [serial, times] of tally(pids)) {
@@ -93,7 +93,7 @@ export class GroupTable {
     return this.#find(owner, group, serial);
   }
 
-  /** One operation of an owner's log, which arrive in order. Operations on names are not for this table. */
+  /** Applies the next group operation from an owner's log, and returns the resulting events. */
   apply(owner: NodeId, sequence: number, operation: GroupOperation): readonly GroupEvent[] {
     const events = this.#newEvents();
     switch (operation.kind) {
@@ -114,8 +114,8 @@ export class GroupTable {
   }
 
   /**
-   * Replaces all that is known of an owner by a snapshot of its members. What the snapshot lacks has left; why is not known
-   * any more, so watchers are told "released".
+   * Replaces all members of an owner with a snapshot. Members missing from the snapshot have left. The reason is no longer known,
+   * so watchers see "released".
    */
   reset(owner: NodeId, entries: readonly Written<MemberPut>[]): readonly GroupEvent[] {
     const events = this.#newEvents();
@@ -129,26 +129,26 @@ export class GroupTable {
     return events ?? NONE;
   }
 
-  /** Part of a snapshot, of an owner of whom nothing else is known. */
+  /** Applies one part of a snapshot from an owner that had no entries here before the snapshot. */
   extend(owner: NodeId, entries: readonly Written<MemberPut>[]): readonly GroupEvent[] {
     const events = this.#newEvents();
     for (const { sequence, operation } of entries) this.#put(owner, sequence, operation, events);
     return events ?? NONE;
   }
 
-  /** The owner is down, or closed the scope: all its members go. */
+  /** Removes all members of an owner that is down or has closed the scope. */
   purge(owner: NodeId, reason: ExitReason): readonly GroupEvent[] {
     const events = this.#newEvents();
     this.#removeAll(owner, () => true, reason, events);
     return events ?? NONE;
   }
 
-  /** For a snapshot: later changes do not show in it. */
+  /** Returns the owner's entries for a snapshot. Later changes do not affect the result. */
   entriesOf(owner: NodeId): readonly Written<MemberPut>[] {
     return this.#owners.get(owner)?.entries() ?? [];
   }
 
-  /** A whole number below 2^32 that is the same wherever the same is known of the owner; 0 for an owner without members. */
+  /** Returns a 32-bit checksum of the owner's members, equal on all nodes with the same entries. 0 if it has no members. */
   digestOf(owner: NodeId): number {
     return this.#owners.get(owner)?.digest ?? 0;
   }
@@ -282,18 +282,18 @@ export class GroupTable {
     events: GroupEvent[] | undefined,
   ): void {
     const leaving = (this.#owners.get(node)?.entries() ?? []).filter(goes);
-    // The order of the Maps tells the way in which this node came to know them; that of the log is the same everywhere.
+    // Emit events in log order, which is the same on every node. Map order depends on how this node received the entries.
     if (events !== undefined) leaving.sort((left, right) => left.sequence - right.sequence);
     for (const entry of leaving) this.#remove(entry, reason, events);
   }
 }
 
-/** What a group counts against `limits.tableBytes`, without its members. */
+/** Returns the bytes that a group counts against `limits.tableBytes`, without its members. */
 function memoryOfGroup(name: string): number {
   return 192 + 2 * name.length;
 }
 
-/** How often each process stands in the list, by serial. */
+/** Counts how often each process occurs in the list, by serial. */
 function tally(pids: readonly Pid[]): Iterable<readonly [serial: number, times: number]> {
   if (pids.length === 1) return [[serialOfPid(pids[0] as Pid), 1]];
   const times = new Map<number, number>();

@@ -1,12 +1,12 @@
 import type { NodeId } from "../kernel/ids.ts";
 import type { Entry } from "./entry.ts";
 
-/** Up to this many members stand in a plain array: to go over so few takes no time, and a Map takes 200 bytes empty. */
+/** Groups up to this size use a plain array. Scanning so few members is fast, and even an empty Map takes 200 bytes. */
 const FEW = 8;
 
 /**
- * One group's members. Most groups are small and a few are huge, so there are two ways to keep them: an array, and, once
- * there are more than a few, a linked list for each node, in which every change costs the same however many there are.
+ * The members of one group. Most groups are small and a few are huge, so there are two representations: an array for small
+ * groups, and for large ones a linked list per node, in which every change is O(1).
  */
 export class Group {
   #members: readonly Entry[] | Crowd = [];
@@ -19,19 +19,19 @@ export class Group {
 
   add(entry: Entry): void {
     if (this.#members instanceof Crowd) this.#members.add(entry);
-    // Not by spreading, which leaves room for sixteen more.
+    // Use concat, because spreading allocates spare capacity for sixteen more elements.
     else if (this.#members.length < FEW) this.#members = this.#members.concat(entry);
     else this.#members = new Crowd([...this.#members, entry]);
   }
 
-  /** The same member, written again. */
+  /** Replaces a member's entry with its rewritten version. */
   replace(before: Entry, after: Entry): void {
     if (this.#members instanceof Crowd) this.#members.replace(before, after);
     else this.#members = this.#members.map((entry) => (entry === before ? after : entry));
   }
 
   remove(entry: Entry): void {
-    // A crowd stays one until it is empty, when the group goes: one that wavers around the limit is not rebuilt each time.
+    // A large group never converts back to an array, so a size that hovers around the limit causes no repeated rebuilds.
     if (this.#members instanceof Crowd) this.#members.remove(entry);
     else this.#members = this.#members.filter((other) => other !== entry);
   }
@@ -50,7 +50,7 @@ export class Group {
     return this.#members.reduce((count, entry) => (entry.owner.id === node ? count + 1 : count), 0);
   }
 
-  /** The nodes that have members, each with how many. */
+  /** Returns the member count of each node that has members. */
   counts(): ReadonlyMap<NodeId, number> {
     if (this.#members instanceof Crowd) return this.#members.counts();
     const counts = new Map<NodeId, number>();
@@ -59,7 +59,7 @@ export class Group {
   }
 }
 
-/** The members of one node, in the order of joining. */
+/** Linked list of a group's members on one node, in join order. */
 interface OnNode {
   first: Entry | undefined;
   last: Entry | undefined;
@@ -126,7 +126,7 @@ class Crowd {
   }
 }
 
-/** Makes neighbours of two. Undefined stands for an end of the list. */
+/** Links two entries as neighbours. Undefined stands for an end of the list. */
 function link(list: OnNode, left: Entry | undefined, right: Entry | undefined): void {
   if (left === undefined) list.first = right;
   else left.next = right;
@@ -134,7 +134,7 @@ function link(list: OnNode, left: Entry | undefined, right: Entry | undefined): 
   else right.previous = left;
 }
 
-/** A snapshot that holds on to an entry must not keep all that came after it. */
+/** Clears the entry's links, so that a snapshot that references it does not keep the rest of the list in memory. */
 function unlink(entry: Entry): void {
   entry.previous = undefined;
   entry.next = undefined;

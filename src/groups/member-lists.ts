@@ -2,14 +2,14 @@ import { ownCopy } from "../kernel/text.ts";
 import { showAnew, showsPlainly } from "../kernel/value.ts";
 import type { Member } from "./types.ts";
 
-/** Members that stand in all kept lists together, unless one alone has more. Past that the lists are made anew. */
+/** Maximum members in all cached lists together, unless a single list is larger. A full cache is cleared. */
 const MEMBERS_KEPT = 131_072;
 
 /** The members of one group at one moment. */
 export class MemberList {
-  /** Nobody may change these. */
+  /** Shared between readers. Must not be modified. */
   readonly all: readonly Member[];
-  /** No metadata has to be decoded anew for each reader. */
+  /** True if no member has metadata that must be decoded separately for each reader. */
   readonly #isPlain: boolean;
   #frozen: readonly Member[] | undefined;
 
@@ -18,13 +18,13 @@ export class MemberList {
     this.#isPlain = members.every(showsPlainly);
   }
 
-  /** The same for all readers. */
+  /** A frozen copy, shared by all readers. */
   get frozen(): readonly Member[] {
     this.#frozen ??= Object.freeze(this.copy().map((member) => Object.freeze(member)));
     return this.#frozen;
   }
 
-  /** The reader's own objects, to change as it likes. */
+  /** Returns a copy that the caller may modify. */
   copy(): Member[] {
     if (this.#isPlain) return this.all.map(({ pid, meta, node, joins }) => ({ pid, meta, node, joins }));
     return this.all.map(copyOfMember);
@@ -39,7 +39,7 @@ export function copyOfMember(member: Member): Member {
   return showAnew({ pid, meta: undefined, node, joins }, () => member.meta);
 }
 
-/** The members of groups as they were last asked for: most groups are read more often than they change. */
+/** Cache of member lists by group. Most groups are read more often than they change. */
 export class MemberLists {
   readonly #read: (group: string) => readonly Member[];
   readonly #lists = new Map<string, MemberList>();
@@ -53,7 +53,7 @@ export class MemberLists {
     return this.#lists.get(group) ?? this.#add(group);
   }
 
-  /** Something about the group has changed. */
+  /** Invalidates the cached list of the group. */
   forget(group: string): void {
     if (this.#members === 0) return;
     this.#members -= this.#lists.get(group)?.all.length ?? 0;

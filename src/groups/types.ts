@@ -1,17 +1,17 @@
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 
-/** One process in one group. A copy: later changes do not show in it. */
+/** One process in one group. This is a copy, which later changes do not affect. */
 export interface Member<Meta = unknown> {
   readonly pid: Pid;
-  /** Read-only, as that of a `Registration`. */
+  /** The member's metadata. Read-only, like that of a `Registration`. */
   readonly meta: Meta;
   readonly node: NodeId;
-  /** How often it joined, less how often it left: at least 1. It is listed once all the same. */
+  /** Number of joins minus number of leaves, at least 1. The member is listed only once regardless. */
   readonly joins: number;
 }
 
-/** What a watcher of groups sees: the state first, then every change in the order in which this node applied it. */
+/** An event for a watcher of groups: first the current state, then every change in the order in which this node applied it. */
 export type GroupEvent<Meta = unknown> =
   | { readonly kind: "state" | "resync"; readonly groups: ReadonlyMap<string, readonly Member<Meta>[]> }
   | { readonly kind: "joined" | "updated"; readonly group: string; readonly member: Member<Meta> }

@@ -1,19 +1,19 @@
 import { ByteBudget } from "../kernel/byte-budget.ts";
 import { LogBudgets } from "../replication/log-budgets.ts";
 
-/** Simulations of machines leave these out. */
+/** Memory limits in bytes. Optional, because machine-level simulations omit them. */
 export interface MemoryLimits {
   readonly logBytes?: number;
   readonly tableBytes?: number;
   readonly inboundBytes?: number;
 }
 
-/** The memory that all scopes of a node share. */
+/** Memory budgets shared by all scopes of a node. */
 export class ScopeBudgets {
   readonly logs: LogBudgets;
-  /** For the names and members of all nodes. */
+  /** Budget for the names and group members of all nodes. */
   readonly tables: ByteBudget;
-  /** For commands of other nodes that are under way here. */
+  /** Budget for other nodes' commands that are running on this node. */
   readonly served: ByteBudget;
 
   constructor({ inboundBytes, logBytes, tableBytes }: MemoryLimits = {}) {

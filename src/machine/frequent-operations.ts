@@ -2,15 +2,15 @@ import { type ClaimMessage, claimMessages } from "../global/messages.ts";
 import { type NamePut, nameOperations } from "../global/name-ops.ts";
 import { groupOperations, type MemberPut } from "../groups/group-ops.ts";
 
-// The two operations that large tables are made of, and the two messages of each registration, spelled out: a loop over the keys
-// of a shape takes several times as long. A test compares them with their shapes.
+// Unrolled codecs for the two most frequent log operations and the two messages of each registration. The generic codec loops
+// over a shape's keys and takes several times as long. A test checks that both agree.
 
 const [NAME_PUT, name] = nameOperations.namePut;
 const [MEMBER_PUT, member] = groupOperations.memberPut;
 const [CLAIM, claim] = claimMessages.claim;
 const [GRANTED, granted] = claimMessages.granted;
 
-/** Undefined: it is another operation. @throws MalformedError */
+/** Decodes a `namePut` or `memberPut`. Returns undefined for other operations. @throws MalformedError */
 export function readFrequent(wire: readonly unknown[]): NamePut | MemberPut | undefined {
   if (wire[0] === MEMBER_PUT) {
     return {
@@ -58,7 +58,7 @@ export function writeFrequent(put: NamePut | MemberPut): unknown {
   ];
 }
 
-/** Undefined: it is another message. @throws MalformedError */
+/** Decodes a `claim` or `granted` message. Returns undefined for other messages. @throws MalformedError */
 export function readClaiming(wire: readonly unknown[]): ClaimMessage | undefined {
   if (wire[0] === GRANTED) {
     return {

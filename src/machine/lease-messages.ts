@@ -1,11 +1,11 @@
 import { flag, nat, text, type UnionOf, type Variants } from "../wire/schema.ts";
 
-/** What nodes say to each other about leases. All of it can be lost: servers and time decide, this makes it quick. */
+/** Messages between nodes about leases. They only speed things up and may be lost: lease servers and expiry times decide. */
 export const leaseMessages = {
-  /** Votes do not tell whether you hold this name with this token: do you, now? */
+  /** Asks a node whether it now holds this name with this token, when the lease servers' votes are inconclusive. */
   leaseAsk: [100, { question: nat, scope: text, name: text, claim: nat, token: nat }],
   leaseAnswer: [101, { question: nat, holds: flag }],
-  /** A name that you wait for is free, and kept for you. */
+  /** Notifies a waiting node that the name is free and reserved for it. */
   leaseTurn: [102, { scope: text, name: text }],
 } as const satisfies Variants;
 

@@ -33,14 +33,14 @@ interface NodeMachineOptions {
   readonly logSizes?: LogSizes | undefined;
 }
 
-/** What many steps have to show: most of those in which only time has passed. */
+/** Shared result for steps without effects, such as most ticks. */
 const NONE: readonly NodeEffect[] = [];
 
 type DownEffect = Extract<NodeEffect, { kind: "down" }>;
 
 /**
- * The whole of a node's rules: membership, monitors and scopes, put together. Its own rules are about order: what must not
- * overtake a write, and when a `down` is told.
+ * Top-level state machine of a node, combining membership, monitors and scopes. Its own job is ordering: which messages must not
+ * overtake a log write, and when a `down` is emitted.
  */
 export class NodeMachine implements NodeMachinePort {
   readonly id: NodeId;
@@ -53,18 +53,18 @@ export class NodeMachine implements NodeMachinePort {
   readonly #scopes: ScopeSet;
   readonly #pieces = new PieceTable();
   /**
-   * A watcher may hear that a process has ended before this node has read what that took away: the message that said so was lost.
-   * Whoever is told finds nothing of the process in the tables any more.
+   * Held-back `down` effects, by node. If a log message is lost, a process's exit can be reported before its names and
+   * memberships are removed here. A monitor fires only once the tables no longer contain the process.
    */
   readonly #earlyDowns = new Map<NodeId, DownEffect[]>();
-  /** Those that are to be told in this step, if nothing is left of their processes. */
+  /** `down` effects to emit at the end of this step, provided that the tables no longer contain their processes. */
   #downs: DownEffect[] = [];
   #effects: NodeEffect[] = [];
   #now: Now = { monotonicMs: 0, wallMs: 0 };
   #busConnected = false;
   #discovered = false;
   #ready = false;
-  /** Something was written that has not been sent. */
+  /** True if log entries have been written but not yet broadcast. */
   #unsent = false;
   #unsentEnd = false;
   #stampsRefused = 0;
@@ -198,7 +198,7 @@ export class NodeMachine implements NodeMachinePort {
         return;
       case "demonitor":
         this.#monitor({ kind: "unwatch", monitor: input.monitor });
-        // It may have come to its end without having been told.
+        // The monitor may already have fired, with its `down` still held back.
         for (const [node, downs] of this.#earlyDowns)
           this.#earlyDowns.set(
             node,
@@ -289,7 +289,7 @@ export class NodeMachine implements NodeMachinePort {
 
   #exited(pid: Pid, reason: ExitReason): void {
     if (!this.#locals.alive.has(serialOfPid(pid))) return;
-    // Dead before anything else is decided; but told of only behind the news that its names and memberships are gone.
+    // Mark the process dead first, but send its exit to watchers only after the log entry that removes its names and memberships.
     const told = this.#monitors.step({ kind: "exited", pid, reason }, this.#now);
     this.#scopes.processExited(pid, reason, this.#now);
     for (const effect of told) this.#carryMonitor(effect);
@@ -316,11 +316,11 @@ export class NodeMachine implements NodeMachinePort {
         this.#member({ kind: "message", from, message });
         return;
       case "piece":
-        // A greeting can be large as well, so they are taken from strangers too.
+        // Accept pieces from nodes that are not up yet, because a hello can be large too.
         for (const whole of this.#pieces.take(from, message)) this.#message(from, whole);
         return;
       default:
-        // Whoever has not come up by a handshake touches no table.
+        // A node that has not completed the handshake must not affect any table.
         if (this.#membership.isUp(from)) this.#peerMessage(from, message);
         else this.#strangerMessages += 1;
     }
@@ -419,7 +419,7 @@ export class NodeMachine implements NodeMachinePort {
     }
   }
 
-  /** Once it runs, a node that finds one it cannot speak with leaves it alone. */
+  /** An incompatible peer is fatal only during startup. A running node ignores it. */
   #incompatible(node: NodeId, theirs: readonly [number, number]): void {
     if (this.#ready) return;
     const ours = [this.#versions.min, this.#versions.max] as const;
@@ -451,7 +451,7 @@ export class NodeMachine implements NodeMachinePort {
     else this.#downs.push({ kind: "down", monitor: effect.monitor, down: effect.down });
   }
 
-  /** Its tables may have changed. */
+  /** Rechecks the node's held-back `down` effects, because its table entries may have changed. */
   #lookAtDowns(node: NodeId): void {
     const early = this.#earlyDowns.get(node);
     if (early === undefined) return;
@@ -473,13 +473,13 @@ export class NodeMachine implements NodeMachinePort {
 }
 
 /**
- * What a message tells of must not be overtaken by it. Claims and grants tell of nothing but what others wrote; they are also
- * what comes up between two writes when many names are registered at once, and each write would go out alone. They wait for the
- * end of a registration only:
+ * True if a message may be sent ahead of unflushed log writes. Most messages may not, since they can refer to those writes.
+ * Claims and grants refer only to other nodes' writes, and flushing for each would defeat batching when many names are registered
+ * at once. They wait only for a write that ends a registration:
  *
- * 1. n1 has released a name, which nobody knows yet, and claims it again. 2. The claim overtakes the release: its arbiter has
- * it wait with the claims of others for what n1 wrote before. 3. It reads of that registration first, and refuses all of them;
- * then of its release. Everybody has lost to a registration that was over before they began.
+ * 1. n1 releases a name and claims it again. 2. The claim overtakes the release, so the arbiter queues it with other claims until
+ * n1's earlier registration arrives. 3. The arbiter applies that registration, refuses all the claims, and then applies the
+ * release. Every claimer has lost to a registration that ended before its claim began.
  */
 function mayOvertake(message: ClusterMessage): boolean {
   return message.kind === "claim" || message.kind === "granted";

@@ -1,12 +1,12 @@
 import type { NodeId } from "../kernel/ids.ts";
 import type { TableMessage } from "./protocol.ts";
 
-/** How long an unanswered question waits before it is asked again, in milliseconds. */
+/** How long to wait for a reply before resending `scopeAsk`, in milliseconds. */
 const RETRY_MS = 300;
 
 interface OpeningsPort {
   send(to: NodeId, message: TableMessage): void;
-  /** Whether this node has joined the others that have the scope open. */
+  /** True if this node has joined the other nodes that have the scope open. */
   joined(scope: string): boolean;
   opened(requests: readonly number[]): void;
 }
@@ -18,8 +18,8 @@ interface Opening {
 }
 
 /**
- * Scopes being opened. Two nodes that open one at the same moment must not both believe that they are alone in it: so every
- * live node is asked, behind the news that this one has it open. Whoever opens it later knows this one already.
+ * Tracks scopes that are being opened. Two nodes that open a scope at the same time must not both believe that they are alone. So
+ * this node announces the scope, then asks every live node whether it has it open. Later openers already know this node.
  */
 export class Openings {
   readonly #port: OpeningsPort;
@@ -39,14 +39,14 @@ export class Openings {
     return this.#openings.has(scope);
   }
 
-  /** It is being opened, or is open: this request is answered with the others. */
+  /** Adds a request for a scope that is already opening or open. It is answered as soon as the scope is open. */
   also(scope: string, request: number): void {
     const opening = this.#openings.get(scope);
     if (opening === undefined) this.#port.opened([request]);
     else opening.requests.push(request);
   }
 
-  /** The scope is opened all the same; nobody waits for it. */
+  /** Forgets a request whose caller stopped waiting. The scope still opens. */
   abandon(request: number): void {
     for (const opening of this.#openings.values()) {
       const index = opening.requests.indexOf(request);

@@ -10,12 +10,12 @@ const variants = { ...nameOperations, ...groupOperations, exit: [2, processExit]
 const known = oneOf(variants);
 const CODES: ReadonlySet<unknown> = new Set(Object.values(variants).map(([code]) => code));
 
-/** Of a later version of the protocol: it takes its number in the log, and means nothing here. */
+/** An operation from a newer protocol version. It takes up a sequence number and is otherwise ignored. */
 interface UnknownOperation {
   readonly kind: "unknown";
 }
 
-/** What stands in a node's log of one scope. */
+/** An entry in a node's log for one scope. */
 export type Operation = UnionOf<typeof variants> | UnknownOperation;
 
 const UNKNOWN: UnknownOperation = { kind: "unknown" };
@@ -31,7 +31,7 @@ export const operation: Field<Operation> = {
   },
 };
 
-/** Roughly what an operation takes on the wire, in bytes. */
+/** Returns the approximate size of an operation on the wire, in bytes. */
 export function sizeOfOperation(held: Operation): number {
   switch (held.kind) {
     case "namePut":
@@ -56,10 +56,10 @@ export function sizeOfOperation(held: Operation): number {
   }
 }
 
-/** The objects that an operation consists of. */
+/** Estimated memory of the JavaScript objects that make up an operation. */
 const OPERATION_BYTES = 200;
 
-/** Roughly the memory that an operation holds, in bytes. */
+/** Returns the approximate memory that an operation retains, in bytes. */
 export function memoryOfOperation(held: Operation): number {
   const meta = held.kind === "memberPut" || held.kind === "namePut" ? memoryOfMeta(held.meta) : 0;
   return OPERATION_BYTES + sizeOfOperation(held) + meta;

@@ -3,7 +3,7 @@ import { MalformedError } from "../kernel/malformed.ts";
 import { MOST_IN_PIECES_BYTES, PIECE_OVERHEAD_BYTES, type Piece } from "../wire/pieces.ts";
 import { type ClusterMessage, clusterMessages } from "./protocol.ts";
 
-/** What may wait for its last piece, of all senders together; past that the message that was begun first is given up. */
+/** Maximum bytes of incomplete messages, over all senders. Beyond this, the oldest incomplete message is dropped. */
 const ARRIVING_BYTES = 2 * MOST_IN_PIECES_BYTES;
 
 interface Arriving {
@@ -14,11 +14,11 @@ interface Arriving {
 }
 
 /**
- * Puts the pieces of each sender together. A message that lacks one is dropped: whoever misses it asks again, as for any that the
- * bus has lost.
+ * Reassembles large messages that were sent in pieces, one per sender. A message with a missing piece is dropped, and is
+ * requested again like any other message that the bus lost.
  */
 export class PieceTable {
-  /** The one that was begun first stands in front. */
+  /** Incomplete messages by sender, oldest first. */
   readonly #arriving = new Map<NodeId, Arriving>();
   #bytes = 0;
   #malformed = 0;
@@ -27,7 +27,7 @@ export class PieceTable {
     return { unfinished: this.#arriving.size, bytes: this.#bytes, malformed: this.#malformed };
   }
 
-  /** What the pieces come to, when this was the last of them. */
+  /** Adds a piece. Returns the decoded messages if it was the last piece, and otherwise an empty list. */
   take(from: NodeId, piece: Piece): readonly Exclude<ClusterMessage, Piece>[] {
     if (piece.index === 0) this.#begin(from, piece);
     const arriving = this.#arriving.get(from);
@@ -47,7 +47,7 @@ export class PieceTable {
     return [];
   }
 
-  /** That node says nothing more. */
+  /** Discards the sender's incomplete message. */
   drop(from: NodeId): void {
     this.#bytes -= this.#arriving.get(from)?.bytes ?? 0;
     this.#arriving.delete(from);
@@ -60,7 +60,7 @@ export class PieceTable {
 
   #read(whole: Uint8Array): readonly Exclude<ClusterMessage, Piece>[] {
     try {
-      // Nobody cuts a piece up again.
+      // Pieces are never nested.
       return clusterMessages.decodeAll(whole).filter((message) => message.kind !== "piece");
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;

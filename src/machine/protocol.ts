@@ -26,13 +26,13 @@ import { readClaiming, writeClaiming } from "./frequent-operations.ts";
 import { leaseMessages } from "./lease-messages.ts";
 import { operation } from "./operations.ts";
 
-/** The protocol versions that this release speaks: it can share a cluster with releases that speak any of them. */
+/** The protocol versions that this release supports. It can share a cluster with any release that supports one of them. */
 export const PROTOCOL_VERSIONS = { min: 1, max: 1 } as const;
 
 const MAX_SCOPES = 1_024;
 
 const tableMessages = {
-  /** With each heartbeat: where the sender's logs stand, what its own entries look like there, and what its monotonic clock shows. */
+  /** Sent with each heartbeat: the position and table digest of each of the sender's logs, and its monotonic time. */
   beat: [
     70,
     {
@@ -40,10 +40,10 @@ const tableMessages = {
       clockMs: optional(float),
     },
   ],
-  /** Have you this scope open? Sent behind the news that the sender has. */
+  /** Asks a peer whether it has the scope open. Sent after the sender has announced that it opened the scope. */
   scopeAsk: [71, { scope: text }],
   scopeAnswer: [72, { scope: text, open: flag }],
-  /** Have you applied these logs up to there? Answered when so; asked again otherwise. */
+  /** Asks a peer to confirm that it has applied these logs up to these positions. Resent until it replies with `settled`. */
   settleAsk: [
     73,
     { request: nat, wants: list(tuple({ scope: text, owner: nodeId, position: nat }), MAX_SCOPES * 16) },
@@ -51,7 +51,7 @@ const tableMessages = {
   settled: [74, { request: nat }],
 } as const satisfies Variants;
 
-/** What nodes say to each other about the state they share: the whole protocol, but for the messages of processes. */
+/** All messages about shared cluster state: the whole protocol, except for messages between processes. */
 export const clusterMessages = defineMessages(
   {
     ...membershipMessages,

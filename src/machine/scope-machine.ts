@@ -15,34 +15,34 @@ import type { ScopeBudgets } from "./budgets.ts";
 import { memoryOfOperation, type Operation, sizeOfOperation } from "./operations.ts";
 import type { ScopeCommand } from "./types.ts";
 
-/** What the tables of one scope have the node do. */
+/** Effects that a scope asks the node to carry out. */
 export type ScopeEffect =
   | NameEffect
   | { readonly kind: "send"; readonly to: NodeId; readonly message: ReplicationMessage<Operation> }
   | { readonly kind: "broadcast"; readonly scope: string; readonly message: ReplicationMessage<Operation> }
   | { readonly kind: "groupEvent"; readonly scope: string; readonly event: GroupEvent };
 
-/** The rest of the node, the same for all its scopes. */
+/** The node-level state and services that all scopes share. */
 export interface ScopePort {
   readonly node: Surroundings;
   readonly limits: NameLimits;
   readonly budgets: ScopeBudgets;
   readonly logSizes?: LogSizes | undefined;
   emit(effect: ScopeEffect): void;
-  /** `flush` has something to send. `isEnd`: it is the end of an entry. */
+  /** Signals that a log write needs a `flush`. `isEnd` is true if the write may free a name. */
   wrote(isEnd: boolean): void;
-  /** Entries that this node has in all its scopes. */
+  /** Returns the number of name entries that this node has in all its scopes. */
   namesHere(): number;
 }
 
-/** One scope on one node: the logs, and the tables of names and groups that they amount to. */
+/** State machine for one scope on one node: the replicated logs, and the name and group tables built from them. */
 export class ScopeMachine {
   readonly names: NameMachine;
   readonly groups: GroupTable;
   readonly #port: ScopePort;
-  /** Where the logs of its nodes stand here, and the way to write into that of this node. */
+  /** Tracks how far each node's log is applied, and appends to this node's log. */
   readonly log: Replication<Operation>;
-  /** Owners whose logs went further in this step. */
+  /** Nodes whose logs advanced in this step. */
   readonly #advanced: NodeId[] = [];
 
   constructor(scope: string, port: ScopePort) {
@@ -84,7 +84,7 @@ export class ScopeMachine {
     };
   }
 
-  /** The latest that this node wrote, or had others write, by the owners of the logs: what `settled` is about. */
+  /** By log owner, the position of the last write made by this node or on its behalf. `settled` waits for these. */
   get written(): ReadonlyMap<NodeId, number> {
     const written = new Map(this.names.written);
     if (this.position > 0) written.set(this.#port.node.self, this.position);
@@ -95,7 +95,7 @@ export class ScopeMachine {
     return this.log.positionOf(this.#port.node.self);
   }
 
-  /** Of the entries of one owner. Names and groups count through disjoint sequence numbers, so their sum pins both. */
+  /** Returns the checksum of a node's entries. Names and members have disjoint sequence numbers, so the sum covers both. */
   digestOf(owner: NodeId): number {
     return (this.names.table.digestOf(owner) + this.groups.digestOf(owner)) >>> 0;
   }
@@ -135,7 +135,7 @@ export class ScopeMachine {
     this.settle(nowMs);
   }
 
-  /** One that a caller on this node gave. */
+  /** Handles a command from a caller on this node. */
   command(command: ScopeCommand, nowMs: number): void {
     switch (command.kind) {
       case "join":
@@ -162,7 +162,7 @@ export class ScopeMachine {
     this.settle(nowMs);
   }
 
-  /** A process of this node ended. */
+  /** Removes the names and memberships of a local process that has exited. */
   processExited(pid: Pid, serial: number, reason: ExitReason, nowMs: number): void {
     const named = this.names.prepareExit(pid, reason);
     if (named || this.groups.groupsOf(pid).length > 0) this.log.write({ kind: "exit", serial, reason });
@@ -174,13 +174,13 @@ export class ScopeMachine {
     this.settle(nowMs);
   }
 
-  /** Hands arbitration over. */
+  /** Starts handing this node's arbiter role over to its peers. */
   leave(nowMs: number): void {
     this.names.leave(nowMs);
     this.settle(nowMs);
   }
 
-  /** A peer fell silent, or was heard again: whoever waited for it may not have to. */
+  /** Called when a peer becomes suspected or is heard again. Joins and leaves do not wait for suspected peers. */
   suspicionChanged(nowMs: number): void {
     this.names.suspicionChanged(nowMs);
     this.settle(nowMs);
@@ -192,7 +192,7 @@ export class ScopeMachine {
     this.settle(nowMs);
   }
 
-  /** Goes round until nothing that changed has been left unlooked at. */
+  /** Processes log advances and name changes until none are left. */
   settle(nowMs: number): void {
     do {
       for (let owner = this.#advanced.pop(); owner !== undefined; owner = this.#advanced.pop())
@@ -228,7 +228,7 @@ export class ScopeMachine {
     const { operation, sequence } = entry;
     let known: Written<Operation> | undefined;
     if (operation.kind === "memberPut") known = this.groups.entryOf(owner, operation.group, operation.serial);
-    // The table does not keep the clash that an entry came out of.
+    // Keep a snapshot entry that carries a clash verdict, because the table's copy does not have it.
     else if (operation.kind === "namePut" && operation.settled === undefined)
       known = this.names.table.entryOf(owner, operation.name);
     return known?.sequence === sequence ? known : entry;
@@ -251,7 +251,7 @@ export class ScopeMachine {
   }
 }
 
-/** What a snapshot says of names, and what of members. */
+/** Splits a snapshot's entries into names and group members. */
 function sorted(entries: readonly Written<Operation>[]) {
   const names: Written<NamePut>[] = [];
   const members: Written<MemberPut>[] = [];
@@ -262,7 +262,7 @@ function sorted(entries: readonly Written<Operation>[]) {
   return { names, members };
 }
 
-/** Of a name, as far as it matters: whether the name may be free after it. */
+/** True if the operation may free a name. */
 function isEnd(operation: Operation): boolean {
   return (
     operation.kind === "nameDrop" ||

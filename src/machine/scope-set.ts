@@ -16,15 +16,15 @@ export const DEFAULT_SCOPE = "default";
 
 interface ScopeSetPort extends Omit<ScopePort, "namesHere" | "emit"> {
   emit(effect: NodeEffect): void;
-  /** Whether this node has met the nodes that were there when it started. */
+  /** True once this node has discovered the nodes that were running when it started. */
   discovered(): boolean;
-  /** The live peers, each with the scopes it has open. */
+  /** Returns the live peers, each with its open scopes. */
   peers(): readonly { readonly id: NodeId; readonly scopes: readonly string[] }[];
-  /** Tell the others which scopes are open here now. */
+  /** Announces this node's open scopes to its peers. */
   scopesChanged(scopes: readonly string[]): void;
 }
 
-/** The scopes that this node has open, and what concerns all of them: opening, settling, retiring. */
+/** The scopes that this node has open, and the operations that span them: opening, settling and retiring. */
 export class ScopeSet {
   readonly #port: ScopeSetPort;
   readonly #scopePort: ScopePort;
@@ -32,7 +32,7 @@ export class ScopeSet {
   readonly #openings: Openings;
   readonly #settlings: Settlings;
   readonly #retirings = new Set<number>();
-  /** For good: a scope that is opened after that is left at once. */
+  /** Never reset. A scope that is opened after retirement began is left at once. */
   #isRetiring = false;
   #nowMs = 0;
 
@@ -66,7 +66,7 @@ export class ScopeSet {
     return this.#scopes.get(scope);
   }
 
-  /** Whether a process has a name or is in a group, as far as is known here. */
+  /** True if this node's tables show the process as holding a name or belonging to a group. */
   isHolding(pid: Pid): boolean {
     for (const { groups, names } of this.#scopes.values())
       if (names.table.namesOf(pid).length > 0 || groups.groupsOf(pid).length > 0) return true;
@@ -107,7 +107,7 @@ export class ScopeSet {
     const scope = new ScopeMachine(name, this.#scopePort);
     scope.names.useResolver(resolver);
     this.#scopes.set(name, scope);
-    // First: a peer takes no word about a scope from a node of which it does not know that it has it open.
+    // Announce the scope first, because peers ignore messages about a scope from nodes not known to have it open.
     this.#port.scopesChanged(this.names);
     const peers = this.#port.peers();
     for (const peer of peers) {
@@ -124,7 +124,7 @@ export class ScopeSet {
     scope.command(command, now.monotonicMs);
   }
 
-  /** Sends what was written. */
+  /** Broadcasts the unsent log entries of all scopes. */
   flush(): void {
     for (const { log } of this.#scopes.values()) log.flush();
   }
@@ -133,7 +133,7 @@ export class ScopeSet {
     this.#settlings.begin(request);
   }
 
-  /** Hands arbitration over, in every scope. */
+  /** Hands this node's arbiter role over to its peers, in every scope. */
   retire(request: number, now: Now): void {
     this.#retirings.add(request);
     this.#isRetiring = true;
@@ -155,7 +155,7 @@ export class ScopeSet {
     this.#each((scope) => scope.processExited(pid, serialOfPid(pid), reason, now.monotonicMs));
   }
 
-  /** The peer is up, or has opened more scopes. */
+  /** Called when a peer comes up or opens more scopes. */
   peerUp(node: NodeId, scopes: readonly string[], now: Now): void {
     for (const name of scopes) {
       const scope = this.#scopes.get(name);
@@ -185,7 +185,7 @@ export class ScopeSet {
     this.#settlings.tick();
   }
 
-  /** Answers what has come to be so. Called at the end of each step. */
+  /** Answers the open, settle and retire requests that have completed. Called at the end of each step. */
   review(): void {
     this.#openings.review();
     this.#settlings.review();
@@ -196,7 +196,7 @@ export class ScopeSet {
     this.#retirings.clear();
   }
 
-  /** What goes with a heartbeat: where this node's logs stand, and its clock. */
+  /** Builds the heartbeat message with this node's log positions, digests and clock. */
   beat({ monotonicMs }: Now): ClusterMessage {
     const logs = [...this.#scopes].map(([scope, machine]) => ({
       scope,
@@ -211,8 +211,8 @@ export class ScopeSet {
   }
 
   nameMessage(from: NodeId, message: NameMessage, now: Now): void {
-    // 1. n2 opens a scope. 2. n1, which has it open, is told, and has a process of n2 registered there. 3. n2, which has not
-    // heard of n1 there yet, would take itself for the only arbiter. It is asked again, when it may have joined.
+    // Ignore commands while the scope is opening; the sender retries. 1. n2 opens a scope. 2. n1, which has it open, learns that
+    // and asks n2 to register a process. 3. n2 has not seen n1 in the scope yet, and would act as the only arbiter.
     if (message.kind === "request" && this.#openings.isOpening(message.scope)) return;
     this.#scopes.get(message.scope)?.nameMessage(from, message, now.monotonicMs);
   }
@@ -232,7 +232,7 @@ export class ScopeSet {
         });
         return;
       case "scopeAnswer":
-        // That it has the scope open too is told ahead of this. Was that lost, it is known before long: ask again.
+        // A peer announces its open scopes before this reply. If that announcement was lost, keep asking until it is repaired.
         if (!message.open || this.#scopes.get(message.scope)?.log.follows(from) === true)
           this.#openings.answered(from, message.scope);
         return;
@@ -247,7 +247,7 @@ export class ScopeSet {
     }
   }
 
-  /** A scope that is not open here, or an owner that is gone, leaves nothing to apply. */
+  /** True if the log is applied up to the position. Also true if the scope is not open here or the log's owner is down. */
   #hasApplied(want: { readonly scope: string; readonly owner: NodeId; readonly position: number }): boolean {
     const scope = this.#scopes.get(want.scope);
     if (scope === undefined || this.#port.node.isGone(want.owner)) return true;

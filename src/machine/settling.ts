@@ -5,25 +5,25 @@ type Want = Extract<TableMessage, { kind: "settleAsk" }>["wants"][number];
 
 interface SettlingPort {
   send(to: NodeId, message: TableMessage): void;
-  /** What this node wrote so far, or had written. */
+  /** Returns the log positions that cover all writes made so far by this node or on its behalf. */
   wants(): readonly Want[];
-  /** Whether the peer is known to have the scope open. */
+  /** True if the peer is known to have the scope open. */
   hasOpen(peer: NodeId, scope: string): boolean;
-  /** Whether a command given before this request is still under way: what it will write is not known yet. */
+  /** True if a command submitted before this request is still running, so its writes are not known yet. */
   isBusyBefore(request: number): boolean;
   peers(): Iterable<NodeId>;
   settled(request: number): void;
 }
 
 interface Settling {
-  /** Undefined: commands given before are not done yet. */
+  /** The log positions that peers must reach. Undefined until earlier commands have finished. */
   wants: readonly Want[] | undefined;
   readonly waiting: Set<NodeId>;
 }
 
 /**
- * `settled()`: every node that is up has applied what was written here. Asked until each says so, or is down; one that comes
- * up meanwhile is asked too, for it may be one that was lost, and has forgotten.
+ * Implements `settled()`, which waits until every live node has applied this node's writes. Each peer is asked until it confirms
+ * or goes down. A peer that comes up meanwhile is asked too, since it may have been disconnected and dropped the entries.
  */
 export class Settlings {
   readonly #port: SettlingPort;
@@ -55,10 +55,10 @@ export class Settlings {
   }
 
   /**
-   * Nobody waits for it any more, nor for what it wrote:
+   * Stops waiting for a down node, and for other nodes to apply its log, which they may never do:
    *
-   * 1. n1 has n2 register one of its processes. 2. n2 is killed. 3. n3, which has just started, never meets n2. 4. n1, which
-   * does not know yet, asks n3 whether it has applied what n2 wrote.
+   * 1. n1 asks n2 to register a process of n2. 2. n2 is killed. 3. n3 has just started, and never meets n2. 4. n1, unaware of
+   * this, asks n3 whether it has applied n2's write.
    */
   peerDown(node: NodeId): void {
     for (const settling of this.#settlings.values()) {

@@ -17,16 +17,16 @@ import type { ScopeBudgets } from "./budgets.ts";
 import type { LeaseMessage } from "./lease-messages.ts";
 import type { ClusterMessage } from "./protocol.ts";
 
-/** Ties a command to the effect that answers it. Given out by the shell, never used twice on a node. */
+/** Matches a command to the effect that answers it. Assigned by the runtime, and never reused on a node. */
 export type RequestId = number;
 
-/** Ties a registration or a scope to a resolver function, which only the shell holds. 0: the built-in default. */
+/** Id of a resolver function, for a registration or a scope. Only the runtime holds the function. 0 is the built-in default. */
 export type ResolverRef = number;
 
-/** What a caller on this node wants of a scope that is open here. */
+/** A command from a local caller for a scope that is open on this node. */
 export type ScopeCommand =
   | (NameCommand & { readonly scope: string })
-  /** The shell has checked that every pid is local and alive. `meta` absent: as it was, or undefined. */
+  /** The runtime has checked that every pid is local and alive. Without `meta`, existing members keep their metadata. */
   | {
       readonly kind: "join";
       readonly scope: string;
@@ -42,14 +42,14 @@ export type ScopeCommand =
       readonly pid: Pid;
       readonly meta: Value;
     }
-  /** Whether anyone watches: without watchers no event is made. */
+  /** Sets whether names and groups have watchers. Without watchers, no events are created. */
   | { readonly kind: "watching"; readonly scope: string; readonly names: boolean; readonly groups: boolean };
 
-/** Everything that can happen to a node. The shell feeds one at a time. */
+/** All inputs of the node machine. The runtime feeds them one at a time. */
 export type NodeInput =
   | { readonly kind: "start"; readonly serverId: string; readonly replaces: boolean }
   | { readonly kind: "tick" }
-  /** What one frame carried. The shell has checked cluster, secret, version and order of frames. */
+  /** The messages of one frame. The runtime has checked the frame's cluster, secret, version and order. */
   | {
       readonly kind: "frame";
       readonly from: NodeId;
@@ -58,7 +58,7 @@ export type NodeInput =
     }
   | { readonly kind: "busConnected"; readonly epoch: number; readonly serverId: string }
   | { readonly kind: "busDisconnected" }
-  /** What arrives from the bus has waited this long behind other data. */
+  /** Incoming bus messages are delayed by `lagMs` behind other data. */
   | { readonly kind: "busLagging"; readonly lagMs: number }
   | { readonly kind: "noResponders"; readonly node: NodeId }
   | { readonly kind: "advisory"; readonly node: NodeId }
@@ -71,45 +71,45 @@ export type NodeInput =
       readonly resolver: ResolverRef;
     }
   | ScopeCommand
-  /** The caller stopped waiting: withdraw what can be withdrawn, answer nothing any more. */
+  /** The caller stopped waiting. The request is withdrawn as far as possible, and is not answered. */
   | { readonly kind: "abandon"; readonly request: RequestId }
   | { readonly kind: "monitor"; readonly monitor: number; readonly pid: Pid }
   | { readonly kind: "monitorNode"; readonly monitor: number; readonly node: NodeId }
   | { readonly kind: "demonitor"; readonly monitor: number }
   | { readonly kind: "settle"; readonly request: RequestId }
-  /** Send what was written: at the end of a turn in which there was a `wrote`, and before a message of a user. */
+  /** Broadcasts unsent log entries. Fed at the end of an event-loop turn with a `wrote` effect, and before a user's message. */
   | { readonly kind: "flush" }
-  /** Clashes are told apart within their scope only. */
+  /** A resolver has finished. Clash ids are unique only within their scope. */
   | {
       readonly kind: "resolved";
       readonly scope: string;
       readonly clash: string;
       readonly outcome: ResolverOutcome;
     }
-  /** Hand over arbitration; answered when every peer can do without this node. */
+  /** Hands over the arbiter role. Answered once no peer depends on this node any more. */
   | { readonly kind: "retire"; readonly request: RequestId }
-  /** Say goodbye. Nothing follows it. */
+  /** Announces that this node is leaving. This is the last input. */
   | { readonly kind: "goodbye" };
 
-/** What is to be done about it. The shell carries these out in order, before it feeds the next input. */
+/** All effects of the node machine. The runtime carries them out in order, before it feeds the next input. */
 export type NodeEffect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: ClusterMessage }
-  /** To every node of the cluster, or of the scope. */
+  /** Sends to every node in the scope, or in the cluster if `scope` is undefined. */
   | { readonly kind: "broadcast"; readonly scope: string | undefined; readonly message: ClusterMessage }
   | { readonly kind: "probe"; readonly node: NodeId }
-  /** There is something to send that a `flush` asks for. */
+  /** Log entries are waiting to be sent, so the runtime must schedule a `flush`. */
   | { readonly kind: "wrote" }
-  /** The first answer to a command that carries a request. `value` is what its public method resolves with. */
+  /** The result of the command with this request id, from which its public method resolves or rejects. */
   | { readonly kind: "answer"; readonly request: RequestId; readonly answer: Answer }
   | Exclude<NameEffect, { kind: "send" | "answer" }>
   | { readonly kind: "groupEvent"; readonly scope: string; readonly event: GroupEvent }
   | { readonly kind: "nodeEvent"; readonly event: NodeEvent }
   | { readonly kind: "down"; readonly monitor: number; readonly down: Down }
-  /** A node that is up says this about leases, which other parts of the node take care of. */
+  /** A lease message from a live peer, passed on to the node's lease code. */
   | { readonly kind: "leaseMessage"; readonly from: NodeId; readonly message: LeaseMessage }
-  /** Joined and synced: `startNode` may resolve. */
+  /** The node has joined and synchronized, so `startNode` may resolve. */
   | { readonly kind: "ready" }
-  /** A node of the same name stays; this one must close. Or nobody speaks our protocol. */
+  /** This node must close, because another node keeps its name or no peer supports its protocol version. */
   | { readonly kind: "fatal"; readonly error: RollcallError }
   | {
       readonly kind: "log";
@@ -120,31 +120,31 @@ export type NodeEffect =
 
 export type Answer = NameAnswer | { readonly kind: "done" };
 
-/** The whole of a node's rules, as one pure machine. */
+/** The interface of a node's deterministic state machine. */
 export interface NodeMachinePort {
   readonly id: NodeId;
   readonly budgets: ScopeBudgets;
   step(input: NodeInput, now: Now): readonly NodeEffect[];
-  /** When `tick` is due next, on the monotonic clock; undefined: not until something else happens. */
+  /** When the next `tick` is due, on the monotonic clock. Undefined if no tick is needed before the next input. */
   readonly deadlineMs: number | undefined;
-  /** The stamp to put on a frame that leaves now. */
+  /** Returns the hybrid logical clock timestamp for an outgoing frame. */
   stamp(now: Now): Stamp;
-  /** The tables of a scope that this node has opened. */
+  /** Returns the name table of a scope, or undefined if the scope is not open. */
   names(scope: string): NameReader | undefined;
   groups(scope: string): GroupReader | undefined;
-  /** Live nodes, this one included. */
+  /** Returns the live nodes, including this one. */
   nodes(): readonly NodeView[];
-  /** How often another node was met that had lost this one. */
+  /** Number of times that a peer reconnected after it had declared this node down. */
   readonly rejoins: number;
-  /** Whether this incarnation is up (or suspect) here: frames of any other touch no table, and nothing is sent to it. */
+  /** True if this incarnation is up or suspected. Frames from other nodes affect no table, and nothing is sent to them. */
   isUp(node: NodeId): boolean;
-  /** Whom a `settle` or `retire` still waits for. */
+  /** Returns the nodes that a `settle` or `retire` request is still waiting for. */
   lagging(request: RequestId): readonly NodeId[];
-  /** Counts since the start, and sizes now, by dotted name. */
+  /** Returns cumulative counters and current gauges, by dotted name. */
   counters(): Readonly<Record<string, number>>;
 }
 
-/** The local copy of a scope's names: synchronous, and right up to what this node has applied. */
+/** Synchronous access to the local replica of a scope's names. It reflects the log entries that this node has applied. */
 export interface NameReader {
   whereis(name: string): Registration | undefined;
   list(): IterableIterator<Registration>;
@@ -152,30 +152,30 @@ export interface NameReader {
   namesOf(pid: Pid): readonly string[];
 }
 
-/** The local copy of a scope's groups. */
+/** Synchronous access to the local replica of a scope's groups. */
 export interface GroupReader {
   members(group: string): readonly Member[];
-  /** The same list for as long as the group does not change. */
+  /** Returns the same list object until the group changes. */
   memberList(group: string): MemberList;
   localMembers(group: string): readonly Member[];
   localList(group: string): MemberList;
   member(group: string, pid: Pid): Member | undefined;
-  /** How much more memory the table takes when these processes of this node join, or get this metadata. */
+  /** Returns how many bytes the table would grow if these local processes joined the group or got this metadata. */
   growthOf(group: string, pids: readonly Pid[], meta: Value | undefined): number;
   list(): readonly string[];
   groupsOf(pid: Pid): readonly string[];
   count(group: string, node?: NodeId): number;
   has(group: string, pid: Pid): boolean;
-  /** For `publish`: the pids of one node in the group, without building members. */
+  /** Returns the pids of the group's members on one node, without creating `Member` objects. Used by `publish`. */
   pidsOn(group: string, node: NodeId): Iterable<Pid>;
-  /** For `publish`: the nodes that have members, each with how many. */
+  /** Returns the member count of each node that has members. Used by `publish`. */
   nodesOf(group: string): ReadonlyMap<NodeId, number>;
-  /** All groups with their members: what a watch starts from. */
+  /** Returns one group or all groups with their members, as the initial state of a watch. */
   snapshot(group?: string): ReadonlyMap<string, readonly Member[]>;
 }
 
-/** Who is taken for dead, and when, and how long others wait for it meanwhile. All in milliseconds. */
+/** Timeouts that decide when a node is declared down, and how long other nodes wait for it until then. All in milliseconds. */
 export interface FailureDetection extends DetectionTimes {
-  /** How long the arbiter of a name is waited for before the next node in order is asked. Never below `suspectAfterMs`. */
+  /** How long to wait for a name's arbiter before asking the next node in order. Never less than `suspectAfterMs`. */
   readonly arbiterTimeoutMs: number;
 }

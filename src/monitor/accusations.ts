@@ -7,26 +7,27 @@ import type { DetectionTimes } from "./settings.ts";
 
 export interface AccusationsPort {
   probe(peer: Peer): void;
-  /** Tells all that the peer's connection seems to be gone. */
+  /** Broadcasts that the peer's bus connection seems to be gone. */
   spread(peer: Peer): void;
-  /** The peer is down: `remove` follows. */
+  /** Declares the peer down. A call to `remove` follows. */
   giveUp(peer: Peer, cause: NodeDownCause): void;
 }
 
 /**
- * The peers whose bus connection seems to be gone. "No responders" once: look again at once, for it can be false for a moment.
- * Twice: evidence. It stands for the grace period, in which the peer may reconnect, and anything heard ends it.
+ * Tracks peers whose bus connection seems to be gone. One "no responders" reply may be transient, so the peer is probed again at
+ * once. A second counts as evidence and starts a grace period, in which the peer may reconnect. Any frame from the peer clears
+ * the evidence.
  */
 export class Accusations {
   readonly #times: DetectionTimes;
   readonly #counts: MembershipCounts;
   readonly #port: AccusationsPort;
-  /** Under evidence or doubt. */
+  /** Peers with evidence of a lost connection, or whose name a new node has claimed. */
   readonly #accused = new Set<Peer>();
-  /** Who vanished within the last grace, heard again or not, of those whose server may be to blame. */
+  /** Peers that disconnected within the last grace period and whose bus server may be at fault, even if they are back. */
   #vanished: { readonly peer: Peer; readonly atMs: number }[] = [];
   #serverId = "";
-  /** What was said before is older than the observed clock shows. */
+  /** When this node's last stall ended. Earlier probe results are older than the observed clock suggests. */
   #freshFromMs = 0;
 
   constructor(times: DetectionTimes, counts: MembershipCounts, port: AccusationsPort) {
@@ -54,7 +55,11 @@ export class Accusations {
     if (peer.evidence !== undefined || peer.doubted) this.#acquit(peer);
   }
 
-  /** @param isMine it is the one that this node looks after, so the others are told by this node */
+  /**
+   * Handles a "no responders" reply to a probe of the peer.
+   *
+   * @param isMine true if this node is responsible for probing the peer, and so for informing the other nodes
+   */
   refused(peer: Peer, isMine: boolean, nowMs: number, settledAtMs: number): void {
     peer.refusals += 1;
     const { evidence } = peer;
@@ -86,7 +91,7 @@ export class Accusations {
     this.#probe(peer, nowMs);
   }
 
-  /** When the next probe or rumour of an accused peer is due. */
+  /** Returns when the next probe or rumour about one of these peers is due. */
   probeMs(): number {
     let nextMs = Number.POSITIVE_INFINITY;
     for (const peer of this.#accused) {
@@ -97,7 +102,7 @@ export class Accusations {
     return nextMs;
   }
 
-  /** When the next grace ends. One that has ended waits for the next "no responders", not for a time. */
+  /** Returns when the next grace period ends. A peer whose grace has ended waits for the next "no responders", not for a timer. */
   judgeMs(): number {
     let nextMs = Number.POSITIVE_INFINITY;
     for (const { evidence } of this.#accused) {
@@ -106,7 +111,7 @@ export class Accusations {
     return nextMs;
   }
 
-  /** Until when a peer is not judged, because the bus is to blame. */
+  /** Returns the time until which the peer must not be declared down, because the bus seems to be at fault. */
   busFaultEnd(peer: Peer): number {
     const { evidence } = peer;
     return evidence?.busFault === true ? this.#graceEnd(evidence) : Number.NEGATIVE_INFINITY;
@@ -118,7 +123,8 @@ export class Accusations {
       const everyMs = this.#probeEvery(peer);
       const { evidence } = peer;
       if (evidence !== undefined && nowMs > evidence.refusedAtMs + PROBES_UNTIL_CLEARED * everyMs) {
-        // The probes reach somebody: it is connected again, though not heard yet. From here on its silence counts.
+        // Probes are being delivered again, so the peer has reconnected but not been heard yet. Only the silence timeout applies
+        // now.
         this.#acquit(peer);
         continue;
       }
@@ -177,8 +183,8 @@ export class Accusations {
   }
 
   /**
-   * Several that vanish together are taken for a fault of the bus, for nodes seldom die together and a server takes all its
-   * clients along. Not those on our own server, which is evidently alive, nor those of which the bus itself says it.
+   * Treats several simultaneous disconnects as a bus fault: nodes rarely die together, but a server takes all its clients with
+   * it. This excludes peers on this node's server, which is evidently alive, and peers whose disconnect an advisory reported.
    */
   #blameBus(peer: Peer, nowMs: number): void {
     if (this.#isExempt(peer)) return;

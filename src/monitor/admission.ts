@@ -8,25 +8,25 @@ import type { Peer } from "./peer.ts";
 import type { Peers } from "./peers.ts";
 import type { Hello, MembershipMessage } from "./protocol.ts";
 
-/** What a node says of itself in every hello. */
+/** The fields that describe the sender in every hello. */
 type SelfDescription = Pick<Hello, "serverId" | "replaces" | "scopes" | "scopesRevision" | "beatMs">;
 
 interface AdmissionPort {
   describeSelf(): SelfDescription;
-  /** Whether this node reckons with having been given up, and replaced. */
+  /** True if this node was recently away for so long that it may have been declared down and replaced. */
   isBackFromAway(nowMs: number): boolean;
-  /** It echoed a nonce: it is up. */
+  /** Marks a node as up, after it has echoed a nonce. */
   admit(node: NodeId, hello: Hello, version: number, nowMs: number): void;
-  /** A peer told of itself anew. */
+  /** Updates a peer from a new hello. */
   refresh(peer: Peer, hello: Hello): void;
-  /** This node must close in favour of another one of its name. */
+  /** Closes this node in favour of another node with the same name. */
   yieldTo(other: NodeId): void;
 }
 
-/** The parts of a hello that differ from one to the next. */
+/** The fields that differ from one hello to the next. */
 type Greeting = Partial<Pick<Hello, "nonce" | "echo" | "wantReply" | "anew">>;
 
-/** Who comes up here, and how this node comes up at others: everything about hellos. */
+/** Runs the hello handshake, which admits peers to this node's membership and this node to theirs. */
 export class Admission {
   readonly #self: NodeId;
   readonly #name: string;
@@ -66,17 +66,17 @@ export class Admission {
     return this.#handshake.lastNonce;
   }
 
-  /** Whether somebody first heard by then may still come up. */
+  /** True if a handshake may still succeed with a node that was first heard by `firstHeardByMs`. */
   isAnyOpen(firstHeardByMs: number, nowMs: number): boolean {
     return this.#handshake.isAnyOpen(firstHeardByMs, nowMs);
   }
 
-  /** What proves that a peer was there before now proves nothing from now on. */
+  /** Invalidates all outstanding nonces, so that peers must prove again that they are alive. */
   renounce(): void {
     this.#handshake.renounce();
   }
 
-  /** @param repeats nothing has happened since the last one: it is said again in case it was lost */
+  /** @param repeats true if this only repeats the previous hello in case it was lost */
   greetAll(nowMs: number, repeats: boolean): void {
     const nonce = this.#handshake.broadcastNonce(nowMs, repeats);
     this.#counts.hellos += 1;
@@ -87,7 +87,7 @@ export class Admission {
     for (const node of this.#handshake.takeDue(nowMs)) this.#challenge(node, nowMs);
   }
 
-  /** A frame came from an incarnation that is not up. */
+  /** Handles a frame from an incarnation that is not up. */
   heard(from: NodeId, nowMs: number): void {
     const successor = this.#peers.successorOf(from);
     if (successor !== undefined) successor.shutOut = from;
@@ -96,25 +96,25 @@ export class Admission {
   }
 
   /**
-   * A peer is gone. Whom it shut out is asked at once, and not when it is heard next:
+   * When a peer goes down, challenges the incarnation that it was blocking, without waiting to hear from it:
    *
-   * 1. n1 (earlier) loses its connection for a moment. 2. n1 (later) finds nobody, and takes over. 3. The earlier is back, says
-   * hello to all, which nobody answers, and has the later close. 4. Until its next heartbeat nobody would know it.
+   * 1. The earlier n1 briefly disconnects. 2. A later n1 finds the name unused, and takes over. 3. The earlier n1 returns,
+   * broadcasts a hello that peers ignore, and makes the later one close. 4. It would stay unknown until its next heartbeat.
    */
   gone({ shutOut }: Peer, nowMs: number): void {
     if (shutOut === undefined) return;
-    // It may have been challenged just before it was shut out, and its answer not let in.
+    // Reset its handshake: it may have been challenged just before it was blocked, and its reply ignored.
     this.#handshake.forget(shutOut);
     this.heard(shutOut, nowMs);
   }
 
-  /** An incarnation that is not up says that it ends: what of it is under way must not be taken for a newcomer. */
+  /** Records the goodbye of an incarnation that is not up, so that its delayed frames are not mistaken for a new node. */
   goodbye(from: NodeId): void {
     this.#handshake.forget(from);
     this.#peers.bury(from, "left", this.lastNonce);
   }
 
-  /** Asks a peer what it says of itself now. */
+  /** Asks a peer for a fresh hello. */
   inquire(peer: Peer): void {
     this.#sendHello(peer.id, { wantReply: true });
   }
@@ -131,7 +131,7 @@ export class Admission {
   }
 
   duplicate(from: NodeId, message: Extract<MembershipMessage, { kind: "duplicate" }>, nowMs: number): void {
-    // Only an earlier one of our name may say so, and only in answer to what we said just now.
+    // Only an earlier node with our name may close us, and only by echoing a current nonce.
     if (nameOfNode(from) !== this.#name || from >= this.#self) return;
     if (this.#isProven(from, message.echo, nowMs)) this.#port.yieldTo(from);
     else this.#challengeUnlessLately(from, nowMs);
@@ -142,7 +142,7 @@ export class Admission {
     if (version < Math.max(this.#versions.min, hello.minVersion)) {
       this.#refuse(from, hello, nowMs);
     } else if (this.#isProven(from, hello.echo, nowMs)) {
-      // Before anything that the upper layers send to it: it lets nothing in until it has seen this.
+      // Reply before the upper layers send anything, because the peer drops our messages until it has seen this echo.
       if (hello.wantReply) this.#sendHello(from, { echo: hello.nonce });
       this.#handshake.forget(from);
       this.#port.admit(from, hello, version, nowMs);
@@ -154,12 +154,12 @@ export class Admission {
   }
 
   /**
-   * A peer that says hello has just started or reconnected (a hello to all, which needs no answer: if this node is not up
-   * there, that peer will challenge it), or wants to know our scopes, or lost this node and has it back now:
+   * Handles a hello from a peer that is already up. A broadcast hello, after a start or reconnect, needs no reply: the peer will
+   * challenge this node if necessary. Otherwise the peer wants our scopes, or does not consider this node up, as here:
    *
-   * 1. n1 → all: hello. 2. n2 → n1: hello, with an echo; n2 is up at n1, which starts to hand over. 3. n1 → n2: hello, with an
-   * echo: lost. 4. All that n1 hands over is dropped by n2, where n1 is not up. 5. n2 → n1: hello, anew. The echo that n1
-   * answers with brings it up there, but what n1 handed over before is lost, and only n1 can know.
+   * 1. n1 → all: hello. 2. n2 → n1: hello with an echo; n2 is up at n1, which starts sending state. 3. n1 → n2: hello with an
+   * echo, which is lost. 4. n2 drops n1's state, since n1 is not up there. 5. n2 → n1: hello with `anew`. n1's echo now brings it
+   * up at n2, but only n1 knows that its state was lost and must be resent.
    */
   #helloFromPeer(peer: Peer, hello: Hello): void {
     this.#port.refresh(peer, hello);
@@ -188,7 +188,7 @@ export class Admission {
     }
   }
 
-  /** The answer lets the other side find out too: it may be the one that starts, and has to say why it cannot. */
+  /** Rejects an incompatible node. It still gets a reply, because it may be starting and must report why it cannot. */
   #refuse(from: NodeId, hello: Hello, nowMs: number): void {
     const isNew = this.#handshake.refuse(from, nowMs);
     this.#discovery.metIncompatible(from, [hello.minVersion, hello.maxVersion]);

@@ -14,18 +14,18 @@ import type { Peer } from "./peer.ts";
 import { Ring } from "./ring.ts";
 import { beatIntervalMs, type DetectionTimes } from "./settings.ts";
 
-/** What a detector does about what it finds. Carried out at once, inside the step. */
+/** The actions that the detector can take. They are called synchronously, within the step. */
 interface DetectorPort extends AccusationsPort {
-  /** Asks a silent peer whether it lives. */
+  /** Asks a silent peer to show that it is alive. */
   ask(peer: Peer): void;
   suspect(peer: Peer): void;
   alive(peer: Peer): void;
 }
 
 /**
- * Finds out which peers are gone, in two ways. Silence: heartbeats stay away, which tells of everything, and late. Probes: the
- * bus answers "no responders" within milliseconds when a connection has ended; they go round a ring, so that one more node
- * costs one more probe. All times are on the observed clock.
+ * Failure detector with two methods. Missing heartbeats detect every kind of failure, but slowly. Probes detect a closed
+ * connection within milliseconds, because the bus replies "no responders". Probes follow a ring, so each added node costs one
+ * more probe. All times are on the observed clock.
  */
 export class Detector {
   readonly #times: DetectionTimes;
@@ -33,20 +33,20 @@ export class Detector {
   readonly #counts: MembershipCounts;
   readonly #ring: Ring;
   readonly #accusations: Accusations;
-  /** The number of this node's bus connection. */
+  /** Number of this node's current bus connection. Increases with each reconnect. */
   #connection = 0;
   #connectedAtMs = 0;
-  /** How many peers were heard on it. */
+  /** Number of peers heard on the current connection. */
   #heardNow = 0;
   #disconnectedAtMs: number | undefined;
-  /** Nobody is judged before: a stall has just ended, and what came in meanwhile is read first. */
+  /** No peer is declared down before this time, so that frames that arrived during a stall are read first. */
   #settledAtMs = 0;
-  /** When it last could judge. */
+  /** The last time that the detector was allowed to declare peers down. */
   #judgedAtMs = 0;
   #probeRingAtMs = 0;
-  /** No peer falls silent, or further silent, before. */
+  /** The earliest time at which a peer's silence can require any action. */
   #silenceAtMs = Number.POSITIVE_INFINITY;
-  /** How long heartbeats wait behind data on their way to this node, and until when that is assumed. */
+  /** How long incoming heartbeats are delayed behind other data. Assumed until `#lagEndsAtMs`. */
   #lagMs = 0;
   #lagEndsAtMs = 0;
 
@@ -62,17 +62,17 @@ export class Detector {
     return this.#connection;
   }
 
-  /** In the order of ids. */
+  /** The live peers, sorted by id. */
   get peers(): readonly Peer[] {
     return this.#ring.peers;
   }
 
-  /** How often this node beats, before jitter. */
+  /** This node's heartbeat interval, before jitter. */
   get beatMs(): number {
     return beatIntervalMs(this.#times, this.#ring.size + 1);
   }
 
-  /** When `tick` has something to do. */
+  /** Returns when the next `tick` is due. */
   nextMs(): number {
     if (this.#disconnectedAtMs !== undefined) {
       const allDownAtMs = this.#disconnectedAtMs + this.#times.busGraceMs;
@@ -97,7 +97,7 @@ export class Detector {
     this.#ring.remove(peer);
     if (peer.heardOn === this.#connection) this.#heardNow -= 1;
     this.#accusations.remove(peer);
-    // With fewer nodes heartbeats come more often, so all the times are shorter now.
+    // A smaller cluster has a shorter heartbeat interval, so the silence deadlines must be recomputed.
     this.#silenceAtMs = Number.NEGATIVE_INFINITY;
   }
 
@@ -128,15 +128,15 @@ export class Detector {
     this.#disconnectedAtMs ??= nowMs;
   }
 
-  /** This node did nothing for a while: what the bus said before is old, and what it says now is still to be read. */
+  /** Called after this node stalled. Earlier probe results are stale, and newer frames have yet to be read. */
   stalled(nowMs: number): void {
-    // A node that stalls all the time would otherwise never judge.
+    // Cap the postponement, or a node that stalls constantly would never declare a peer down.
     const latestMs = Math.max(nowMs, this.#judgedAtMs + MAX_POSTPONED_MS);
     this.#settledAtMs = Math.min(nowMs + SETTLE_MS, latestMs);
     this.#accusations.stalled(nowMs);
   }
 
-  /** Heartbeats of the last `lagMs` may still be under way, so that time does not count as silence. */
+  /** Excludes the last `lagMs` from silence, because heartbeats sent in that time may still be in flight. */
   lagging(lagMs: number, nowMs: number): void {
     // Whole milliseconds keep deadlines exact.
     const wholeMs = Math.ceil(lagMs);
@@ -147,9 +147,9 @@ export class Detector {
 
   noResponders(peer: Peer, nowMs: number): void {
     if (this.#disconnectedAtMs !== undefined) return;
-    // A server that has just come back, or that we have just come to, does not know yet who is subscribed elsewhere. But a
-    // doubted peer has two witnesses: the node that took its name found nobody either. And of one that an advisory names,
-    // the bus itself says that its connection has ended.
+    // Ignore the reply if the peer has not been heard on this connection: a restarted or newly chosen server may not know remote
+    // subscriptions yet. The exceptions have independent proof: the node that took the peer's name found no responders either, or
+    // a bus advisory reported the disconnect.
     if (peer.heardOn !== this.#connection && !peer.doubted && peer.evidence?.advised !== true) {
       this.#counts.refusalsIgnored += 1;
       peer.refusals += 1;
@@ -163,12 +163,12 @@ export class Detector {
     if (this.#disconnectedAtMs === undefined) this.#accusations.advised(peer, this.#looksAfter(peer), nowMs);
   }
 
-  /** Somebody found its connection gone. What counts is what this node finds. */
+  /** Probes a peer that another node reported as disconnected. Only this node's own probes count as evidence. */
   rumoured(peer: Peer): void {
     if (this.#disconnectedAtMs === undefined && peer.evidence === undefined) this.#port.probe(peer);
   }
 
-  /** A node has come up under the name of `peer`, having found it gone. */
+  /** Called when a new node has come up under the name of `peer`, after finding `peer` gone. */
   doubt(peer: Peer, nowMs: number): void {
     if (peer.suspect || peer.evidence !== undefined) this.#port.giveUp(peer, "replaced");
     else if (this.#disconnectedAtMs === undefined) this.#accusations.doubt(peer, nowMs);
@@ -194,14 +194,14 @@ export class Detector {
     if (nowMs >= this.#silenceAtMs) this.#judgeSilence(nowMs);
   }
 
-  /** Past those whose connection is gone anyway: so neighbours that die together are found together. */
+  /** Returns the next peer in the ring, skipping disconnected ones, so that neighbours that die together are detected together. */
   #successor(): Peer | undefined {
     return this.#ring.successor((peer) => peer.evidence === undefined);
   }
 
   /**
-   * The first that this node can judge. Its successor may be another, which died while the bus was away: that is given time, in which
-   * it must not hide the next one.
+   * Returns the next peer in the ring that was heard on the current connection. The direct successor may have died while the bus
+   * was down. It gets extra time, during which it must not hide a failure of the peer behind it.
    */
   #judged(): Peer | undefined {
     return this.#ring.successor((peer) => peer.evidence === undefined && peer.heardOn === this.#connection);
@@ -212,12 +212,12 @@ export class Detector {
   }
 
   /**
-   * This node cannot judge a peer that it looks after, but others can, and wait to be told:
+   * True if this node should report a disconnect that it cannot judge itself. Other nodes can, but rely on this node's report:
    *
-   * 1. n1 loses its connection and has it back; nobody else does. 2. n2, which n1 looks after, is killed before n1 hears it
-   * again. 3. To n1 that proves nothing.
+   * 1. Only n1 loses its connection and reconnects. 2. n2, which n1 probes, is killed before n1 hears it again. 3. For n1, "no
+   * responders" proves nothing.
    *
-   * Not while the bus as a whole comes back: then most peers are not heard, and almost all of them will be.
+   * False while the whole bus is recovering: most peers are then unheard, and almost all of them will return.
    */
   #mayTellOthers(peer: Peer): boolean {
     if (
@@ -233,7 +233,7 @@ export class Detector {
     let nextMs = Number.POSITIVE_INFINITY;
     for (const peer of this.#ring.peers) {
       const sinceMs = this.#silentSince(peer) + this.#lagMs;
-      // What is blamed on the bus has its own time.
+      // A peer affected by a bus fault has until the end of the bus grace period.
       const deadAtMs = Math.max(sinceMs + this.#deadAfter(peer), this.#accusations.busFaultEnd(peer));
       const suspectAtMs = sinceMs + this.#stretched(peer, this.#times.suspectAfterMs);
       if (nowMs >= deadAtMs || (nowMs >= suspectAtMs && peer.doubted)) {
@@ -248,7 +248,7 @@ export class Detector {
     for (const peer of dead) this.#port.giveUp(peer, silenceCause(peer));
   }
 
-  /** @returns when it is asked again: a question may be lost */
+  /** @returns when to ask the peer again, in case the request is lost */
   #suspect(peer: Peer, nowMs: number): number {
     const askEveryMs = this.#interval(peer);
     if (!peer.suspect) {
@@ -263,7 +263,7 @@ export class Detector {
     return nowMs + askEveryMs;
   }
 
-  /** What was sent before this node's own reconnect may be lost: so silence counts from there. */
+  /** Returns when the peer's silence began. Frames sent before this node reconnected may be lost, so that time does not count. */
   #silentSince(peer: Peer): number {
     return peer.heardOn === this.#connection ? peer.heardAtMs : Math.max(peer.heardAtMs, this.#connectedAtMs);
   }
@@ -271,13 +271,13 @@ export class Detector {
   #deadAfter(peer: Peer): number {
     const deadAfterMs = this.#stretched(peer, this.#times.deadAfterMs);
     if (peer.heardOn === this.#connection) return deadAfterMs;
-    // The whole bus may have restarted: the peer has this long to come back. Where heartbeats are rare, until one was due.
+    // The whole bus may have restarted, so allow `busGraceMs` for the peer to return, or longer if heartbeats are infrequent.
     return deadAfterMs > this.#times.deadAfterMs
       ? Math.max(deadAfterMs, this.#times.busGraceMs)
       : this.#times.busGraceMs;
   }
 
-  /** The longer of how often it says it beats and how often a node of a cluster of this size does. */
+  /** Returns the peer's heartbeat interval: the longer of its advertised interval and the one for this cluster size. */
   #interval(peer: Peer): number {
     return Math.max(this.beatMs, Math.min(peer.beatMs, MAX_BEAT_MS));
   }
@@ -291,7 +291,7 @@ export class Detector {
   }
 }
 
-/** The cause of a down that was found by silence: a probe may have told more. */
+/** Returns the down cause for a peer that timed out. Probes may have found a more specific cause than "silent". */
 function silenceCause(peer: Peer): NodeDownCause {
   if (peer.doubted) return "replaced";
   return peer.evidence === undefined ? "silent" : "disconnected";

@@ -1,6 +1,6 @@
 import { hashNumber } from "../kernel/hash.ts";
 
-/** A digest that does not depend on the order: the sum of the hashes. */
+/** Adds a serial to a digest. The digest is a sum of hashes, so it does not depend on the order. */
 export function addToDigest(digest: number, serial: number): number {
   return (digest + hashNumber(serial)) >>> 0;
 }

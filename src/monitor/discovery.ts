@@ -7,8 +7,8 @@ interface Incompatible {
 }
 
 /**
- * The first moments of a node, in which it says hello over and over and finds out who is there. A node that believed too early
- * that it is alone would give out names that others hold.
+ * The startup phase in which a node repeatedly broadcasts hellos to find its peers. A node that concluded too early that it is
+ * alone would grant names that other nodes hold.
  */
 export class Discovery {
   readonly #discoveryMs: number;
@@ -28,7 +28,7 @@ export class Discovery {
     this.restart(nowMs);
   }
 
-  /** The bus was away: what was listened to so far may not be everyone. */
+  /** Restarts the discovery period after a bus outage, during which peers may have been missed. */
   restart(nowMs: number): void {
     if (!this.#open) return;
     this.#endsMs = nowMs + this.#discoveryMs;
@@ -44,7 +44,7 @@ export class Discovery {
     if (this.#open && this.#incompatible.size < MAX_INCOMPATIBLE) this.#incompatible.set(node, theirs);
   }
 
-  /** One of those that were met, the same whatever the order of meeting. */
+  /** Returns the incompatible node with the lowest id, so that the result does not depend on the order of discovery. */
   incompatible(): Incompatible | undefined {
     let first: Incompatible | undefined;
     for (const [node, theirs] of this.#incompatible) {
@@ -53,12 +53,12 @@ export class Discovery {
     return first;
   }
 
-  /** Whether the phase lasts: `tick` is for then. */
+  /** True while discovery is running. Call `tick` only then. */
   get isOpen(): boolean {
     return this.#open;
   }
 
-  /** @param isAnyOpen whether somebody first heard by a time may still come up */
+  /** @param isAnyOpen returns whether a handshake may still succeed with a node first heard by the given time */
   tick(nowMs: number, isAnyOpen: (firstHeardByMs: number) => boolean): "greet" | "ended" | "waiting" {
     if (nowMs >= this.#endsMs && !isAnyOpen(this.#endsMs)) {
       this.#open = false;

@@ -2,15 +2,15 @@ import type { NodeId } from "../kernel/ids.ts";
 import type { MembershipEffect } from "./membership-types.ts";
 import type { MembershipMessage } from "./protocol.ts";
 
-/** What most steps have to show. */
+/** Shared result for the many steps that have no effects. */
 const NONE: readonly MembershipEffect[] = [];
 
-/** Collects the effects of one step. While the bus is away nothing is sent: what it takes then is lost, and comes too late. */
+/** Collects the effects of one step. Drops outgoing messages while the bus is disconnected, since they would be lost or stale. */
 export class EffectCollector {
   connected = false;
   #effects: MembershipEffect[] = [];
 
-  /** What was collected since the last time. */
+  /** Returns and clears the collected effects. */
   take(): readonly MembershipEffect[] {
     if (this.#effects.length === 0) return NONE;
     const effects = this.#effects;

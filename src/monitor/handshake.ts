@@ -9,39 +9,39 @@ import {
   STRANGER_LIFE_MS,
 } from "./limits.ts";
 
-/** A live incarnation that is not up here: it was heard, and has not echoed a nonce. */
+/** A node that has been heard but is not up, because it has not echoed a nonce yet. */
 interface Stranger {
-  /** Given to it alone, to be echoed; 0: none yet. */
+  /** The nonce issued to this node alone, or 0 if none has been issued. */
   nonce: number;
   nonceAtMs: number;
   readonly firstHeardAtMs: number;
   heardAtMs: number;
-  /** When it is challenged next; Infinity: when it is heard again. */
+  /** When to send the next challenge. Infinity means not before the node is heard again. */
   dueMs: number;
   challengedAtMs: number;
-  /** Since it was last heard. */
+  /** Challenges sent since the node was last heard. */
   challengesInARow: number;
   challenges: number;
-  /** It is not wanted: nothing comes of a handshake with it. */
+  /** True if the node was rejected, so no handshake with it can succeed. */
   refused: boolean;
 }
 
 /**
- * The nonces that this node gave out, and those it is getting to know. An incarnation comes up, first or again, only by
- * echoing a nonce: so a frame that was delayed, or sent again by somebody else, revives nothing. Nonces count up from 1.
+ * Tracks issued nonces and pending handshakes. An incarnation comes up, or comes back, only by echoing a nonce, so a delayed or
+ * replayed frame cannot revive it. Nonces count up from 1.
  *
  * 1. n1 → all: hello, nonce 7. 2. n2 → n1: hello, echo 7, nonce 3; n2 is up at n1. 3. n1 → n2: hello, echo 3; n1 is up at n2.
- * Any of them may be lost. Whoever keeps hearing a node that is not up challenges it, which is step 2 without an echo.
+ * Any of these may be lost. A node that keeps hearing a node that is not up challenges it, which is step 2 without an echo.
  */
 export class Handshake {
   readonly #strangers = new Map<NodeId, Stranger>();
   #lastNonce = 0;
   #broadcastNonce = 0;
   #broadcastAtMs = 0;
-  /** No stranger is due before this. */
+  /** Lower bound for the next challenge or expiry. */
   #dueMs = Number.POSITIVE_INFINITY;
 
-  /** The latest nonce given out to anyone. */
+  /** The latest nonce issued to any node. */
   get lastNonce(): number {
     return this.#lastNonce;
   }
@@ -50,12 +50,12 @@ export class Handshake {
     return this.#strangers.size;
   }
 
-  /** When `takeDue` has something to do. */
+  /** When `takeDue` next has work to do. */
   get dueMs(): number {
     return this.#dueMs;
   }
 
-  /** The nonce for a hello to all. The same one again for a hello that only repeats, or answers under way would be too late. */
+  /** Returns the nonce for a broadcast hello. A repeated hello reuses its nonce, so that replies in flight stay valid. */
   broadcastNonce(nowMs: number, repeats: boolean): number {
     if (!repeats || this.#broadcastNonce === 0 || nowMs > this.#broadcastAtMs + NONCE_LIFE_MS) {
       this.#lastNonce += 1;
@@ -65,13 +65,13 @@ export class Handshake {
     return this.#broadcastNonce;
   }
 
-  /** Gives up every nonce that is out: what they prove lies before now. */
+  /** Invalidates all outstanding nonces, because their echoes would only prove that a node was alive in the past. */
   renounce(): void {
     this.#broadcastNonce = 0;
     for (const stranger of this.#strangers.values()) stranger.nonce = 0;
   }
 
-  /** Whether `echo` proves that `node` lives. @param floor nonces up to this one prove nothing about it */
+  /** True if `echo` proves that `node` is alive. @param floor nonces up to this one are too old to count */
   accepts(node: NodeId, echo: number, floor: number, nowMs: number): boolean {
     if (echo === 0 || echo <= floor) return false;
     if (echo === this.#broadcastNonce) return nowMs <= this.#broadcastAtMs + NONCE_LIFE_MS;
@@ -79,7 +79,10 @@ export class Handshake {
     return stranger !== undefined && stranger.nonce === echo && nowMs <= stranger.nonceAtMs + NONCE_LIFE_MS;
   }
 
-  /** A frame came from an incarnation that is not up: it will be challenged, unless the frame itself begins the handshake. False: no room. */
+  /**
+   * Records a frame from a node that is not up, and schedules a challenge in case the frame does not start the handshake itself.
+   * Returns false if there are too many pending handshakes.
+   */
   heard(node: NodeId, nowMs: number): boolean {
     const stranger = this.#meet(node, nowMs);
     if (stranger === undefined) return false;
@@ -93,7 +96,7 @@ export class Handshake {
     return true;
   }
 
-  /** The nonce to challenge `node` with, in a message that goes out now; 0 when there is no room for another stranger. */
+  /** Records a challenge to `node` and returns its nonce. Returns 0 if the node is rejected or too many handshakes are pending. */
   challenge(node: NodeId, nowMs: number): number {
     const stranger = this.#meet(node, nowMs);
     if (stranger === undefined || stranger.refused) return 0;
@@ -110,13 +113,13 @@ export class Handshake {
     return stranger.nonce;
   }
 
-  /** Whether it was challenged a moment ago. */
+  /** True if the node was challenged within the last `CHALLENGE_EVERY_MS`. */
   challengedLately(node: NodeId, nowMs: number): boolean {
     const stranger = this.#strangers.get(node);
     return stranger !== undefined && nowMs < stranger.challengedAtMs + CHALLENGE_EVERY_MS;
   }
 
-  /** It is not challenged any more, for as long as it keeps being heard. True the first time. */
+  /** Rejects a node, so that it is not challenged for as long as it is remembered. Returns true the first time. */
   refuse(node: NodeId, nowMs: number): boolean {
     const stranger = this.#meet(node, nowMs);
     if (stranger === undefined || stranger.refused) return false;
@@ -126,12 +129,12 @@ export class Handshake {
     return true;
   }
 
-  /** It is up now, or has ended. */
+  /** Drops the pending handshake of a node that has come up or ended. */
   forget(node: NodeId): void {
     this.#strangers.delete(node);
   }
 
-  /** The strangers to be challenged now, in order. Those not heard for long are forgotten. */
+  /** Returns the nodes to challenge now, sorted. Forgets nodes that have been silent for `STRANGER_LIFE_MS`. */
   takeDue(nowMs: number): readonly NodeId[] {
     if (nowMs < this.#dueMs) return [];
     const due: NodeId[] = [];
@@ -151,7 +154,7 @@ export class Handshake {
     return due.sort();
   }
 
-  /** Whether somebody first heard by then may still come up. */
+  /** True if a handshake may still succeed with a node that was first heard by `firstHeardByMs`. */
   isAnyOpen(firstHeardByMs: number, nowMs: number): boolean {
     for (const stranger of this.#strangers.values()) {
       if (stranger.refused || stranger.firstHeardAtMs > firstHeardByMs) continue;

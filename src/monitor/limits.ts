@@ -1,101 +1,101 @@
-/** Added to the heartbeat interval for each node of the cluster: 100 heartbeats a second reach a node at most. */
+/** Minimum heartbeat interval per node in the cluster, so that a node receives at most 100 heartbeats a second. */
 export const MS_PER_NODE = 10;
 
-/** Heartbeats come up to this part earlier or later than their interval, so that nodes do not beat in step. */
+/** Heartbeat intervals vary by up to this fraction either way, so that nodes do not send in lockstep. */
 export const BEAT_JITTER = 0.1;
 
 /**
- * The most that one step adds to the observed clock. Shorter than any time that leads to a judgement, so that a stall of this
- * node, however long, weighs like a moment; longer than `TICK_MS`, so that a merely late tick costs nothing.
+ * Maximum time that one step adds to the observed clock. It is shorter than every failure timeout, so that even a long stall of
+ * this node counts as a moment, and longer than `TICK_MS`, so that a slightly late tick loses no time.
  */
 export const CLOCK_STEP_MS = 200;
 
-/** A tick is due at least this often: it is what keeps the observed clock going. */
+/** Maximum interval between ticks, which keep the observed clock running. */
 export const TICK_MS = 100;
 
-/** After a stall nobody is judged for this long: what came in meanwhile is read first. */
+/** After a stall, no peer is declared down for this long, so that frames that arrived meanwhile are read first. */
 export const SETTLE_MS = 100;
 
-/** Stalls that follow each other put off judgement for this long in all: ten of them. */
+/** Maximum total time that consecutive stalls (ten of them) can postpone failure detection. */
 export const MAX_POSTPONED_MS = 2_000;
 
-/** A report that the bus lags holds for this long. It is repeated while the backlog lasts. */
+/** How long a report of bus lag stays valid. The report is repeated while the backlog lasts. */
 export const LAG_HOLDS_MS = 2_000;
 
-/** A stranger is challenged at most this often. */
+/** Minimum interval between handshake challenges to a node that is not up yet. */
 export const CHALLENGE_EVERY_MS = 250;
 
-/** A stranger that was heard is challenged after this long, unless the frame it was heard by began the handshake itself. */
+/** Delay before challenging a node that was heard but is not up, unless its frame already started the handshake. */
 export const CHALLENGE_DELAY_MS = 20;
 
-/** Challenges to one stranger without hearing it in between; the next frame of it starts them again. */
+/** Maximum consecutive challenges to a node that stays silent. Its next frame resets the count. */
 export const CHALLENGES_IN_A_ROW = 4;
 
-/** Challenges after which the discovery phase waits for a stranger no longer, whether it is heard or not. */
+/** Discovery stops waiting for a node after this many challenges, even if the node is still heard. */
 export const CHALLENGES_IN_DISCOVERY = 5;
 
-/** A nonce older than this is not accepted. Longer than any round trip in which a cluster can work. */
+/** Maximum age of an accepted nonce. Longer than any round trip at which a cluster can work. */
 export const NONCE_LIFE_MS = 5_000;
 
-/** A stranger not heard for this long is forgotten; a nonce for it has expired by then. */
+/** A node that never came up is forgotten after this much silence. Its nonce has expired by then. */
 export const STRANGER_LIFE_MS = 10_000;
 
-/** Strangers known at once. Four times the largest cluster; past it a newcomer waits until others are up or forgotten. */
+/** Maximum pending handshakes: four times the largest cluster. Further nodes wait until others come up or are forgotten. */
 export const MAX_STRANGERS = 4_096;
 
-/** Incarnations that are remembered as down, the latest ones. What is forgotten still needs a new handshake to come back. */
+/** Number of most recent down incarnations that are remembered. A forgotten one still needs a new handshake to return. */
 export const MAX_TOMBSTONES = 4_096;
 
-/** Incompatible peers that are remembered while this node starts: one is enough to tell the user. */
+/** Maximum incompatible peers remembered during startup. One is enough for the error message. */
 export const MAX_INCOMPATIBLE = 64;
 
-/** Scopes that one node can have open: they all stand in one hello. */
+/** Maximum open scopes per node. A single hello message lists them all. */
 export const MAX_SCOPES = 256;
 
-/** Between two hellos of a starting node, plus up to half of it by jitter. */
+/** Interval between a starting node's hellos, plus up to 50% jitter. */
 export const HELLO_EVERY_MS = 100;
 
-/** How much older than two probes the last "no responders" may be for a peer to count as gone still: the round trip. */
+/** Allowance for the round trip: a "no responders" reply proves a disconnect for two probe intervals plus this long. */
 export const PROBE_SLACK_MS = 50;
 
-/** After this many probes that reached somebody, a connection that was gone is taken to be back. */
+/** A disconnected peer counts as reconnected after this many probe intervals without a "no responders" reply. */
 export const PROBES_UNTIL_CLEARED = 5;
 
-/** Probes, during a bus fault, until the bus grace ends: many peers may have to be probed by every node at once. */
+/** Number of probes per peer over the bus grace period. Kept low, because every node may be probing many peers at once. */
 export const PROBES_IN_BUS_FAULT = 10;
 
-/** How often the node that finds a peer gone tells the others, in case they do not hear it the first time. */
+/** How many times a node broadcasts a peer's disconnect, in case the first broadcast is lost. */
 export const RUMOURS_PER_EVIDENCE = 3;
 
-/** A node that finds a peer gone and may not judge it tells the others at the second of this many probes, as often as above. */
+/** A node that cannot judge a peer reports it on the second of every four "no responders", up to `RUMOURS_PER_EVIDENCE` times. */
 export const REFUSALS_PER_RUMOUR = 4;
 
-/** At most one heartbeat in this time, however many nodes ask whether this one lives. */
+/** Minimum interval between extra heartbeats, however many peers ask whether this node is alive. */
 export const REFUTE_EVERY_MS = 100;
 
-/** A peer that says it beats less often than this is not believed: it would never be found silent. */
+/** Cap on a peer's advertised heartbeat interval. Without it, a peer could avoid ever timing out. */
 export const MAX_BEAT_MS = 60_000;
 
-/** How often a starting node asks for its name again. */
+/** Interval at which a starting node checks whether its node name is in use. */
 export const NAME_PROBE_EVERY_MS = 100;
 
-/** Ended processes of this node whose reason is kept, the latest ones, for monitors that come late. */
+/** Number of most recent local exit reasons that are kept for monitors created after the exit. */
 export const EXIT_REASONS_KEPT = 10_000;
 
-/** Down nodes whose cause is kept, the latest ones, for monitors that come late. */
+/** Number of most recent node-down causes that are kept for monitors created after the node went down. */
 export const DOWN_CAUSES_KEPT = 4_096;
 
-/** Serials in one message about watches: 9 bytes each at most. */
+/** Maximum process serials in one watch message. Each takes at most 9 bytes. */
 export const SERIALS_PER_MESSAGE = 1_000;
 
-/** Ends in one message. With the longest of errors each they take 256 KiB, well under what a bus carries. */
+/** Maximum exits in one message. With the longest possible errors they take 256 KiB, well under the bus's message limit. */
 export const ENDS_PER_MESSAGE = 32;
 
-/** The latest ends told to a watcher that may still be under way when it says what it watches. */
+/** Number of recent exit notifications kept per watcher, since they may still be in flight when it sends its checksum. */
 export const ENDS_UNDER_WAY = 1_024;
 
-/** How often a watcher that watches nothing any more says so. */
+/** Number of checksums that a watcher still sends after its last watch on a node has ended. */
 export const EMPTY_CHECKS = 2;
 
-/** A watcher that said nothing about its watches for this long is asked. Longer than three checks in a cluster of 1,000. */
+/** A watcher that is silent this long is asked for its full watch list. Longer than three checks in a cluster of 1,000 nodes. */
 export const UNHEARD_WATCHER_MS = 35_000;

@@ -3,14 +3,14 @@ import { forgetOldest } from "../kernel/forget-oldest.ts";
 import { livesOn, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { EXIT_REASONS_KEPT } from "./limits.ts";
 
-/** The processes of this node, by serial: which are alive, and why the latest that are not ended. */
+/** Tracks this node's live processes, and the exit reasons of recently ended ones, by serial. */
 export class LocalProcesses {
   readonly #self: NodeId;
   readonly #alive = new Set<number>();
-  /** By serial. */
+  /** Serials of the live processes. */
   readonly alive: ReadonlySet<number> = this.#alive;
   readonly #ended = new Map<number, ExitReason>();
-  /** Each step of a registration asks about its process, and a pid takes long to read. */
+  /** Caches the last pid found alive. Every step of a registration checks its pid, and parsing a pid is slow. */
   #lastAlive: Pid | undefined;
 
   constructor(self: NodeId) {
@@ -28,7 +28,7 @@ export class LocalProcesses {
     if (nodeOfPid(pid) === this.#self) this.#alive.add(serialOfPid(pid));
   }
 
-  /** False when it was not alive: it ends once. */
+  /** Records an exit. Returns false if the process was not alive. */
   exited(pid: Pid, reason: ExitReason): boolean {
     const serial = serialOfPid(pid);
     if (nodeOfPid(pid) !== this.#self || !this.#alive.delete(serial)) return false;
@@ -38,7 +38,7 @@ export class LocalProcesses {
     return true;
   }
 
-  /** Why a process that is not alive ended: `noSuchProcess` when it never was, or ended too long ago. */
+  /** Returns a dead process's exit reason, or `noSuchProcess` if it never existed or ended too long ago. */
   reasonOf(serial: number): ExitReason {
     return this.#ended.get(serial) ?? { kind: "noSuchProcess" };
   }

@@ -2,49 +2,49 @@ import type { NodeDownCause } from "../kernel/exit-reason.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { MembershipMessage } from "./protocol.ts";
 
-/** The protocol versions that a node speaks, both ends included. */
+/** The inclusive range of protocol versions that a node supports. */
 export interface VersionRange {
   readonly min: number;
   readonly max: number;
 }
 
-/** What happens to a node as far as its place among the others goes. */
+/** Inputs of the membership state machine. */
 export type MembershipInput =
   | {
       readonly kind: "start";
       readonly serverId: string;
       readonly scopes: readonly string[];
-      /** The name claim found no other live node of this name. */
+      /** True if the startup check found no other live node with this name. */
       readonly replaces: boolean;
     }
-  /** The scopes that this node has open, all of them. */
+  /** The complete list of scopes that this node now has open. */
   | { readonly kind: "scopes"; readonly scopes: readonly string[] }
   | { readonly kind: "busConnected"; readonly serverId: string }
   | { readonly kind: "busDisconnected" }
-  /** What arrives from the bus has waited this long behind other data. */
+  /** Incoming bus messages are delayed by `lagMs` behind other data. */
   | { readonly kind: "busLagging"; readonly lagMs: number }
-  /** A valid frame came in, whatever it held. Given before the messages in it. */
+  /** A valid frame arrived, whatever its content. Fed before the frame's messages. */
   | { readonly kind: "heard"; readonly from: NodeId }
   | { readonly kind: "message"; readonly from: NodeId; readonly message: MembershipMessage }
-  /** A probe found nobody on this node's private subject. */
+  /** A probe found no subscriber on the private subject of `node`. */
   | { readonly kind: "noResponders"; readonly node: NodeId }
-  /** The bus says that this node's connection has ended. */
+  /** The bus reported that the connection of `node` has closed. */
   | { readonly kind: "advisory"; readonly node: NodeId }
   | { readonly kind: "tick" }
-  /** Say goodbye. Nothing follows it. */
+  /** Announces that this node is leaving. This is the last input. */
   | { readonly kind: "goodbye" };
 
 /** A peer that has just come up. */
 export interface NewPeer {
   readonly id: NodeId;
   readonly scopes: readonly string[];
-  /** The protocol version to speak with it. */
+  /** The protocol version agreed with the peer. */
   readonly version: number;
   readonly serverId: string;
 }
 
 export type MembershipEffect =
-  /** Whether that node is up or not: greetings go to strangers. */
+  /** The receiver need not be up, since hellos also go to nodes that are not. */
   | { readonly kind: "send"; readonly to: NodeId; readonly message: MembershipMessage }
   | { readonly kind: "broadcast"; readonly message: MembershipMessage }
   | { readonly kind: "probe"; readonly node: NodeId }
@@ -52,20 +52,20 @@ export type MembershipEffect =
   | { readonly kind: "beat" }
   | { readonly kind: "up"; readonly peer: NewPeer }
   | { readonly kind: "suspect"; readonly node: NodeId }
-  /** A suspect was heard again. */
+  /** A suspected peer was heard again. */
   | { readonly kind: "alive"; readonly node: NodeId }
   | { readonly kind: "down"; readonly node: NodeId; readonly cause: NodeDownCause }
   /**
-   * This node is up at that peer once more, which knew nothing of it meanwhile: hand over to it anew. It may come more than
-   * once for one time that the peer lost this node, so what it starts must bear repetition.
+   * The peer had declared this node down and has now readmitted it, so shared state must be sent again. This may be emitted more
+   * than once per outage, so handlers must be idempotent.
    */
   | { readonly kind: "rejoined"; readonly node: NodeId }
   | { readonly kind: "scopesOf"; readonly node: NodeId; readonly scopes: readonly string[] }
-  /** The discovery phase is over: whoever was heard is up or does not answer. `alone`: nobody is up. */
+  /** Discovery has ended: every node that was heard is up or unresponsive. `alone` is true if no peer is up. */
   | { readonly kind: "discovered"; readonly alone: boolean }
-  /** In place of `discovered`: nodes were heard, and none speaks a version that this one speaks. */
+  /** Replaces `discovered` if nodes were heard but none shares a protocol version with this node. */
   | { readonly kind: "incompatible"; readonly node: NodeId; readonly theirs: readonly [number, number] }
-  /** A live node has this node's name, and more right to it: this one must close. */
+  /** Another live node has this node's name and takes precedence, so this node must close. */
   | { readonly kind: "duplicate"; readonly other: NodeId }
   | {
       readonly kind: "log";
@@ -74,12 +74,12 @@ export type MembershipEffect =
       readonly details: object;
     };
 
-/** A peer as it stands now. */
+/** A peer and its current state. */
 export interface PeerView extends NewPeer {
   readonly state: "up" | "suspect";
 }
 
-/** Counts since the start. */
+/** Cumulative counters since the node started. */
 export interface MembershipCounts {
   beats: number;
   probes: number;
@@ -90,11 +90,11 @@ export interface MembershipCounts {
   strangersRefused: number;
   incompatible: number;
   suspicions: number;
-  /** Suspects that were heard again. */
+  /** Times that a suspected peer was heard again. */
   refutations: number;
-  /** Peers whose connection was found gone. */
+  /** Times that a peer was found disconnected. */
   evidence: number;
-  /** "No responders" about peers not heard since this node's own reconnect. */
+  /** "No responders" replies ignored because the peer had not been heard since this node reconnected. */
   refusalsIgnored: number;
   busFaults: number;
   rumoursSent: number;

@@ -29,8 +29,8 @@ interface MembershipOptions {
 }
 
 /**
- * Who is in the cluster, as this node sees it: how an incarnation comes up (by a handshake, never otherwise), and how it goes
- * down (its goodbye, its connection gone, its silence, its name taken by a successor).
+ * State machine for this node's view of the cluster membership. An incarnation comes up only through a handshake. It goes down
+ * when it says goodbye, disconnects, stays silent, or is replaced by a new node with its name.
  */
 export class Membership {
   readonly counts: MembershipCounts = noCounts();
@@ -50,7 +50,7 @@ export class Membership {
   #scopesRevision = 0;
   #beatAtMs = 0;
   #lastBeatMs = Number.NEGATIVE_INFINITY;
-  /** Until then this node reckons with having been given up, and replaced. */
+  /** Until this time, this node assumes that its peers may have declared it down and that it may have been replaced. */
   #awayUntilMs = Number.NEGATIVE_INFINITY;
   #jitterDraws = 0;
 
@@ -81,7 +81,7 @@ export class Membership {
     });
   }
 
-  /** When `tick` is due next, on the monotonic clock; undefined before the start and after the end. */
+  /** When the next `tick` is due, on the monotonic clock. Undefined before the start and after the goodbye. */
   get deadlineMs(): number | undefined {
     if (this.#phase !== "running") return undefined;
     const nowMs = this.#clock.nowMs;
@@ -105,12 +105,12 @@ export class Membership {
     return this.#effects.take();
   }
 
-  /** Whether that incarnation is up, or suspect. */
+  /** True if the incarnation is up or suspected. */
   isUp(node: NodeId): boolean {
     return this.#peers.get(node) !== undefined;
   }
 
-  /** The live peers in the order of their ids. */
+  /** Returns the live peers, sorted by id. */
   peers(): readonly PeerView[] {
     return this.#detector.peers.map(viewOf);
   }
@@ -120,12 +120,12 @@ export class Membership {
     return peer === undefined ? undefined : viewOf(peer);
   }
 
-  /** How an incarnation that is gone went, as far as that is remembered. */
+  /** Returns why an incarnation went down, if that is still remembered. */
   downCause(node: NodeId): NodeDownCause | undefined {
     return this.#peers.downCause(node);
   }
 
-  /** Sizes now. */
+  /** Returns the current table sizes. */
   gauges(): { readonly peers: number; readonly strangers: number; readonly tombstones: number } {
     return {
       peers: this.#peers.size,
@@ -140,7 +140,7 @@ export class Membership {
         this.counts.probes += 1;
         this.#effects.emit({ kind: "probe", node: peer.id });
       },
-      // To it alone: were it told to all, one node that hangs would cost the square of the number of nodes.
+      // Ask only the suspect. With a broadcast, one hung node would cost O(n²) messages.
       ask: (peer) => this.#effects.send(peer.id, { kind: "rumour", about: peer.id, silent: true }),
       spread: (peer) => {
         this.counts.rumoursSent += 1;
@@ -243,7 +243,7 @@ export class Membership {
       case "pulse":
         if (peer === undefined) break;
         peer.beatMs = message.beatMs;
-        // The message that told of the change was lost: a hello tells it too.
+        // A `scopesChanged` message was lost. Request a hello, which also lists the scopes.
         if (message.scopesRevision > peer.scopesRevision) this.#admission.inquire(peer);
         break;
       case "scopesChanged":
@@ -303,14 +303,14 @@ export class Membership {
     this.#effects.emit({ kind: "beat" });
   }
 
-  /** Somebody doubts that this node lives. */
+  /** Sends an early heartbeat, because a peer suspects this node. */
   #refute(nowMs: number): void {
     const earliestMs = this.#lastBeatMs + REFUTE_EVERY_MS;
     if (nowMs >= earliestMs && this.#effects.connected) this.#beat(nowMs);
     else this.#beatAtMs = Math.min(this.#beatAtMs, earliestMs);
   }
 
-  /** This node did nothing for a while. What the others concluded from that depends on how long it was. */
+  /** Handles a stall of this node. After a long one, its peers may have declared it down. */
   #wake(elapsedMs: number, nowMs: number): void {
     this.counts.stalls += 1;
     this.#detector.stalled(nowMs);
@@ -343,7 +343,7 @@ export class Membership {
       doubted: false,
       probedAtMs: 0,
     };
-    // First the predecessor's end, then the successor's beginning, where both are certain at once.
+    // If the predecessor is certainly gone, emit its `down` before the successor's `up`.
     if (peer.replaces) for (const other of this.#peers.named(peer.name)) this.#detector.doubt(other, nowMs);
     this.#peers.add(peer);
     this.#detector.add(peer);
@@ -384,7 +384,7 @@ export class Membership {
     this.#phase = "gone";
   }
 
-  /** From 0 (included) to 1 (excluded): other on each node, and the same in each run. */
+  /** Returns a pseudo-random number in [0, 1). It differs between nodes, but is the same in every run. */
   #jitter(): number {
     this.#jitterDraws += 1;
     return hashText(`${this.#self}/${this.#jitterDraws}`) / 0x1_0000_0000;

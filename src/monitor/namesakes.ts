@@ -1,24 +1,24 @@
 import type { NodeId } from "../kernel/ids.ts";
 import type { Hello } from "./protocol.ts";
 
-/** What a node does about another one of its name. */
+/** What a node does when it meets another node with the same name. */
 type NamesakeVerdict =
-  /** Answer it with a hello of our own, so that it decides, or that we can. */
+  /** Reply with a hello, so that the other node can decide, or prove that it is alive. */
   | "greet"
-  /** It must close: tell it so, with the nonce of its hello. */
+  /** Tell the other node to close, echoing the nonce of its hello. */
   | "dismiss"
   /** This node must close. */
   | "yield";
 
 /**
- * Two live nodes of one name, found when a partition heals, or started together. The earlier stays and the later closes. The
- * earlier decides, alone, so that they never both stay or both close; the later closes only on its word.
+ * Decides between two live nodes with the same name, which started together or met when a partition healed. The earlier node
+ * stays and the later one closes. Only the earlier node decides, so they never both stay or both close.
  *
- * One exception. 1. n1 (earlier) is stopped, or cut off, for so long that the others give it up. 2. n1 (later) is started in its
- * place, makes sure that nobody answers, and takes over. 3. The earlier wakes up. By now the later is n1 to everyone, and the
- * earlier, which knows that it was away, yields: but only to one that proves, by an echo, that it is still there.
+ * There is one exception. 1. The earlier n1 is paused or cut off until its peers declare it down. 2. A later n1 starts, finds the
+ * name unused, and takes over. 3. The earlier n1 resumes. It knows that it was away, so it yields, but only after the later one
+ * has proved that it is alive by echoing a nonce.
  *
- * @param proven its hello echoes a nonce that this node gave out since it came back
+ * @param proven true if the hello echoes a nonce that this node issued after it resumed
  */
 export function judgeNamesake(
   self: NodeId,

@@ -8,29 +8,29 @@ export type NodeNameClaimInput =
   | { readonly kind: "start" }
   | { readonly kind: "busConnected" }
   | { readonly kind: "busDisconnected" }
-  /** A probe of the name's subject found nobody. */
+  /** A probe found no subscriber on the name's subject. */
   | { readonly kind: "noResponders" }
-  /** A running node of this name answered (`nodeNameHeld`). */
+  /** A running node with this name replied with `nodeNameHeld`. */
   | { readonly kind: "answer"; readonly from: NodeId }
   | { readonly kind: "tick" };
 
 export type NodeNameClaimEffect =
-  /** Find out whether anybody listens on the subject of the name. */
+  /** Probe whether the name's subject has a subscriber. */
   | { readonly kind: "probeName" }
   /** Send `nodeNameAsk` on the subject of the name. */
   | { readonly kind: "ask" }
-  /** Nobody of this name is there: start, with `replaces`. */
+  /** No node has this name. Start, with `replaces` set. */
   | { readonly kind: "free" }
-  /** Do not start. */
+  /** Another node has this name. Do not start. */
   | { readonly kind: "taken"; readonly other: NodeId };
 
 /**
- * What a node does before it starts: it makes sure that no other node of its name is alive. One that runs answers. One whose
- * connection is gone answers "no responders", twice. One that is there and says nothing is stopped or hangs: it gets as long
- * as any silent node gets, and is replaced then.
+ * Checks before startup that no other live node has this node's name. A running node replies. If its connection is gone, two
+ * probes get "no responders". A node that is subscribed but silent is paused or hung: it gets `deadAfterMs`, like any silent
+ * node, and is then replaced.
  *
- * The claimer does not listen on the subject of the name itself, or its own probe would find it. So two that start together
- * do not meet here; they meet as namesakes, and the earlier stays.
+ * The starting node does not subscribe to the name's subject yet, or its own probe would find it. So two nodes that start
+ * together both pass this check. They detect each other later, and the earlier one stays.
  */
 export class NodeNameClaim {
   readonly #times: DetectionTimes;
@@ -40,7 +40,7 @@ export class NodeNameClaim {
   #refusals = 0;
   #sinceMs = 0;
   #askAtMs = 0;
-  /** What the socket held during a stall is read before silence is believed. */
+  /** After a stall, the silence timeout waits until this time, so that buffered replies are read first. */
   #settledAtMs = 0;
 
   constructor(times: DetectionTimes) {
@@ -62,7 +62,7 @@ export class NodeNameClaim {
         this.#open = true;
         return this.#begin(nowMs);
       case "busConnected":
-        // Whoever has the name may be reconnecting as well.
+        // Start over, because the node that has the name may be reconnecting too.
         this.#connected = true;
         return this.#open ? this.#begin(nowMs) : [];
       case "busDisconnected":

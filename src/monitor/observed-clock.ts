@@ -1,23 +1,23 @@
 import { CLOCK_STEP_MS } from "./limits.ts";
 
-/** Readings are whole multiples of this, so that sums of them, and so deadlines, are exact. */
+/** Readings are rounded up to multiples of 1/1024 ms, so that floating-point sums, and therefore deadlines, are exact. */
 const GRAIN = 1_024;
 
 /**
- * A clock that goes only while its owner looks: each step adds what has passed, but never more than `CLOCK_STEP_MS`. Silence
- * measured on it is silence that this node was there to hear. An event loop that stalled, or an OS process that was stopped,
- * finds its peers as fresh as it left them.
+ * A clock that excludes this node's own stalls: each step adds the elapsed time, but at most `CLOCK_STEP_MS`. Silence measured on
+ * it is time in which this node was actually listening. So a blocked event loop or a stopped OS process does not make the peers
+ * look dead.
  */
 export class ObservedClock {
   #monotonicMs: number | undefined;
   #observedMs = 0;
 
-  /** The present reading. */
+  /** The current observed time. */
   get nowMs(): number {
     return this.#observedMs;
   }
 
-  /** Takes one look, and says how much time has passed in truth. */
+  /** Advances the clock, and returns the real time elapsed since the last call. */
   advance(monotonicMs: number): number {
     const reading = Math.ceil(monotonicMs * GRAIN) / GRAIN;
     const elapsedMs = this.#monotonicMs === undefined ? 0 : Math.max(0, reading - this.#monotonicMs);
@@ -26,7 +26,7 @@ export class ObservedClock {
     return elapsedMs;
   }
 
-  /** When this clock will show `observedMs` if nothing stalls, as monotonic time. */
+  /** Returns the monotonic time at which this clock will reach `observedMs`, assuming no stalls. */
   toMonotonic(observedMs: number): number {
     return (this.#monotonicMs ?? 0) + Math.max(0, observedMs - this.#observedMs);
   }

@@ -1,45 +1,45 @@
 import type { NodeId } from "../kernel/ids.ts";
 
-/** What is known of a node that is up, suspect or not. Times are on the observed clock. */
+/** Failure-detection state of a peer that is up or suspected. Times are on the observed clock. */
 export interface Peer {
   readonly id: NodeId;
   readonly name: string;
-  /** The protocol version that both sides speak. */
+  /** The protocol version agreed with the peer. */
   readonly version: number;
   scopes: readonly string[];
   scopesRevision: number;
-  /** The bus server it was on when it last said hello; "": not known. */
+  /** The peer's bus server at its last hello, or "" if unknown. */
   serverId: string;
-  /** It made sure, before it started, that no other node of its name was alive. */
+  /** True if the peer checked before starting that no other node with its name was alive. */
   replaces: boolean;
-  /** An earlier node of its name, heard while this one shuts it out: it is not gone after all. */
+  /** An earlier incarnation that this peer replaced and blocks, but that has been heard since and so is still alive. */
   shutOut: NodeId | undefined;
-  /** How often it says that it beats. */
+  /** The peer's advertised heartbeat interval. */
   beatMs: number;
   heardAtMs: number;
-  /** The number of this node's bus connection on which it was last heard. */
+  /** Number of this node's bus connection on which the peer was last heard. */
   heardOn: number;
   suspect: boolean;
-  /** When a suspect was last asked whether it lives. */
+  /** When the suspected peer was last asked to respond. */
   askedAtMs: number;
-  /** "No responders" in a row, with nothing heard in between. */
+  /** Consecutive "no responders" replies since the peer was last heard. */
   refusals: number;
   evidence: Evidence | undefined;
-  /** A node that came up under its name says that this one is gone, and it has not been heard since. */
+  /** True if a new node with the same name claims to have replaced this peer, which has not been heard since. */
   doubted: boolean;
-  /** When one under evidence or doubt was last probed. */
+  /** When the peer was last probed because of `evidence` or `doubted`. */
   probedAtMs: number;
 }
 
-/** That a peer's connection is gone: begun by "no responders" twice or by an advisory, ended by anything heard. */
+/** Evidence that a peer is disconnected. Created by two "no responders" replies or an advisory, and cleared by any frame. */
 export interface Evidence {
   readonly sinceMs: number;
   refusedAtMs: number;
-  /** Others vanished with it, on other servers than ours: the bus may be to blame. */
+  /** True if peers on other bus servers than this node's disconnected together, so the bus may be at fault. */
   busFault: boolean;
-  /** The grace has ended; only the proof that the connection is still gone is missing. */
+  /** True if the grace period has ended, and only a fresh "no responders" is needed to declare the peer down. */
   overdue: boolean;
-  /** The bus itself said that the connection has ended. */
+  /** True if a bus advisory reported the disconnect. */
   advised: boolean;
   rumoursLeft: number;
   rumourAtMs: number;

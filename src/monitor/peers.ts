@@ -3,7 +3,7 @@ import { type NodeId, nameOfNode } from "../kernel/ids.ts";
 import type { Peer } from "./peer.ts";
 import { Tombstones } from "./tombstones.ts";
 
-/** The incarnations that are up here, and those that were. */
+/** The peer incarnations that are up, and tombstones for those that went down. */
 export class Peers {
   readonly #self: NodeId;
   readonly #byId = new Map<NodeId, Peer>();
@@ -44,7 +44,7 @@ export class Peers {
     this.bury(peer.id, cause, lastNonce);
   }
 
-  /** @param lastNonce the latest nonce given out: none up to it may bring this incarnation back */
+  /** @param lastNonce the latest nonce issued; only a later one can bring this incarnation back */
   bury(node: NodeId, cause: NodeDownCause, lastNonce: number): void {
     this.#tombstones.bury(node, cause, lastNonce);
   }
@@ -53,20 +53,20 @@ export class Peers {
     return this.#tombstones.causeOf(node);
   }
 
-  /** A nonce must be later than this to bring `node` up. */
+  /** Returns the highest nonce that is too old to bring `node` up. */
   nonceFloor(node: NodeId): number {
     return this.#tombstones.floorOf(node);
   }
 
-  /** Whether a handshake with that incarnation may lead anywhere. */
+  /** True if this incarnation may come up: it is not this node, has not left, and has not been replaced. */
   isWelcome(node: NodeId): boolean {
     if (node === this.#self || this.#tombstones.causeOf(node) === "left") return false;
     return this.successorOf(node) === undefined;
   }
 
   /**
-   * One that took over the name, and is up, shuts out the earlier ones: until it is gone itself, for then an earlier one that is
-   * still there was not gone in truth, but beyond a partition.
+   * Returns the live peer that replaced `node` under the same name, if any. It blocks earlier incarnations only while it is up,
+   * since an earlier one that still runs after that was merely partitioned.
    */
   successorOf(node: NodeId): Peer | undefined {
     return this.named(nameOfNode(node)).find((peer) => peer.replaces && peer.id > node);

@@ -13,7 +13,7 @@ import { MAX_SCOPES } from "./limits.ts";
 
 const maybeText = optional(text);
 
-/** The bus may not say which server it is. */
+/** Id of the sender's bus server, or "" if the bus does not report one. */
 const serverId: Field<string> = {
   read: (wire) => maybeText.read(wire) ?? "",
   write: (held) => maybeText.write(held === "" ? undefined : held),
@@ -21,42 +21,45 @@ const serverId: Field<string> = {
 
 const scopes = list(text, MAX_SCOPES);
 
-/** How nodes find each other, and find out who is gone. */
+/** Messages for node discovery and failure detection. */
 export const membershipMessages = {
   /**
-   * Broadcast by a node that starts or reconnects; otherwise to one peer, as a challenge, as the answer to one, or both.
-   * New parts go last and are optional, for ever: two versions that have none in common must still read each other's hello.
+   * Broadcast by a node that starts or reconnects. Also sent to a single peer as a challenge, a reply to one, or both. New fields
+   * must always be optional and go last, so that nodes with no common protocol version can still read each other's hello.
    */
   hello: [
     1,
     {
-      /** To be echoed by whoever wants to be up at the sender; 0: not needed. */
+      /** The receiver must echo this nonce to be considered up by the sender. 0 if no echo is needed. */
       nonce: nat,
-      /** The nonce that this answers; 0: none. */
+      /** The nonce that this hello replies to, or 0. */
       echo: nat,
       wantReply: flag,
       minVersion: nat,
       maxVersion: nat,
       serverId,
-      /** The sender made sure, before it started, that no other node of its name was alive. */
+      /** True if the sender checked before starting that no other node with its name was alive. */
       replaces: flag,
       scopes,
-      /** To one peer: that one is not up at the sender, which will know nothing of what it was told before. */
+      /** True if the sender does not consider the receiver up, and so has kept nothing that the receiver sent earlier. */
       anew: flag,
       scopesRevision: nat,
-      /** How often the sender beats now. */
+      /** The sender's current heartbeat interval. */
       beatMs: nat,
     },
   ],
   goodbye: [2, {}],
-  /** `silent`: to the one it is about, are you alive? Otherwise to all: its connection seems to be gone, look yourselves. */
+  /**
+   * With `silent`, asks the suspect to respond. Otherwise a broadcast that asks all nodes to probe a peer that seems
+   * disconnected.
+   */
   rumour: [3, { about: nodeId, silent: flag }],
-  /** Goes with each heartbeat. */
+  /** Sent with each heartbeat. */
   pulse: [4, { beatMs: nat, scopesRevision: nat }],
   scopesChanged: [5, { revision: nat, scopes }],
-  /** To a later node of the same name: you must close. Echoes its nonce, so that no old one closes anybody. */
+  /** Tells a later node with the same name to close. Echoes its nonce, so that a stale message cannot close a node. */
   duplicate: [6, { echo: nat }],
-  /** On the subject of a node name: who has it? */
+  /** Sent on a node name's subject, to ask whether a running node has that name. */
   nodeNameAsk: [7, {}],
   nodeNameHeld: [8, {}],
 } as const satisfies Variants;

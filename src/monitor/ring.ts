@@ -1,7 +1,7 @@
 import type { NodeId } from "../kernel/ids.ts";
 import type { Peer } from "./peer.ts";
 
-/** The peers in the order of their ids, as a circle: each node looks after the next one, so that every node is looked after. */
+/** The peers in a ring sorted by id. Each node probes its successor, so every node is probed by another. */
 export class Ring {
   readonly #self: NodeId;
   readonly #peers: Peer[] = [];
@@ -14,7 +14,7 @@ export class Ring {
     return this.#peers.length;
   }
 
-  /** In the order of ids. Not to be held across `add` or `remove`. */
+  /** The peers, sorted by id. `add` and `remove` modify this array, so do not keep it across them. */
   get peers(): readonly Peer[] {
     return this.#peers;
   }
@@ -28,7 +28,7 @@ export class Ring {
     if (this.#peers[index] === peer) this.#peers.splice(index, 1);
   }
 
-  /** The next peer that is `wanted`, going round from this node. */
+  /** Returns the first peer after this node in the ring that satisfies `wanted`. */
   successor(wanted: (peer: Peer) => boolean): Peer | undefined {
     const start = this.#indexAfter(this.#self);
     for (let step = 0; step < this.#peers.length; step += 1) {
@@ -38,7 +38,7 @@ export class Ring {
     return undefined;
   }
 
-  /** How many ids are not greater than this one. */
+  /** Returns the number of peers whose id is less than or equal to `id`. */
   #indexAfter(id: NodeId): number {
     let low = 0;
     let high = this.#peers.length;

@@ -1,20 +1,20 @@
 import { MS_PER_NODE } from "./limits.ts";
 
-/** The part of `failureDetection` that decides who is alive. All in milliseconds. */
+/** The `failureDetection` settings that decide which nodes are alive. All in milliseconds. */
 export interface DetectionTimes {
-  /** Between two heartbeats of a node, in a small cluster: see `beatIntervalMs`. */
+  /** Interval between a node's heartbeats. Large clusters use a longer one: see `beatIntervalMs`. */
   readonly heartbeatMs: number;
-  /** Not heard for this long: asked whether it lives. Stretched as heartbeats are. */
+  /** A peer that is silent for this long is suspected and asked to respond. Scales with the heartbeat interval in large clusters. */
   readonly suspectAfterMs: number;
-  /** Not heard for this long: down. Stretched as heartbeats are. */
+  /** A peer that is silent for this long is declared down. Scales with the heartbeat interval in large clusters. */
   readonly deadAfterMs: number;
-  /** Between two probes of one peer's connection. */
+  /** Interval between probes of a peer's bus connection. */
   readonly probeEveryMs: number;
-  /** How long a peer's connection must be gone before the peer is down: time for it to reconnect. */
+  /** How long a disconnected peer has to reconnect before it is declared down. */
   readonly disconnectGraceMs: number;
-  /** The same when the fault seems to be that of the bus. */
+  /** Replaces `disconnectGraceMs` when the bus itself seems to have failed. */
   readonly busGraceMs: number;
-  /** How long a starting node listens before it believes that it is alone. */
+  /** How long a starting node listens for peers before it concludes that it is alone. */
   readonly discoveryMs: number;
 }
 
@@ -28,7 +28,7 @@ export const DEFAULT_TIMES: DetectionTimes = {
   discoveryMs: 300,
 };
 
-/** Each node beats more seldom the more there are, so that one node hears at most 100 heartbeats a second, however many there are. */
+/** Returns the heartbeat interval. It grows with the cluster, so that a node receives at most 100 heartbeats a second. */
 export function beatIntervalMs(times: DetectionTimes, nodes: number): number {
   return Math.max(times.heartbeatMs, nodes * MS_PER_NODE);
 }

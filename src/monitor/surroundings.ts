@@ -1,13 +1,13 @@
 import type { Stamp } from "../kernel/hlc.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 
-/** What the rules of a node may ask about it. Made once by `NodeMachine`, and handed on as it is. */
+/** Node-level queries for the state machines inside a node. Created once by `NodeMachine` and shared. */
 export interface Surroundings {
   readonly self: NodeId;
-  /** Of a process of this node. */
+  /** True if the pid is a live process of this node. */
   isAlive(pid: Pid): boolean;
   isSuspect(node: NodeId): boolean;
-  /** Known to be down, or to have left. */
+  /** True if the node is known to be down or to have left. */
   isGone(node: NodeId): boolean;
   busConnected(): boolean;
   nextStamp(): Stamp;

@@ -7,19 +7,19 @@ interface Tombstone {
   readonly floor: number;
 }
 
-/** The incarnations that were up here, or said goodbye, and are gone: the latest ones. */
+/** Records of the most recent incarnations that went down or said goodbye. */
 export class Tombstones {
   readonly #stones = new Map<NodeId, Tombstone>();
   #forgottenFloor = 0;
 
-  /** @param floor the latest nonce given out: none up to it may bring this incarnation back */
+  /** @param floor the latest nonce issued; only a later one can bring this incarnation back */
   bury(node: NodeId, cause: NodeDownCause, floor: number): void {
     this.#stones.delete(node);
     this.#stones.set(node, { cause, floor });
     if (this.#stones.size <= MAX_TOMBSTONES) return;
     for (const [oldest, stone] of this.#stones) {
       this.#stones.delete(oldest);
-      // Whose stone is gone cannot be told from one never met, so the rule for the forgotten holds for all of those.
+      // An evicted node looks like one never met, so its nonce floor must apply to every node without a tombstone.
       this.#forgottenFloor = Math.max(this.#forgottenFloor, stone.floor);
       return;
     }
@@ -33,7 +33,7 @@ export class Tombstones {
     return this.#stones.get(node)?.cause;
   }
 
-  /** A nonce must be later than this to bring `node` up. */
+  /** Returns the highest nonce that is too old to bring `node` up. */
   floorOf(node: NodeId): number {
     return this.#stones.get(node)?.floor ?? this.#forgottenFloor;
   }

@@ -1,24 +1,24 @@
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 
-/** A live node as this one sees it. `suspect`: silent for a while, and asked about; it may well be back. */
+/** A live node, as seen by this node. A `suspect` node has been silent for a while and was asked to respond; it may recover. */
 export interface NodeView {
   readonly id: NodeId;
   readonly name: string;
   readonly state: "up" | "suspect";
-  /** The scopes it has opened. */
+  /** The scopes that the node has opened. */
   readonly scopes: readonly string[];
 }
 
-/** What a watcher of nodes sees. After `suspect` comes `up` (it answered) or `down`. */
+/** An event for a watcher of nodes. `suspect` is followed by `up` if the node responds, or by `down`. */
 export type NodeEvent =
   | { readonly kind: "state" | "resync"; readonly nodes: readonly NodeView[] }
   | { readonly kind: "up" | "suspect"; readonly node: NodeView }
   | { readonly kind: "down"; readonly node: NodeView; readonly reason: ExitReason };
 
-/** What a monitor tells, once. */
+/** The notification that a monitor delivers, once, when its target ends. */
 export interface Down {
-  /** Absent when a node was monitored, or a name that nobody held. */
+  /** The process that ended. Absent if the target was a node, or a name that had no holder. */
   readonly pid?: Pid;
   readonly node: NodeId;
   readonly reason: ExitReason;

@@ -1,6 +1,6 @@
 /**
- * A copy of a value, as messages are, in which all can be changed: its plain objects and arrays are frozen, also those that stand in
- * a Map or Set. Its other parts stay what they are: they are its reader's own. What refers to itself still does.
+ * Returns a mutable deep copy of a decoded message. Its frozen objects and arrays are copied, including those inside a Map or
+ * Set. Other values are reused, because they already belong to this reader. Cycles are preserved.
  */
 export function thawed(value: unknown, made?: Map<object, object>): unknown {
   if (typeof value !== "object" || value === null) return value;
@@ -25,7 +25,7 @@ export function thawed(value: unknown, made?: Map<object, object>): unknown {
   const copy: object = keep(
     Array.isArray(value) ? [] : (Object.create(Object.getPrototypeOf(value)) as object),
   );
-  // Holes stay holes, and no key means anything else than itself.
+  // Preserve array holes, and define properties so that keys such as `__proto__` have no special meaning.
   if (Array.isArray(copy)) copy.length = (value as readonly unknown[]).length;
   for (const [key, part] of Object.entries(value)) {
     const whole = { value: thawed(part, copies), writable: true, enumerable: true, configurable: true };

@@ -1,10 +1,10 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkText } from "../kernel/text.ts";
 
-/** Topics: any Unicode text of 1 to this many bytes of UTF-8. With what stands in front of it a topic is the name of a group. */
+/** Maximum length of a topic in UTF-8 bytes. A topic is any non-empty Unicode string; with a prefix it forms a group name. */
 const TOPIC_BYTES = 400;
 
-/** A colon in it would leave open where the topic begins. */
+/** Excludes colons, which separate the pub-sub's name from the topic in group names. */
 const PUBSUB_NAME = /^[A-Za-z0-9_-]{1,64}$/;
 
 export function checkPubSubName(name: unknown): string {
@@ -16,12 +16,12 @@ export function checkTopic(topic: unknown): string {
   return checkText(topic, "topic", TOPIC_BYTES);
 }
 
-/** In front of the topics of one pub-sub: the groups of the nodes that have subscribers. */
+/** Returns the prefix of the groups that track which nodes subscribe to each topic. */
 export function subscriberGroups(name: string): string {
   return `pubsub:${name}:`;
 }
 
-/** In front of its topics: the groups of the processes that are present. */
+/** Returns the prefix of the groups that track which processes are present in each topic. */
 export function presenceGroups(name: string): string {
   return `presence:${name}:`;
 }

@@ -1,35 +1,38 @@
 import { byName } from "../kernel/by-name.ts";
 import { compareText, type Pid } from "../kernel/ids.ts";
 
-/** What somebody who is present says of themselves, and which statement it is. As in Phoenix, whose clients read these fields. */
+/** The metadata of one presence, with a reference that identifies this version of it. Phoenix clients read the same fields. */
 export interface PresenceMeta {
-  /** Another one for each `track` and `update`, anywhere: whoever compares presences need compare nothing else. */
+  /** Unique across the cluster for each `track` and `update`. Comparing this field is enough to compare presences. */
   readonly phx_ref: string;
-  /** Which one this took the place of, by an `update`. */
+  /** After an `update`, the `phx_ref` of the version that this one replaced. */
   readonly phx_ref_prev?: string | undefined;
   readonly [field: string]: unknown;
 }
 
 /**
- * By key. One key may have several metas: one for each process that is present under it. It has no prototype, so that nobody seems
- * to be there as `constructor`.
+ * Presences by key. A key has one meta for each process that is present under it. The object has no prototype, so keys such as
+ * `constructor` do not appear to be present.
  */
 export type Presences<Meta = unknown> = Readonly<
   Record<string, { readonly metas: readonly (PresenceMeta & Meta)[] }>
 >;
 
-/** What a watcher of one topic sees: who is present, then every change. An update is a leave and a join in one diff. */
+/**
+ * An event for a watcher of a topic's presences: first the current state, then diffs. An update is a leave and a join in one
+ * diff.
+ */
 export type PresenceEvent =
   | { readonly kind: "state" | "resync"; readonly presences: Presences }
   | { readonly kind: "diff"; readonly joins: Presences; readonly leaves: Presences };
 
-/** One process under one key. */
+/** The presence of one process under one key. */
 export interface PresenceEntry {
   readonly key: string;
   readonly meta: PresenceMeta;
 }
 
-/** What a process says in a topic: its metadata as a member of the topic's group. */
+/** Encodes a process's presences in a topic as its member metadata in the topic's group. */
 export function toMemberMeta(entries: readonly PresenceEntry[]): unknown {
   return entries.map(({ key, meta }) => {
     const { phx_ref: ref, phx_ref_prev: before, ...fields } = meta;
@@ -37,7 +40,7 @@ export function toMemberMeta(entries: readonly PresenceEntry[]): unknown {
   });
 }
 
-/** Empty for what is no such metadata: whoever likes may join any group, with any. */
+/** Decodes member metadata. Returns an empty list if it is malformed, since any process can join the group with any metadata. */
 export function fromMemberMeta(meta: unknown): readonly PresenceEntry[] {
   if (!Array.isArray(meta)) return [];
   const entries: PresenceEntry[] = [];
@@ -50,7 +53,7 @@ export function fromMemberMeta(meta: unknown): readonly PresenceEntry[] {
   return entries;
 }
 
-/** Whatever else the fields have under the names of the two references counts for nothing. */
+/** Builds a frozen meta. Any `phx_ref` or `phx_ref_prev` in `fields` is ignored. */
 export function makeMeta(fields: object, ref: string, before: string | undefined): PresenceMeta {
   const { phx_ref: _ref, phx_ref_prev: _before, ...rest } = fields as Readonly<Record<string, unknown>>;
   return Object.freeze({
@@ -60,7 +63,7 @@ export function makeMeta(fields: object, ref: string, before: string | undefined
   });
 }
 
-/** A plain object: what else there is, such as a Map or a Date, has no fields, and would be kept as none. */
+/** True for a plain object. Other objects, such as a Map or Date, have no own fields and would be stored as empty. */
 export function isFields(value: unknown): value is object {
   if (typeof value !== "object" || value === null) return false;
   const prototype: unknown = Object.getPrototypeOf(value);
@@ -70,31 +73,31 @@ export function isFields(value: unknown): value is object {
 type Entries = readonly PresenceEntry[];
 const NONE: Entries = [];
 
-/** What one process says in a topic, as whoever keeps it needs it. */
+/** The decoded presences of one process in one topic. */
 export class Said {
-  /** To find and to compare by. Readers are given what `read` gives. */
+  /** For internal lookups and comparisons. Users get the result of `read`. */
   readonly entries: Entries;
   readonly #member: { readonly meta: unknown } | undefined;
 
-  /** @param member as groups give it: what of its metadata cannot be made read-only, each look at them gives a copy of */
+  /** @param member the group member; its `meta` getter returns a fresh copy each time if the metadata cannot be frozen */
   constructor(member: { readonly meta: unknown }) {
     const { meta } = member;
     this.entries = fromMemberMeta(meta);
     this.#member = member.meta === meta ? undefined : member;
   }
 
-  /** A reader's own, as far as readers could change it. */
+  /** Returns the entries for one reader, with fresh copies of any mutable parts. */
   read(): Entries {
     return this.#member === undefined ? this.entries : fromMemberMeta(this.#member.meta);
   }
 }
 
-/** Who is present in one topic. A key costs what it has, however many others there are. */
+/** The presences in one topic. Reading or changing a key takes time independent of the number of other keys. */
 export class PresenceTable {
   readonly #byPid = new Map<Pid, Said>();
-  /** Most keys are those of one process, which needs no Set. */
+  /** Pids by key. Most keys have a single process, which is stored without a Set. */
   readonly #byKey = new Map<string, Pid | Set<Pid>>();
-  /** Undefined: to be sorted again. */
+  /** Cache of the sorted pids. Undefined if they must be sorted again. */
   #inOrder: readonly Pid[] | undefined;
 
   get isEmpty(): boolean {
@@ -114,7 +117,7 @@ export class PresenceTable {
     return this.#byPid.get(pid);
   }
 
-  /** By process: the same on all nodes. */
+  /** Returns a key's metas sorted by pid, so that the order is the same on all nodes. */
   metasOf(key: string): readonly PresenceMeta[] {
     const pids = this.#byKey.get(key) ?? [];
     const inOrder = typeof pids === "string" ? [pids] : [...pids].sort(compareText);
@@ -125,8 +128,8 @@ export class PresenceTable {
   }
 
   /**
-   * @param said with no entries, or undefined: it is not present any more
-   * @returns what it said before
+   * @param said the process's presences; undefined or empty removes the process
+   * @returns the process's previous presences
    */
   set(pid: Pid, said: Said | undefined): Said | undefined {
     const before = this.#byPid.get(pid);
@@ -157,9 +160,9 @@ export class PresenceTable {
   }
 }
 
-/** What has changed in a table since somebody looked. */
+/** The changes to a presence table since the last diff was taken. */
 export class PresenceChanges {
-  /** Of those who have changed: what they said before. */
+  /** The previous presences of each process that changed. */
   readonly #before = new Map<Pid, Said | undefined>();
 
   get isEmpty(): boolean {
@@ -170,7 +173,7 @@ export class PresenceChanges {
     if (!this.#before.has(pid)) this.#before.set(pid, before);
   }
 
-  /** The table as it was when somebody looked. */
+  /** Returns the table as it was before these changes. */
   undoneIn(table: PresenceTable): PresenceTable {
     if (this.isEmpty) return table;
     const before = new PresenceTable();
@@ -179,7 +182,7 @@ export class PresenceChanges {
     return before;
   }
 
-  /** Undefined: it came to nothing. */
+  /** Returns the diff and clears the changes. Returns undefined if they cancel out. */
   take(table: PresenceTable): { readonly joins: Presences; readonly leaves: Presences } | undefined {
     const changed = [...this.#before].sort(([left], [right]) => compareText(left, right));
     this.#before.clear();
@@ -190,7 +193,7 @@ export class PresenceChanges {
   }
 }
 
-/** @param inOrder what each process says, in the order in which their metas are to stand under one key */
+/** @param inOrder each process's entries, in the order in which their metas should appear under a key */
 function byKey(inOrder: readonly Entries[]): Presences {
   const found = new Map<string, { readonly metas: PresenceMeta[] }>();
   for (const entries of inOrder) {

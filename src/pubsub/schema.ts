@@ -1,7 +1,7 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { syncResult } from "../kernel/user-code.ts";
 
-/** Whatever follows Standard Schema, version 1: schemas of zod, valibot, arktype and others. Only synchronous ones are of use here. */
+/** A schema that implements Standard Schema version 1, as zod, valibot, arktype and others do. It must validate synchronously. */
 export interface StandardSchema<Input = unknown, Output = Input> {
   readonly "~standard": {
     readonly version: 1;
@@ -20,50 +20,55 @@ export interface SchemaIssue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
-/** One for all topics; by topic, where others take anything; or from a topic to its schema, or none. */
+/**
+ * Message schemas: one schema for all topics, an object with a schema per topic, or a function from a topic to its schema. A
+ * topic without a schema accepts any message.
+ */
 export type TopicSchemas =
   | StandardSchema
   | Readonly<Record<string, StandardSchema>>
   | ((topic: string) => StandardSchema | undefined);
 
 /**
- * What may be sent to a topic, if schemas are given by topic. Of a topic that is not known before the program runs: anything. To
- * one of several, what all of them take: which of them it is, is not known either.
+ * The type of message that may be published to a topic, given schemas by topic. It is `unknown` if the topic is not known at
+ * compile time. For a union of topics, it is the intersection of their input types.
  */
 export type InputOf<Schemas, Topic extends string> =
   SenderTo<Schemas, Topic> extends (input: infer Input) => void ? Input : never;
 
-/** One for each topic. Whatever can be given to any of several functions can be given to all of them. */
+/** One function type per topic. Inferring the parameter of a union of functions gives the intersection of their inputs. */
 type SenderTo<Schemas, Topic extends string> = Topic extends keyof Schemas
   ? Schemas[Topic] extends StandardSchema<infer Input, infer _Output>
     ? (input: Input) => void
     : (input: unknown) => void
   : (input: unknown) => void;
 
-/** What its subscribers are given. Of one of several: what any of them gives. */
+/** The type of message that a topic's subscribers receive. For a union of topics, it is the union of their output types. */
 export type OutputOf<Schemas, Topic extends string> = Topic extends keyof Schemas
   ? Schemas[Topic] extends StandardSchema<infer _Input, infer Output>
     ? Output
     : unknown
   : unknown;
 
-/** What a schema says of a message. */
+/** The result of validating a message against a schema. */
 type Judgement =
   | { readonly fits: true; readonly value: unknown }
   | { readonly fits: false; readonly keys: readonly PropertyKey[]; readonly expected: string };
 
 export interface Judge {
   /**
-   * @param copy makes what the schema is given, which may do with it what it likes. Not called for a topic without a schema
-   * @returns undefined: there is none, and any message is fine
-   * @throws InvalidArgumentError for a schema that throws, or gives what is no result
+   * Validates a message against its topic's schema.
+   *
+   * @param copy returns a copy of the message, which the schema may modify. Not called if the topic has no schema
+   * @returns undefined if the topic has no schema, so any message is valid
+   * @throws InvalidArgumentError if the schema throws or returns an invalid result
    */
   judge(topic: string, copy: () => unknown): Judgement | undefined;
-  /** How errors call what its schema gives. */
+  /** Returns the expression by which error messages refer to the result of the topic's schema. */
   pathOf(topic: string): string;
 }
 
-/** @throws InvalidArgumentError for what is none of `TopicSchemas` */
+/** @throws InvalidArgumentError if `messages` is not a valid `TopicSchemas` */
 export function judgeOf(messages: TopicSchemas | undefined): Judge | undefined {
   if (messages === undefined) return undefined;
   const schemaOf = schemasIn(messages);
@@ -84,7 +89,7 @@ function placeOf(messages: TopicSchemas, topic: string): string {
     : `messages[${JSON.stringify(topic)}]`;
 }
 
-/** Where in the message a part stands, as errors call it. */
+/** Formats a path within a message for error messages, such as `.items[0]`. */
 export function pathTo(keys: readonly PropertyKey[]): string {
   return keys.map((key) => (typeof key === "number" ? `[${key}]` : `.${String(key)}`)).join("");
 }
@@ -99,7 +104,7 @@ export function partOf(message: unknown, keys: readonly PropertyKey[]): unknown 
 }
 
 function schemasIn(messages: TopicSchemas): (topic: string) => StandardSchema | undefined {
-  // Some libraries' schemas are functions, so this comes first.
+  // Check this first, because some libraries' schemas are functions.
   if (isSchema(messages)) return () => messages;
   if (typeof messages === "function") {
     return (topic) => {
@@ -145,7 +150,7 @@ function judge(schema: StandardSchema, message: unknown, path: string): Judgemen
   }
   if (typeof result !== "object" || result === null) throw new InvalidArgumentError(path, result, A_RESULT);
   if ("then" in result) {
-    // Nobody waits for it.
+    // The promise is never awaited, so prevent an unhandled rejection.
     Promise.resolve(result).catch(() => undefined);
     return { fits: false, keys: [], expected: "the schema must be synchronous and must not throw" };
   }
@@ -159,7 +164,7 @@ function judge(schema: StandardSchema, message: unknown, path: string): Judgemen
 
 const A_RESULT = "a result with a value or a list of issues";
 
-/** None, if one of them is no key: the message does not fit, wherever that is. */
+/** Returns the keys of an issue's path, or none if the path is malformed. The message is invalid either way. */
 function keysIn(path: unknown): readonly PropertyKey[] {
   if (!Array.isArray(path)) return [];
   const keys = (path as readonly unknown[]).map((step) =>

@@ -1,6 +1,6 @@
 import { SetsByKey } from "../kernel/sets-by-key.ts";
 
-/** Who of this node subscribes to what, in the order in which they came. */
+/** This node's subscriptions by topic, in the order in which they were made. */
 export class Subscriptions<S> {
   readonly #byTopic = new SetsByKey<string, S>();
   #size = 0;
@@ -13,14 +13,14 @@ export class Subscriptions<S> {
     return this.#byTopic.get(topic);
   }
 
-  /** @returns whether it is the first of its topic */
+  /** @returns true if this is the topic's first subscription */
   add(topic: string, subscription: S): boolean {
     this.#size += 1;
     this.#byTopic.add(topic, subscription);
     return this.#byTopic.get(topic).size === 1;
   }
 
-  /** @returns whether it was the last of its topic */
+  /** @returns true if this was the topic's last subscription */
   remove(topic: string, subscription: S): boolean {
     if (!this.#byTopic.delete(topic, subscription)) return false;
     this.#size -= 1;

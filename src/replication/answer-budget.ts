@@ -7,16 +7,16 @@ interface Window {
 }
 
 /**
- * How often each asker is answered. A question takes a dozen bytes, its answer up to a megabyte, and questions pile up without
- * any malice:
+ * Rate-limits replies to each peer's replication requests. A request takes a dozen bytes and its reply up to a megabyte, and
+ * requests can pile up in normal operation:
  *
- * 1. This node stands still for ten seconds. 2. Everyone who misses something asks, and asks again. 3. It wakes, finds thirty
- * questions of each, and would be busy with the answers until it is taken for dead.
+ * 1. This node stalls for ten seconds. 2. Every peer with a gap keeps retrying. 3. This node resumes, finds thirty requests from
+ * each, and would be busy replying until it is declared down.
  */
 export class AnswerBudget {
   readonly #windows = new Map<NodeId, Window>();
 
-  /** False: it was answered enough for now. It will ask again. */
+  /** Counts a reply. Returns false if the peer has reached its limit for now; it will retry. */
   take(asker: NodeId, nowMs: number): boolean {
     const window = this.#windows.get(asker);
     if (window === undefined || nowMs >= window.startMs + RETRY_MS) {

@@ -2,19 +2,19 @@ import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { HELD_OPERATIONS, RETRY_MS } from "./limits.ts";
 import type { SnapshotChunk, Written } from "./messages.ts";
 
-/** What a feed makes its surroundings do. Called at once, inside the step that fed it. */
+/** The actions that a feed can take. They are called synchronously, within the step. */
 export interface FeedPort<Op> {
   apply(sequence: number, operation: Op): void;
-  /** Forget all that is known of the owner, and know this instead. */
+  /** Replaces all entries of the owner with a snapshot. */
   reset(entries: readonly Written<Op>[]): void;
-  /** Know this besides. */
+  /** Adds one part of a snapshot to the owner's entries. */
   extend(entries: readonly Written<Op>[], isLast: boolean): void;
-  /** Ask the owner for what comes after `position`, or for a snapshot. */
+  /** Asks the owner for the operations after `position`, or for a snapshot. */
   ask(position: number, snapshot: boolean): void;
   askMore(snapshot: number, next: number): void;
   digest(): number;
   memoryOf(operation: Op): number;
-  /** The table's own copy of a snapshot's entry, if it has one. Otherwise the entry. */
+  /** Returns the table's existing copy of a snapshot entry if there is one, and otherwise the entry itself. */
   deduplicate(entry: Written<Op>): Written<Op>;
   count(what: "gaps" | "repairs" | "snapshots" | "digestMismatches" | "heldDropped"): void;
 }
@@ -22,12 +22,12 @@ export interface FeedPort<Op> {
 interface Arriving<Op> {
   readonly id: number;
   readonly upTo: number;
-  /** Undefined: nothing was known of the owner, and each part is applied as it comes. */
+  /** The entries received so far. Undefined if the tables had nothing from the owner, so each part is applied on arrival. */
   readonly entries: Written<Op>[] | undefined;
   next: number;
 }
 
-/** A run of operations that came before its turn. */
+/** A batch of operations that arrived out of order. */
 interface Held<Op> {
   readonly first: number;
   readonly operations: readonly Op[];
@@ -35,8 +35,8 @@ interface Held<Op> {
 }
 
 /**
- * What one node knows of another's log in one scope. Operations are applied in order and once; a gap, a heartbeat that tells
- * of more, or a digest that differs makes it ask the owner. The bus drops silently, so nothing else may be relied on.
+ * Follows another node's log in one scope, and applies its operations in order and exactly once. The bus loses messages silently,
+ * so the feed asks the owner for repairs on a gap, a heartbeat with a later position, or a digest mismatch.
  */
 export class Feed<Op> {
   readonly #port: FeedPort<Op>;
@@ -46,33 +46,33 @@ export class Feed<Op> {
   #askedAtMs: number | undefined;
   #askedForSnapshot = false;
   #arriving: Arriving<Op> | undefined;
-  /** Whether anything of the owner may be in the tables. */
+  /** True if the tables may contain entries from the owner. */
   #knowsSome = false;
   #held: Held<Op>[] = [];
   #heldCount = 0;
 
-  /** @param budget for operations that wait behind a gap */
+  /** @param budget limits the memory of operations buffered behind a gap */
   constructor(port: FeedPort<Op>, budget: ByteBudget) {
     this.#budget = budget;
     this.#port = port;
   }
 
-  /** All operations up to this one are applied here. */
+  /** Sequence number of the last applied operation. */
   get position(): number {
     return this.#position;
   }
 
-  /** Whether the owner has answered once: until then an empty table says nothing. */
+  /** True once the owner has replied. Until then, an empty table does not mean that the owner has no entries. */
   get synced(): boolean {
     return this.#synced;
   }
 
-  /** The owner is up, or back: what it wrote before has to be asked for. */
+  /** Requests the existing entries of an owner that has come up or returned. */
   begin(nowMs: number): void {
     this.#ask(false, nowMs);
   }
 
-  /** @param answer whether the owner sent it because it was asked */
+  /** @param answer true if the operations are a reply to a request, rather than a broadcast */
   operations(first: number, operations: readonly Op[], answer: boolean, nowMs: number): void {
     const next = first + operations.length;
     if (first > this.#position + 1 || this.#arriving !== undefined) {
@@ -85,7 +85,7 @@ export class Feed<Op> {
     }
     this.#applyFrom(first, operations);
     if (answer && !this.#askedForSnapshot) {
-      // The owner answers with at most one message's worth; what is still missing then shows as a gap or in a heartbeat.
+      // A reply has a limited size. Anything still missing shows up as a gap or in a heartbeat.
       this.#synced = true;
       this.#askedAtMs = undefined;
       if (operations.length > 0 && next > first) this.#port.count("repairs");
@@ -104,14 +104,14 @@ export class Feed<Op> {
     if (chunk.index !== arriving.next) return;
     arriving.next += 1;
     this.#askedAtMs = nowMs;
-    // A large table takes seconds to apply, and a node that is busy for so long is taken for dead.
+    // Apply in parts where possible. A large table takes seconds to apply, and a node that blocks that long is declared down.
     if (arriving.entries === undefined) this.#extend(arriving, chunk);
     else for (const entry of chunk.entries) arriving.entries.push(this.#port.deduplicate(entry));
     if (chunk.last) this.#finishSnapshot(arriving, nowMs);
     else if (chunk.pause) this.#port.askMore(arriving.id, arriving.next);
   }
 
-  /** The owner's heartbeat: where its log stands, and what its table looked like there. */
+  /** Compares the log position and table digest in the owner's heartbeat with this node's, and requests a repair if needed. */
   beat(position: number, digest: number, nowMs: number): void {
     if (this.#askedAtMs !== undefined || this.#arriving !== undefined) return;
     if (position > this.#position) {
@@ -130,7 +130,7 @@ export class Feed<Op> {
     else this.#port.askMore(this.#arriving.id, this.#arriving.next);
   }
 
-  /** The owner is down. */
+  /** Releases the buffered operations when the owner goes down. */
   close(): void {
     for (const { bytes } of this.#held.splice(0)) this.#budget.release(bytes);
   }
@@ -161,7 +161,7 @@ export class Feed<Op> {
     this.#heldCount += operations.length;
   }
 
-  /** Applies what was held back as far as it now follows, and asks for what still lacks. */
+  /** Applies the buffered operations that are now in sequence, and requests any that are still missing. */
   #release(nowMs: number): void {
     if (this.#held.length === 0) return;
     this.#held.sort((left, right) => left.first - right.first);

@@ -1,25 +1,25 @@
 /**
- * How many of its own latest operations a node keeps, to mend the gaps of others. At 100,000 writes a second it covers 0.6 s
- * of loss; past that a snapshot is sent, which costs the size of the table instead.
+ * Number of its own latest operations that a node keeps to fill gaps at other nodes. At 100,000 writes a second this covers 0.6 s
+ * of loss. A longer gap needs a snapshot, whose cost is the size of the table.
  */
 export const TAIL_OPERATIONS = 65_536;
 
-/** The default of `limits.logBytes`. A full tail of names without metadata takes 20 MB. */
+/** Default for `limits.logBytes`. A full log of names without metadata takes 20 MB. */
 export const LOG_BYTES = 32 * 1024 * 1024;
 
-/** The operations that one message carries at most. */
+/** Maximum operations in one message. */
 export const OPERATIONS_PER_MESSAGE = 1_000;
 
 /**
- * The bytes of one such message, by estimate: it fits into a frame, also where operators allow no more than 64 KiB. What does not
- * goes in pieces, which cost more, and which the first version cannot put together.
+ * Maximum estimated bytes of operations in one message, so that it fits into a frame even if the bus allows only 64 KiB. Larger
+ * messages are sent in pieces, which cost more and which the first release cannot reassemble.
  */
 export const BYTES_PER_MESSAGE = 48 * 1024;
 
-/** How much of a log is kept, and sent in one message. Simulations have less, so that snapshots of several parts are no rarity. */
+/** Log retention and message size. Simulations use small values, so that multi-part snapshots are common. */
 export interface LogSizes {
   readonly tailOperations: number;
-  /** At most `OPERATIONS_PER_MESSAGE`: receivers take no more. */
+  /** At most `OPERATIONS_PER_MESSAGE`, since receivers reject larger messages. */
   readonly operationsPerMessage: number;
 }
 
@@ -28,20 +28,20 @@ export const LOG_SIZES: LogSizes = {
   operationsPerMessage: OPERATIONS_PER_MESSAGE,
 };
 
-/** The operations held back behind a gap, or during a snapshot, for each owner; past that the later ones are asked for again. */
+/** Maximum operations buffered per owner behind a gap or during a snapshot. Later ones are dropped and requested again. */
 export const HELD_OPERATIONS = 65_536;
 
-/** Snapshots that a node serves at once; a further asker waits, and asks again. */
+/** Maximum snapshots that a node serves at once. Further requests are ignored, and their senders retry. */
 export const SNAPSHOTS_SERVED = 16;
 
-/** The messages sent in answer to one question: bounds what waits in the outbound queue, and how long an answer takes to make. */
+/** Maximum messages in reply to one request. This bounds the outbound queue and the time to build a reply. */
 export const MESSAGES_PER_ANSWER = 6;
 
-/** How long an unanswered question waits before it is asked again. */
+/** How long to wait for a reply before resending a request. */
 export const RETRY_MS = 300;
 
-/** Answers to one asker within `RETRY_MS`: a sound one needs a few, while it mends a long gap piece by piece. */
+/** Maximum replies to one peer within `RETRY_MS`. A healthy peer needs a few while it fills a long gap. */
 export const ANSWERS_PER_RETRY = 8;
 
-/** A served snapshot that nobody asks about is dropped after this long. */
+/** A snapshot being served is dropped after this long without a request for it. */
 export const SNAPSHOT_IDLE_MS = 10_000;

@@ -2,11 +2,11 @@ import { ByteBudget } from "../kernel/byte-budget.ts";
 import { EvictingBudget } from "../kernel/evicting-budget.ts";
 import { LOG_BYTES } from "./limits.ts";
 
-/** The memory for logs, shared by all scopes of a node. */
+/** Memory budgets for logs, shared by all scopes of a node. */
 export class LogBudgets {
-  /** For this node's own latest operations. */
+  /** Budget for this node's own retained operations. */
   readonly tails: EvictingBudget;
-  /** For operations of other nodes that wait behind a gap. */
+  /** Budget for other nodes' operations that are buffered behind a gap. */
   readonly held: ByteBudget;
 
   constructor(logBytes = LOG_BYTES) {

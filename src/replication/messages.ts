@@ -2,7 +2,7 @@ import { MalformedError } from "../kernel/malformed.ts";
 import { type Field, flag, list, nat, text, type Variants } from "../wire/schema.ts";
 import { OPERATIONS_PER_MESSAGE } from "./limits.ts";
 
-/** An operation with the number under which its owner wrote it. */
+/** An operation and its sequence number in its owner's log. */
 export interface Written<Op> {
   readonly sequence: number;
   readonly operation: Op;
@@ -11,17 +11,17 @@ export interface Written<Op> {
 /** Part of a snapshot. */
 export interface SnapshotChunk<Op> {
   readonly id: number;
-  /** The log position that the snapshot shows. */
+  /** The log position at which the snapshot was taken. */
   readonly upTo: number;
   readonly index: number;
   readonly last: boolean;
-  /** The owner waits for `snapshotMore` before it sends the next. */
+  /** True if the receiver should now send `snapshotMore` to request the next batch. */
   readonly pause: boolean;
   readonly entries: readonly Written<Op>[];
 }
 
 export type ReplicationMessage<Op> =
-  /** The operations from number `first` on: as they are written, or because they were asked for. */
+  /** Operations from sequence number `first` on. `answer` is true for a reply to `need`, and false for a broadcast of new writes. */
   | {
       readonly kind: "operations";
       readonly scope: string;
@@ -33,7 +33,7 @@ export type ReplicationMessage<Op> =
   | ({ readonly kind: "snapshot"; readonly scope: string } & SnapshotChunk<Op>)
   | { readonly kind: "snapshotMore"; readonly scope: string; readonly id: number; readonly next: number };
 
-/** A tuple, spelled out: a snapshot has a million of them. */
+/** Unrolled tuple codec for snapshot entries, for speed: a snapshot can have a million of them. */
 function written<Op>(operation: Field<Op>): Field<Written<Op>> {
   return {
     read(wire) {
@@ -44,7 +44,7 @@ function written<Op>(operation: Field<Op>): Field<Written<Op>> {
   };
 }
 
-/** The wire forms of the above, for the message table. */
+/** Returns the wire formats of `ReplicationMessage`, for the message table. */
 export function replicationMessages<Op>(operation: Field<Op>) {
   return {
     operations: [

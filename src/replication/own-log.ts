@@ -1,17 +1,17 @@
 import type { Evictable, EvictingBudget } from "../kernel/evicting-budget.ts";
 
-/** The part of its bytes that a log keeps in one eviction. */
+/** Fraction of its bytes that a log keeps after one eviction. */
 const KEPT_IN_EVICTION = 7 / 8;
 
 /**
- * The operations of this node in one scope, numbered from 1. Only the tail is kept: it mends short gaps, and whoever is
- * further behind gets a snapshot of what the operations amount to.
+ * This node's log for one scope, numbered from 1. Only the latest operations are kept, to fill short gaps. A peer that is further
+ * behind gets a snapshot instead.
  */
 export class OwnLog<Op> implements Evictable {
   bytes = 0;
-  /** A ring. Evicted operations leave empty slots. */
+  /** Ring buffer. Evicted operations leave empty slots. */
   readonly #tail: (Op | undefined)[] = [];
-  /** The memory of the operation in each slot. */
+  /** Memory of the operation in each slot, in bytes. */
   readonly #sizes: number[] = [];
   readonly #budget: EvictingBudget;
   readonly #tailOperations: number;
@@ -25,12 +25,12 @@ export class OwnLog<Op> implements Evictable {
     this.#tailOperations = tailOperations;
   }
 
-  /** The number of the latest operation; 0 before the first. */
+  /** Sequence number of the latest operation, or 0 if there is none. */
   get position(): number {
     return this.#position;
   }
 
-  /** @param bytes the memory that it holds */
+  /** @param bytes the memory that the operation retains */
   append(operation: Op, bytes: number): number {
     this.#resize(this.#position % this.#tailOperations, bytes);
     this.#position += 1;
@@ -54,7 +54,7 @@ export class OwnLog<Op> implements Evictable {
     }
   }
 
-  /** Up to `most` operations after `position`, in order; undefined when the tail does not reach back that far. */
+  /** Returns up to `most` operations after `position`, in order. Returns undefined if they are no longer retained. */
   after(position: number, most: number): readonly Op[] | undefined {
     if (position < this.#evictedUpTo) return undefined;
     const missing = this.#position - position;

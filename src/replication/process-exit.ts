@@ -2,7 +2,7 @@ import type { ExitReason } from "../kernel/exit-reason.ts";
 import { exitReason } from "../wire/reason.ts";
 import { nat, type Shape } from "../wire/schema.ts";
 
-/** A process ended: all its names and memberships in the scope go. One operation, however many those are. */
+/** Log operation for a process exit. It removes all the process's names and memberships in the scope at once. */
 export interface ProcessExit {
   readonly kind: "exit";
   readonly serial: number;

@@ -8,26 +8,26 @@ import { OwnLog } from "./own-log.ts";
 import type { ScopeLog } from "./scope-log.ts";
 import { SnapshotServer } from "./snapshot-server.ts";
 
-/** The tables that a scope's logs amount to, and the way out. Called at once, inside the step that caused it. */
+/** Connects replication to the scope's tables and to the network. All methods are called synchronously, within the step. */
 export interface ReplicationPort<Op> {
   apply(owner: NodeId, sequence: number, operation: Op): void;
   reset(owner: NodeId, entries: readonly Written<Op>[]): void;
-  /** As `reset`, in parts, of an owner of whom nothing is known. */
+  /** Applies one part of a snapshot from an owner that had no entries here before the snapshot. */
   extend(owner: NodeId, entries: readonly Written<Op>[], isLast: boolean): void;
-  /** What this node's own operations amount to now. Later operations do not show in it. */
+  /** Returns a snapshot of this node's entries. Later operations do not affect it. */
   ownEntries(): readonly Written<Op>[];
   digestOf(owner: NodeId): number;
-  /** The bytes of an operation on the wire, roughly. */
+  /** Returns the approximate size of an operation on the wire, in bytes. */
   sizeOf(operation: Op): number;
-  /** The memory that an operation holds, roughly. */
+  /** Returns the approximate memory that an operation retains, in bytes. */
   memoryOf(operation: Op): number;
-  /** The table's own copy of a snapshot's entry, if it has one: a snapshot that is being assembled then holds only what is new. */
+  /** Returns the table's existing copy of a snapshot entry, if any, so that an incoming snapshot uses memory only for changes. */
   deduplicate(owner: NodeId, entry: Written<Op>): Written<Op>;
   send(to: NodeId, message: ReplicationMessage<Op>): void;
   broadcast(message: ReplicationMessage<Op>): void;
-  /** The log of `owner` is applied up to `position` now. */
+  /** Signals that the log of `owner` is now applied up to `position`. */
   advanced(owner: NodeId, position: number): void;
-  /** It was written, and the others do not know of it before the next `flush`. */
+  /** Signals that an operation was written and needs a `flush` to reach the other nodes. */
   unsent(operation: Op): void;
 }
 
@@ -37,13 +37,13 @@ interface ReplicationCounts {
   snapshots: number;
   digestMismatches: number;
   heldDropped: number;
-  /** Of askers that had been answered enough for the moment. */
+  /** Requests ignored because their sender had reached its rate limit. */
   questionsIgnored: number;
 }
 
 /**
- * The logs of one scope: this node's own, which it alone writes, and a feed of each other node's. The rules of what an
- * operation means are the tables'; the rules of how it gets everywhere, once and in order, are here.
+ * Replicates the logs of one scope: this node's own log, which only it writes, and a feed of each peer's log. It delivers
+ * operations to every node in order and exactly once. Their meaning is up to the tables.
  */
 export class Replication<Op> implements ScopeLog<Op> {
   readonly counts: ReplicationCounts = {
@@ -63,7 +63,7 @@ export class Replication<Op> implements ScopeLog<Op> {
   readonly #feeds = new Map<NodeId, Feed<Op>>();
   readonly #snapshots: SnapshotServer<Op>;
   readonly #answers = new AnswerBudget();
-  /** Written, not yet broadcast. */
+  /** Operations written but not yet broadcast. */
   #unsent: Op[] = [];
   #unsentBytes = 0;
 
@@ -95,7 +95,7 @@ export class Replication<Op> implements ScopeLog<Op> {
     return this.#feeds.has(owner);
   }
 
-  /** Writes an operation of this node: into the log, into the tables here, and, at the next `flush`, to the others. */
+  /** Appends an operation to this node's log and applies it locally. It is broadcast by the next `flush`. */
   write(operation: Op): number {
     const sequence = this.#log.append(operation, this.#port.memoryOf(operation));
     const size = this.#port.sizeOf(operation);
@@ -110,7 +110,7 @@ export class Replication<Op> implements ScopeLog<Op> {
     return sequence;
   }
 
-  /** Sends what was written. Called once for all the steps of a turn, but before any message that could tell of it. */
+  /** Broadcasts the unsent operations. Called once per event-loop turn, and before any message that could refer to them. */
   flush(): void {
     this.#broadcastUnsent(this.#log.position);
   }
@@ -198,15 +198,15 @@ export class Replication<Op> implements ScopeLog<Op> {
     return false;
   }
 
-  /** What follows in a snapshot comes to an end by itself; what is sent again does not. */
+  /** Continues a snapshot. Only retries are rate-limited, because requests for new chunks end when the snapshot does. */
   #goOn(to: NodeId, id: number, next: number, nowMs: number): void {
     if (!this.#snapshots.isNext(to, id, next) && !this.#mayAnswer(to, nowMs)) return;
     if (!this.#snapshots.more(to, id, next, nowMs)) this.#answer(to, 0, true, nowMs);
   }
 
   /**
-   * Whoever knows nothing yet gets what stands, though the tail may reach back to the beginning: that is never more, and
-   * nobody must see what has long ended pass by once again as if it were news.
+   * Replies with the missing operations or a snapshot. A peer that has nothing yet always gets a snapshot, even if the whole log
+   * is retained: it is never larger, and it does not replay long-ended entries as new events.
    */
   #answer(to: NodeId, after: number, snapshot: boolean, nowMs: number): void {
     this.flush();

@@ -1,13 +1,13 @@
 import type { NodeId } from "../kernel/ids.ts";
 
-/** The log of each node of one scope, as far as it is applied here. */
+/** Access to the replicated logs of one scope, as applied on this node. */
 export interface ScopeLog<Op> {
   readonly scope: string;
-  /** 0 when the log is not followed. */
+  /** Returns how far the owner's log is applied, or 0 if this node does not follow it. */
   positionOf(owner: NodeId): number;
   isSynced(owner: NodeId): boolean;
-  /** Whether that node is up or suspect, and has the scope open. Not this one. */
+  /** True if the node is a peer that is up or suspected and has the scope open. False for this node itself. */
   follows(node: NodeId): boolean;
-  /** Into this node's own log, and the tables here. */
+  /** Appends an operation to this node's log, applies it locally, and returns its sequence number. */
   write(operation: Op): number;
 }

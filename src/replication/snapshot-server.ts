@@ -3,20 +3,20 @@ import { BYTES_PER_MESSAGE, MESSAGES_PER_ANSWER, SNAPSHOT_IDLE_MS, SNAPSHOTS_SER
 import type { Written } from "./messages.ts";
 import type { ReplicationPort } from "./replication.ts";
 
-/** The own entries at one log position, on their way to one node. */
+/** A snapshot of this node's entries at one log position, being sent to one peer. */
 interface Served<Op> {
   readonly id: number;
   readonly upTo: number;
   readonly entries: readonly Written<Op>[];
-  /** Where chunk number `i` starts, known for all chunks made so far. */
+  /** Index of the first entry of each chunk, for the chunks built so far. */
   readonly starts: number[];
-  /** What the receiver asks for when it has read half of the latest answer, and what it is sent then. */
+  /** Halfway through a batch, the receiver requests chunk `half`. It is then sent the next batch, which starts at `next`. */
   half: number;
   next: number;
   usedAtMs: number;
 }
 
-/** Sends snapshots of this node's own entries, a few chunks at a time, as the receivers ask for them. */
+/** Sends snapshots of this node's entries in batches of a few chunks, as the receivers request them. */
 export class SnapshotServer<Op> {
   readonly #scope: string;
   readonly #port: ReplicationPort<Op>;
@@ -32,7 +32,7 @@ export class SnapshotServer<Op> {
 
   begin(to: NodeId, upTo: number, nowMs: number): void {
     const running = this.#served.get(to);
-    // A repeated question while one of the same state is under way is answered by going on with that one.
+    // If a snapshot of the same position is already in progress, resend it instead of building a new one.
     if (running !== undefined && running.upTo === upTo) {
       this.#sendFrom(to, running, 0, nowMs);
       return;
@@ -52,13 +52,13 @@ export class SnapshotServer<Op> {
     this.#sendFrom(to, served, 0, nowMs);
   }
 
-  /** Whether this is what was not sent yet. */
+  /** True if the request is for chunks that have not been sent yet, rather than a retry. */
   isNext(to: NodeId, id: number, next: number): boolean {
     const served = this.#served.get(to);
     return served?.id === id && whatFollows(served, next) === served.starts.length - 1;
   }
 
-  /** False when that snapshot is not held any more. */
+  /** Sends the next batch of chunks. Returns false if the snapshot is no longer available. */
   more(to: NodeId, id: number, next: number, nowMs: number): boolean {
     const served = this.#served.get(to);
     if (served === undefined || served.id !== id || next >= served.starts.length) return false;
@@ -91,12 +91,12 @@ export class SnapshotServer<Op> {
         upTo: served.upTo,
         index,
         last: isEnd && index + 1 === served.next,
-        // Already here, so that the next answer is under way while the receiver reads the rest of this one.
+        // Have the receiver ask at the halfway point, so that the next batch is in flight while it reads the rest of this one.
         pause: !isEnd && index + 1 === served.half,
         entries,
       });
     }
-    // Should some of it be lost, the receiver asks again, and gets a newer one.
+    // If a chunk is lost, the receiver asks again and gets a new snapshot.
     if (isEnd) this.#served.delete(to);
   }
 
@@ -113,7 +113,7 @@ export class SnapshotServer<Op> {
     return chunks;
   }
 
-  /** As many as fit into one message. An entry makes its operation when that is read, so it is read once. */
+  /** Returns as many entries as fit into one message. `operation` is a getter that builds an object, so it is read only once. */
   #take(entries: readonly Written<Op>[], start: number): readonly Written<Op>[] {
     const taken: Written<Op>[] = [];
     let size = 0;
@@ -126,7 +126,7 @@ export class SnapshotServer<Op> {
   }
 }
 
-/** A chunk that is asked for by another number was lost. */
+/** Returns the chunk to send next. A request for any chunk other than `half` means that this chunk was lost. */
 function whatFollows({ half, next }: Served<unknown>, asked: number): number {
   return asked === half ? next : asked;
 }

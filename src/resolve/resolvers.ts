@@ -3,18 +3,18 @@ import { hashText, rendezvousWeight } from "../kernel/hash.ts";
 import { syncResult } from "../kernel/user-code.ts";
 import type { Clash, Contender, Verdict } from "./types.ts";
 
-/** A resolver that needs no waiting: every built-in one. */
+/** A synchronous resolver. All built-in resolvers are of this type. */
 export type ImmediateResolver = (clash: Clash) => Verdict;
 
 /**
- * The process that registered first keeps the name; the others end with reason `nameClash`. The default. First by hybrid
- * logical clocks: between the sides of a partition that is the order of their wall clocks.
+ * The default resolver. The process that registered first keeps the name; the others exit with reason `nameClash`. Order is by
+ * hybrid logical clock, which between the sides of a partition is the order of their wall clocks.
  */
 export const keepOldest: ImmediateResolver = keepBy(() => 0);
 
 /**
- * The process that registered last keeps the name; the others end with reason `nameClash`. What syn does by default, whose
- * order is that of wall clocks; here it is that of hybrid logical clocks.
+ * The process that registered last keeps the name; the others exit with reason `nameClash`. This is the default of Erlang's syn
+ * library, except that syn orders by wall clock and this resolver by hybrid logical clock.
  */
 export const keepNewest: ImmediateResolver = (clash) => {
   const newest = clash.contenders.reduce((_older, newer) => newer);
@@ -22,31 +22,30 @@ export const keepNewest: ImmediateResolver = (clash) => {
 };
 
 /**
- * One process keeps the name, as good as at random; the others end with reason `nameClash`. The default of `:global`
- * (`random_exit_name`), which favours the lower node name; here every contender has the same chance. The choice is no draw:
- * it follows, through a hash, from the name, the scope and the contenders, so that whoever decides the same clash again,
- * because the first coordinator died over it, decides the same.
+ * A pseudo-randomly chosen process keeps the name; the others exit with reason `nameClash`. This matches the default of Erlang's
+ * `:global` (`random_exit_name`), but that favours the lower node name, and here every contender has the same chance. The choice
+ * is a hash of the name, the scope and the contenders, so another coordinator reaches the same verdict if the first one dies.
  */
 export const randomExit: ImmediateResolver = (clash) => ({ keep: drawnFrom(clash).pid, losers: "exit" });
 
 /**
- * Like {@link randomExit}, but the losers live on and are told: their `onNotice` gets a `nameClash` notice with the winner.
- * `:global`'s `random_notify_name`, whose loser gets `{global_name_conflict, Name}`.
+ * Like {@link randomExit}, but the losers keep running, and their `onNotice` gets a `nameClash` notice with the winner.
+ * Corresponds to `:global`'s `random_notify_name`, whose loser gets `{global_name_conflict, Name}`.
  */
 export const randomNotify: ImmediateResolver = (clash) => ({ keep: drawnFrom(clash).pid, losers: "notify" });
 
 /**
- * Nobody keeps the name and nobody ends: it is free, and every contender's `onNotice` gets a `nameClash` notice without a
- * winner. `:global`'s `notify_all_name`, whose contenders get `{global_name_conflict, Name, OtherPid}`.
+ * Frees the name without ending any process. Every contender's `onNotice` gets a `nameClash` notice without a winner. Corresponds
+ * to `:global`'s `notify_all_name`, whose contenders get `{global_name_conflict, Name, OtherPid}`.
  */
 export const notifyAll: ImmediateResolver = () => ({ keep: "none", notify: true });
 
 /**
- * A resolver that gives the name to the contender of the highest score, of equal ones to the oldest; the others end with
+ * Returns a resolver that gives the name to the contender with the highest score, or the oldest in a tie. The others exit with
  * reason `nameClash`. `keepBy(() => 0)` is `keepOldest`.
  *
- * @param score pure: it may run again elsewhere. If it throws or gives no number (or NaN), the clash goes to `keepOldest`,
- *   as with every resolver that fails, and the failure is logged and counted.
+ * @param score must be pure, since it may run again on another node. If it throws or returns NaN or a non-number, the clash
+ *   falls back to `keepOldest`, as with any resolver that fails, and the failure is logged and counted.
  */
 export function keepBy(score: (contender: Contender) => number): ImmediateResolver {
   const weigh = (contender: Contender): number => {
@@ -57,7 +56,7 @@ export function keepBy(score: (contender: Contender) => number): ImmediateResolv
   return (clash) => ({ keep: highest(clash, weigh).pid, losers: "exit" });
 }
 
-/** By rendezvous hashing: a contender more or less changes nothing between the others. */
+/** Picks a contender by rendezvous hashing, so adding or removing one does not change the order of the others. */
 function drawnFrom(clash: Clash): Contender {
   const key = hashText(clash.name, hashText(clash.scope));
   return highest(clash, ({ pid, registeredAt }) =>

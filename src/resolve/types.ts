@@ -1,27 +1,27 @@
 import type { NodeId, Pid } from "../kernel/ids.ts";
 
-/** One name and the process that holds it, as one node knows it. A copy: later changes do not show in it. */
+/** A name and the process that holds it, as known to one node. This is a copy, which later changes do not affect. */
 export interface Registration<Meta = unknown> {
   readonly name: string;
   readonly pid: Pid;
   /**
-   * Read-only: plain objects and arrays are frozen. What JavaScript cannot freeze, such as a Map or bytes, is made anew at each
-   * access, so that nobody sees what another does to it.
+   * The registration's metadata. Read-only: plain objects and arrays are frozen. Values that JavaScript cannot freeze, such as a
+   * Map or a byte array, are copied on each access, so readers never see each other's changes.
    */
   readonly meta: Meta;
-  /** The node of the process: the only one that writes this entry. */
+  /** The node that runs the process. Only that node writes this registration. */
   readonly node: NodeId;
-  /** Changes at each write of the entry. */
+  /** Changes each time the registration is written. */
   readonly revision: string;
 }
 
-/** One side of a clash. */
+/** One of the registrations in a clash. */
 export interface Contender extends Registration {
-  /** A hybrid logical clock's reading. Compares as text: the smaller is the older. */
+  /** Registration time on a hybrid logical clock. Compare as strings: the smaller one is older. */
   readonly registeredAt: string;
 }
 
-/** Two or more live registrations of one name that met, the oldest first. */
+/** Two or more live registrations of the same name. The contenders are sorted oldest first. */
 export interface Clash {
   readonly name: string;
   readonly scope: string;
@@ -29,16 +29,16 @@ export interface Clash {
 }
 
 /**
- * What becomes of a clash. `keep` must be one of the contenders, and `meta`, when given, becomes its metadata. The others
- * lose the name; with `exit` they end (`nameClash`), with `notify` they live on and are told. `none` frees the name and ends
- * nobody.
+ * A resolver's decision. `keep` must be the pid of a contender, and `meta`, if given, becomes its metadata. The others lose the
+ * name: with `exit` they exit with reason `nameClash`, and with `notify` they keep running and get a notice. `keep: "none"` frees
+ * the name and ends no process.
  */
 export type Verdict =
   | { readonly keep: Pid; readonly meta?: unknown; readonly losers: "exit" | "notify" }
   | { readonly keep: "none"; readonly notify: boolean };
 
 /**
- * Decides a clash, once for the whole cluster, on the node of the oldest contender. It may take up to `limits.resolverMs`;
- * one that throws, returns something else than a verdict, or takes longer, is replaced by `keepOldest`.
+ * Decides a clash for the whole cluster. It runs once, on the node of the oldest contender. If it throws, returns an invalid
+ * verdict, or takes longer than `limits.resolverMs`, `keepOldest` decides instead.
  */
 export type Resolver = (clash: Clash) => Verdict | Promise<Verdict>;

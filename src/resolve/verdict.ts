@@ -1,10 +1,10 @@
 import type { Clash, Verdict } from "./types.ts";
 
 /**
- * A copy of what a user's resolver gave, if it is a verdict on this clash; undefined if it is not. It never throws, whatever
- * the value, and reads each property once, so that a getter cannot show one thing here and another later.
+ * Returns a copy of a resolver's result if it is a valid verdict for this clash, and otherwise undefined. Never throws. Each
+ * property is read once, so a getter cannot return a different value after validation.
  *
- * A `meta` of undefined counts as not given: the winner's metadata stays.
+ * An undefined `meta` counts as omitted, so the winner keeps its metadata.
  */
 export function checkVerdict(value: unknown, clash: Clash): Verdict | undefined {
   if (typeof value !== "object" || value === null) return undefined;

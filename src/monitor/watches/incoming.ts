@@ -6,16 +6,16 @@ import type { End, MonitorMessage } from "./protocol.ts";
 import { WatcherRecord } from "./watcher-record.ts";
 
 /**
- * Holds the watches of other nodes on processes of this one. What it holds is alive here, and the watcher is up: so the truth
- * is the bound of its memory, whatever a watcher asks for.
+ * Other nodes' watches on this node's processes. Only watches by live nodes on live processes are stored, which bounds the memory
+ * whatever a watcher requests.
  */
 export class IncomingWatches {
   readonly #local: LocalProcesses;
   readonly #send: (to: NodeId, message: MonitorMessage) => void;
   readonly #watchers = new Map<NodeId, WatcherRecord>();
-  /** Who watches a process. */
+  /** The nodes that watch each process, by serial. */
   readonly #watchersOf = new SetsByKey<number, NodeId>();
-  /** Times that a watcher was asked to say everything, because something had been lost. */
+  /** Times that a watcher was asked for its full watch list after a message was lost. */
   #repairs = 0;
 
   constructor(local: LocalProcesses, send: (to: NodeId, message: MonitorMessage) => void) {
@@ -27,14 +27,14 @@ export class IncomingWatches {
     return this.#repairs;
   }
 
-  /** How many watches are held. */
+  /** Number of stored watches. */
   get size(): number {
     let size = 0;
     for (const record of this.#watchers.values()) size += record.serials.size;
     return size;
   }
 
-  /** Watches begin. */
+  /** Adds watches, and immediately reports the processes that are already dead. */
   hold(watcher: NodeId, serials: readonly number[], nowMs: number): void {
     const record = this.#recordOf(watcher);
     record.heardAtMs = nowMs;
@@ -52,7 +52,7 @@ export class IncomingWatches {
     else record?.takeBack(serial);
   }
 
-  /** A process of this node has ended. */
+  /** Notifies the watchers of a local process that has exited. */
   exited(serial: number): void {
     for (const watcher of this.#watchersOf.take(serial)) {
       const record = this.#watchers.get(watcher);
@@ -73,7 +73,7 @@ export class IncomingWatches {
       case "same":
         break;
       case "behind":
-        // Under way, or lost: told once more with the same numbers, which does no harm.
+        // The exits are in flight or lost. Resending them with the same numbers is harmless.
         this.#sendEnds(watcher, outcome.first, outcome.serials);
         break;
       case "different":
@@ -90,13 +90,13 @@ export class IncomingWatches {
     this.#tell(watcher, record, dead);
     if (all === undefined) return;
     for (const serial of [...record.serials]) if (!all.has(serial)) this.release(watcher, serial);
-    // One may have ended between two parts of the list: `hold` tells of it.
+    // A process may have exited between two parts of the list. `hold` reports it.
     this.hold(watcher, [...all], nowMs);
   }
 
   /**
-   * The watcher had lost this node, so all that it watched here has fired. But a node may be told more than once that it was
-   * lost, and late: then there are new watches already. Only the watcher knows.
+   * Requests the full watch list from a watcher that had declared this node down, which fired all its monitors. The watches
+   * cannot simply be dropped: the rejoin may be reported late or twice, after the watcher has added new ones.
    */
   renew(watcher: NodeId): void {
     if (this.#watchers.has(watcher)) this.#askAll(watcher);
@@ -109,16 +109,16 @@ export class IncomingWatches {
     this.#watchers.delete(watcher);
   }
 
-  /** This node was cut off: what it told of ends meanwhile is lost. */
+  /** Asks all watchers to resync, because exits sent while this node was disconnected were lost. */
   reconnected(): void {
     for (const watcher of this.#watchers.keys()) this.#send(watcher, { kind: "watchResync" });
   }
 
   /**
-   * Asks those who have been silent about their watches: a watcher that watches nothing here any more has nothing to say, and
-   * what it said last may be lost.
+   * Requests the full watch list from watchers that have been silent. A watcher with no watches left sends nothing, and its last
+   * `unwatch` may have been lost.
    *
-   * @returns whether anything is held for anyone
+   * @returns true if any watches are stored
    */
   askTheUnheard(nowMs: number): boolean {
     let isAnyHeld = false;

@@ -13,34 +13,34 @@ export type MonitorInput =
   | { readonly kind: "watch"; readonly monitor: number; readonly pid: Pid }
   | { readonly kind: "watchNode"; readonly monitor: number; readonly node: NodeId }
   | { readonly kind: "unwatch"; readonly monitor: number }
-  /** A process of this node. */
+  /** A local process was spawned. */
   | { readonly kind: "spawned"; readonly pid: Pid }
   | { readonly kind: "exited"; readonly pid: Pid; readonly reason: ExitReason }
   | { readonly kind: "message"; readonly from: NodeId; readonly message: MonitorMessage }
   | { readonly kind: "peerUp"; readonly node: NodeId }
   | { readonly kind: "peerRejoined"; readonly node: NodeId }
   | { readonly kind: "peerDown"; readonly node: NodeId; readonly cause: NodeDownCause }
-  /** After a drop: what was sent since may be lost. */
+  /** The bus reconnected. Messages sent during the outage may be lost. */
   | { readonly kind: "busConnected" }
   | { readonly kind: "tick" };
 
 export type MonitorEffect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: MonitorMessage }
-  /** The monitor is over: it fires once. */
+  /** The monitor fires and ends. It never fires again. */
   | { readonly kind: "fire"; readonly monitor: number; readonly down: Down };
 
 interface MonitorsOptions {
   readonly self: NodeId;
-  /** Kept up to date here: others read it. */
+  /** Updated by this machine and read by others. */
   readonly local: LocalProcesses;
   readonly heartbeatMs: number;
 }
 
-/** Counts since the start. */
+/** Cumulative counters since the node started. */
 interface MonitorCounts {
   readonly fired: number;
   readonly checks: number;
-  /** Times that a watcher of processes here was asked to say everything, because something had been lost. */
+  /** Times that a watcher was asked for its full watch list after a message was lost. */
   readonly repairs: number;
 }
 
@@ -49,10 +49,10 @@ const NONE: readonly MonitorEffect[] = [];
 type Target = { readonly node: NodeId; readonly pid: Pid | undefined };
 
 /**
- * Monitors: on processes of this node, of others, and on nodes. Each fires once.
+ * State machine for monitors on local processes, remote processes and nodes. Each monitor fires once.
  *
- * Watches are state. A watcher says what it adds and takes away, and the other node, which holds that, says what ends; either
- * may be lost. So the watcher sums up all it watches once per heartbeat interval, and says all of it where that differs.
+ * A watcher sends the watches that it adds and removes, and the watched node sends exits. Either can be lost. So once per
+ * heartbeat interval the watcher sends a checksum of its watches, and if that does not match, the full list.
  */
 export class Monitors {
   readonly #self: NodeId;
@@ -76,17 +76,17 @@ export class Monitors {
     this.#incoming = new IncomingWatches(options.local, (to, message) => this.#send(to, message));
   }
 
-  /** When `tick` is due, on the monotonic clock. */
+  /** When the next `tick` is due, on the monotonic clock. */
   get deadlineMs(): number | undefined {
     return this.#checkAtMs;
   }
 
-  /** Sizes now: monitors that have not fired, and watches held for other nodes. */
+  /** Returns the number of monitors that have not fired, and of watches stored for other nodes. */
   gauges(): { readonly monitors: number; readonly watchesHeld: number } {
     return { monitors: this.#targets.size, watchesHeld: this.#incoming.size };
   }
 
-  /** Counts since the start. */
+  /** Cumulative counters since the node started. */
   get counts(): MonitorCounts {
     return { fired: this.#fired, checks: this.#checks, repairs: this.#incoming.repairs };
   }
@@ -143,7 +143,7 @@ export class Monitors {
         return;
       }
     } else if (!this.#up.has(node) || !Number.isSafeInteger(serial)) {
-      // Of a node that never was up here nothing is known, so the pid may well have been made up.
+      // If the node was never up here, the pid may be invalid, so report `noSuchProcess`.
       const cause = this.#causes.get(node);
       const reason: ExitReason =
         cause === undefined ? { kind: "noSuchProcess" } : { kind: "nodeDown", node, cause };
@@ -191,7 +191,7 @@ export class Monitors {
     this.#incoming.exited(serial);
   }
 
-  /** It had lost this node: so it forgot what is watched there from here, and all that it watched here has fired. */
+  /** Resyncs watches in both directions. The peer had declared this node down, so it dropped our watches and fired its own. */
   #peerRejoined(node: NodeId): void {
     this.#sendAll(node);
     this.#incoming.renew(node);
@@ -238,7 +238,7 @@ export class Monitors {
     }
   }
 
-  /** @param evenIfNone asked for: the other side holds something, or thinks so */
+  /** @param evenIfNone send even an empty list, because the other node asked and may hold stale watches */
   #sendAll(node: NodeId, evenIfNone = false): void {
     if (node === this.#self || !this.#up.has(node)) return;
     const watched = this.#watched.get(node);
@@ -269,7 +269,7 @@ export class Monitors {
     this.#checkAtMs = checked > 0 || isWatched ? this.#nowMs + everyMs : undefined;
   }
 
-  /** A process has ended: every monitor of it here fires. */
+  /** Fires all of this node's monitors on a process that has exited. */
   #end(node: NodeId, serial: number, reason: ExitReason): void {
     const watched = this.#watched.get(node);
     if (watched === undefined) return;

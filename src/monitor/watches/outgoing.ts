@@ -1,16 +1,16 @@
 import { addToDigest, takeFromDigest } from "../digest.ts";
 import { EMPTY_CHECKS } from "../limits.ts";
 
-/** What this node watches on one node (which may be itself): processes by serial, and the node. Each for one or more monitors. */
+/** This node's monitors on one node (possibly itself) and on that node's processes. A target can have several monitors. */
 export class OutgoingWatches {
   readonly nodeMonitors = new Set<number>();
   readonly #monitors = new Map<number, Set<number>>();
   #digest = 0;
-  /** The number of the last end that was heard of. */
+  /** Sequence number of the last exit notification received. */
   seen = 0;
   #checksOwed = 0;
 
-  /** How many processes are watched. */
+  /** Number of watched processes. */
   get size(): number {
     return this.#monitors.size;
   }
@@ -24,8 +24,8 @@ export class OutgoingWatches {
   }
 
   /**
-   * Nothing is watched, and nothing need be known any more. The number of the last end must be, for as long as the other side
-   * counts on: else the next check would look as if everything had been missed.
+   * True if this record can be dropped. It must be kept while `seen` is set, because the other node keeps counting, and the next
+   * check would otherwise look as if every exit had been missed.
    */
   get isIdle(): boolean {
     return (
@@ -33,7 +33,7 @@ export class OutgoingWatches {
     );
   }
 
-  /** True for the first monitor of a process. */
+  /** Adds a monitor. Returns true if it is the first on that process. */
   watch(serial: number, monitor: number): boolean {
     const monitors = this.#monitors.get(serial);
     if (monitors !== undefined) {
@@ -46,7 +46,7 @@ export class OutgoingWatches {
     return true;
   }
 
-  /** True for the last monitor of a process. */
+  /** Removes a monitor. Returns true if it was the last on that process. */
   unwatch(serial: number, monitor: number): boolean {
     const monitors = this.#monitors.get(serial);
     if (!monitors?.delete(monitor) || monitors.size > 0) return false;
@@ -54,7 +54,7 @@ export class OutgoingWatches {
     return true;
   }
 
-  /** It has ended: the monitors that this concerns. */
+  /** Removes and returns the monitors of a process that has exited. */
   end(serial: number): Iterable<number> {
     const monitors = this.#monitors.get(serial);
     if (monitors === undefined) return [];
@@ -62,12 +62,12 @@ export class OutgoingWatches {
     return monitors;
   }
 
-  /** All monitors of all processes. */
+  /** Yields the monitors of all watched processes. */
   *processMonitors(): Generator<number> {
     for (const monitors of this.#monitors.values()) yield* monitors;
   }
 
-  /** Whether to say now what is watched: also a few times after the last watch ended, in case that was not heard. */
+  /** True if a checksum should be sent now. A few are still sent after the last watch ends, in case the `unwatch` was lost. */
   takeCheck(): boolean {
     if (this.#monitors.size > 0) return true;
     if (this.#checksOwed === 0) return false;

@@ -4,15 +4,15 @@ import { ENDS_PER_MESSAGE, SERIALS_PER_MESSAGE } from "../limits.ts";
 
 const serials = list(nat, SERIALS_PER_MESSAGE);
 
-/** Between a node that watches processes of another (the watcher), and that other. Processes go by their serials. */
+/** Messages between a watcher and the node whose processes it monitors. Processes are identified by serial. */
 export const monitorMessages = {
   watch: [80, { serials }],
   unwatch: [81, { serials }],
-  /** These have ended. Ends are numbered for each watcher, from 1; `first` is the number of the first here. */
+  /** These processes have exited. Exits are numbered per watcher from 1, and `first` is the number of the first one here. */
   exited: [82, { first: nat, ends: list(tuple({ serial: nat, reason: exitReason }), ENDS_PER_MESSAGE) }],
-  /** What the watcher watches there, as a count and a sum of hashes, and the number of the last end it heard of. */
+  /** The count and checksum of the watcher's watches, and the number of the last exit that it received. */
   watchCheck: [83, { count: nat, hash: nat, seen: nat }],
-  /** To a watcher: that is not what stands here, say it all. */
+  /** Asks a watcher to send its full watch list. */
   watchResync: [84, {}],
   watchAll: [85, { index: nat, last: flag, serials }],
 } as const satisfies Variants;

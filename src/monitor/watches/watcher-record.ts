@@ -1,33 +1,33 @@
 import { addToDigest, takeFromDigest } from "../digest.ts";
 import { ENDS_UNDER_WAY } from "../limits.ts";
 
-/** What a watcher says of its watches, next to what stands here. */
+/** Result of comparing a watcher's checksum with the watches recorded on this node. */
 type CheckOutcome =
   | { readonly kind: "same" }
-  /** It has not heard of these ends, or not yet: the first has this number. */
+  /** The watcher has not received these exits yet. `first` is the sequence number of the first one. */
   | { readonly kind: "behind"; readonly first: number; readonly serials: readonly number[] }
   | { readonly kind: "different" };
 
-/** An end that the watcher was told of. */
+/** An exit notification that was sent to the watcher. */
 interface Told {
   readonly serial: number;
-  /** False once the watcher has said that it does not watch this any more: its word crossed that of the end. */
+  /** False if the watcher's `unwatch` crossed the exit notification in flight. */
   isWatched: boolean;
 }
 
-/** The processes of this node that one other node watches, all of them alive. */
+/** The live local processes that one other node watches. */
 export class WatcherRecord {
   readonly serials = new Set<number>();
-  /** When it last said what it watches, or added to it. */
+  /** When the watcher last sent a checksum or added a watch. */
   heardAtMs = 0;
   #digest = 0;
-  /** How many ends it was told. */
+  /** Number of exit notifications sent to the watcher. */
   #told = 0;
-  /** What was told up to here was told before the last list of all watches came, and is told again if the list named it. */
+  /** Exits up to this number predate the last full watch list. Those that the list named are resent under new numbers. */
   #base = 0;
-  /** The latest ends told, the last being number `#told`. */
+  /** The most recent exit notifications. The last one has number `#told`. */
   #recent: Told[] = [];
-  /** The last of them for each process: one that has ended already may be watched again, and is told again. */
+  /** The latest notification for each process. A dead process can be watched again, and is then reported again. */
   #lastOf = new Map<number, Told>();
   #incoming: { next: number; readonly base: number; readonly serials: Set<number> } | undefined;
 
@@ -44,13 +44,13 @@ export class WatcherRecord {
     return true;
   }
 
-  /** The watcher takes back a watch on what has ended meanwhile, before it has heard of that. */
+  /** Records that the watcher removed a watch before it learned that the process had exited. */
   takeBack(serial: number): void {
     const told = this.#lastOf.get(serial);
     if (told !== undefined) told.isWatched = false;
   }
 
-  /** Gives the next numbers to these ends, and says the first. */
+  /** Assigns the next sequence numbers to these exits, and returns the first. */
   tell(serials: readonly number[]): number {
     const first = this.#told + 1;
     this.#told += serials.length;
@@ -59,7 +59,7 @@ export class WatcherRecord {
       this.#recent.push(told);
       this.#lastOf.set(serial, told);
     }
-    // Not at every end: cutting an array costs its length.
+    // Trim in batches, because slicing an array is O(n).
     if (this.#recent.length > 2 * ENDS_UNDER_WAY) {
       this.#recent = this.#recent.slice(-ENDS_UNDER_WAY);
       this.#lastOf = new Map(this.#recent.map((told) => [told.serial, told]));
@@ -68,9 +68,9 @@ export class WatcherRecord {
   }
 
   /**
-   * A check is compared with what stood here when the watcher made it, for ends may be under way to it: those numbered later
-   * than the last it has heard of are added back, but for what it has taken back itself. So processes that end all the time do
-   * not make every check differ.
+   * Compares a watcher's checksum with the watches as they were when it was computed. Exits numbered after `seen` may be in
+   * flight, so they are added back, except those that the watcher unwatched. Otherwise constant process churn would make every
+   * check fail.
    */
   check(count: number, hash: number, seen: number): CheckOutcome {
     if (seen > this.#told) return { kind: "different" };
@@ -86,10 +86,10 @@ export class WatcherRecord {
   }
 
   /**
-   * Takes a part of the list of all watches. Called before the dead in it are told.
+   * Accepts one part of the watcher's full watch list. Call this before reporting the dead processes in the part.
    *
    * @param alive the serials in this part that are alive
-   * @returns all that are watched, with the last part; undefined before, and when a part was lost: a check will tell
+   * @returns the whole list after the last part; undefined before that, or if a part was lost, which the next check detects
    */
   receive(index: number, last: boolean, alive: readonly number[]): ReadonlySet<number> | undefined {
     if (index === 0) this.#incoming = { next: 0, base: this.#told, serials: new Set() };

@@ -17,23 +17,23 @@ import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "./port.ts";
 import type { LeaseReply, LeaseRequest } from "./requests.ts";
 import type { LeaseSettings } from "./settings.ts";
 
-/** What is published here is for the lease server of the process that hosts the embedded bus. */
+/** The subject of requests to the lease server that runs in the host process of the embedded bus. */
 const SUBJECT = "$ROLLCALL.LEASES";
 
 /**
- * Shorter than on other servers, for all nodes are on one machine and share its clock. It is what everybody waits when the host
- * is killed: the next one knows nothing of the leases.
+ * Shorter than for other stores, because all nodes run on one machine and share its clock. If the host is killed, all nodes wait
+ * this long, because the next host does not know the existing leases.
  */
 export const EMBEDDED_TTL_MS = 3_000;
 const SETTINGS: LeaseSettings = { ttlMs: EMBEDDED_TTL_MS, clockRateBound: 0, serverStepMs: 0 };
 
-/** Clusters whose leases one host keeps. */
+/** Maximum number of clusters whose leases one host stores. */
 const MAX_CLUSTERS = 1_000;
 const TOO_MANY = `The host of the embedded bus already keeps the leases of ${MAX_CLUSTERS} clusters.`;
 
 const REDIAL_MS = { first: 50, last: 500 } as const;
 
-/** @returns the same bus, and the leases that its host keeps */
+/** @returns the same bus with a lease server added to its host, and a lease store that uses that server */
 export function withLeases(
   bus: EmbeddedBus,
   cluster: string,
@@ -50,7 +50,7 @@ export function withLeases(
   return { bus: bus.serving((legacy) => new HostedLeases(clock, settings, legacy)), leases };
 }
 
-/** The leases of all clusters that meet on one embedded bus, in the process that hosts it. */
+/** Serves the leases of all clusters on one embedded bus. Runs in the host process. */
 class HostedLeases implements HostService {
   readonly subject = SUBJECT;
   readonly #settings: LeaseSettings;
@@ -62,7 +62,8 @@ class HostedLeases implements HostService {
   constructor(clock: Clock, settings: LeaseSettings, legacy: Legacy | undefined) {
     this.#settings = settings;
     this.#now = () => clock.now().monotonicMs;
-    // Somebody else may have hosted since. Without a legacy, they gave out nothing before a whole `ttlMs` was over.
+    // Another process may have been the host since this handover. Without a handover of its own, that host granted no lease
+    // during its first `ttlMs`, so a recent handover is still valid.
     const estate = legacy && legacy.ageMs < settings.ttlMs / 2 ? readEstate(legacy.estate) : undefined;
     this.#startedMs = this.#now() - (estate?.upMs ?? 0);
     for (const [cluster, dump] of estate?.clusters ?? []) this.#serverOf(cluster).succeed(dump);
@@ -81,7 +82,7 @@ class HostedLeases implements HostService {
     if (this.#hasEnded) return undefined;
     try {
       const { author, configuration, id, number, request } = decodeEntry(data);
-      // Notes are for logs, and there is none here.
+      // These entries exist only in the JetStream log. The embedded server has no log.
       if (request.kind === "expire" || request.kind === "lost" || request.kind === "endGuard")
         return undefined;
       return { subject: author, data: pack([number, id, this.#execute(configuration, request)]) };
@@ -91,7 +92,7 @@ class HostedLeases implements HostService {
     }
   }
 
-  /** @param configuration the settings, as JSON, and then the cluster */
+  /** @param configuration the settings as JSON, followed by the cluster name */
   #execute(configuration: string, request: LeaseRequest): LeaseReply {
     const end = configuration.indexOf("}") + 1;
     const cluster = configuration.slice(end);
@@ -114,7 +115,7 @@ class HostedLeases implements HostService {
   }
 }
 
-/** One node's connection to the lease server: a client of the broker, beside that of the node itself. */
+/** One node's connection to the lease server. It is a separate broker client from the node's bus connection. */
 class EmbeddedLink implements LeaseLinks {
   readonly #port: number;
   readonly #configuration: string;
@@ -160,7 +161,7 @@ class EmbeddedLink implements LeaseLinks {
     const { signal } = this.#closing;
     try {
       const connection = await natsBus({ servers: `127.0.0.1:${this.#port}` }).connect({
-        // Another name than that of the node, whose end the broker tells by it.
+        // Must differ from the node's client name, which the broker uses to report that the node has disconnected.
         clientName: `leases of ${clientName}`,
         ...{ clock, random, signal },
         onMessage: (_subject, data) => this.#heard(data),
@@ -192,13 +193,13 @@ class EmbeddedLink implements LeaseLinks {
       const [epoch, id, reply] = list(unpack(data));
       if (isReply(reply)) this.#replied(whole(epoch), whole(id), reply);
     } catch (error) {
-      // Any program of this machine can publish here.
+      // Ignore malformed data: any program on this machine can publish to this subject.
       if (!(error instanceof MalformedError)) throw error;
     }
   }
 
   #replied(epoch: number, id: number, reply: LeaseReply): void {
-    // What was asked on an earlier connection is answered for nobody.
+    // Drop replies to requests that were sent on an earlier connection.
     if (this.#connection?.epoch === epoch && this.#connection.connected) this.#handlers.onReply(id, reply);
   }
 }

@@ -5,9 +5,9 @@ import { queueFields, readQueue, readVote, voteFields } from "./jetstream/snapsh
 import type { DataDump } from "./memory/data.ts";
 import type { SessionId } from "./requests.ts";
 
-/** What the host of the embedded bus leaves to the next one. */
+/** The lease state that the host of the embedded bus hands over to the next host. */
 interface Estate {
-  /** For how long there has been a host that knew of all leases. */
+  /** How long there has continuously been a host that knew all leases. */
   readonly upMs: number;
   readonly clusters: readonly (readonly [string, DataDump])[];
 }
@@ -24,7 +24,7 @@ export function writeEstate({ clusters, upMs }: Estate): Uint8Array {
   ]);
 }
 
-/** @returns undefined when it cannot be read: it was written by another version */
+/** @returns undefined if the data cannot be decoded, because another version wrote it */
 export function readEstate(data: Uint8Array): Estate | undefined {
   try {
     const [upMs, clusters] = list(unpack(data));

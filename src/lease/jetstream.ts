@@ -3,12 +3,12 @@ import { JetstreamLeaseStore } from "./jetstream/store.ts";
 import type { LeaseStore } from "./port.ts";
 
 /**
- * Leases in a stream of NATS JetStream, which is replicated, so it is one server to the rest: for those who have a NATS cluster and
- * nothing else. `docs/jetstream.md` says what it rests on, and what it does not protect from.
+ * Creates a lease store that uses a NATS JetStream stream. Use it if you have a NATS cluster and no Redis. The stream is
+ * replicated, so Rollcall treats it as a single lease server. `docs/jetstream.md` describes its assumptions and limits.
  *
- * Nothing is connected here: servers that cannot be reached, or are not fit for it, are told as a warning, and dialled for ever.
+ * This call does not connect. If the servers are unreachable or unsuitable, the node logs a warning and retries forever.
  *
- * @throws InvalidArgumentError naming the option that is wrong, without any password
+ * @throws InvalidArgumentError if an option is invalid. The message names the option and never contains a password.
  */
 export function jetstreamLeases(options: JetstreamLeasesOptions = {}): LeaseStore {
   return new JetstreamLeaseStore(checkJetstreamLeases(options));

@@ -3,10 +3,10 @@ import { doubled, fraction, type Growing, type Random } from "../kernel/random.t
 import type { LeaseOpenOptions } from "./port.ts";
 import type { LeaseReply } from "./requests.ts";
 
-/** What a link to one lease server needs of its node. */
+/** What a link to one lease server needs from its node. */
 export type LinkNeeds = Pick<LeaseOpenOptions, "clientName" | "clock" | "random">;
 
-/** What a link tells: as `LeaseOpenOptions` has it, of the one server that it is about. */
+/** The callbacks of `LeaseOpenOptions`, bound to one server. */
 export interface LinkHandlers {
   onConnected(): void;
   onDisconnected(): void;
@@ -23,7 +23,7 @@ export function handlersOf(server: number, options: LeaseOpenOptions): LinkHandl
   };
 }
 
-/** When a server is dialled again: for ever, less and less often, and not by all nodes at once. */
+/** Schedules reconnection attempts: forever, with exponential backoff, and with jitter so that nodes do not all retry at once. */
 export class Redial {
   readonly #clock: Clock;
   readonly #random: Random;
@@ -31,7 +31,7 @@ export class Redial {
   #times = 0;
   #cancel: Cancel = () => undefined;
 
-  /** @param delayMs between two dials: drawn from up to so much */
+  /** @param delayMs the first and the last cap on the random delay between attempts */
   constructor({ clock, random }: LinkNeeds, delayMs: Growing) {
     this.#clock = clock;
     this.#random = random;

@@ -4,72 +4,73 @@ import type { LeaseReply, LeaseRequest } from "./requests.ts";
 import type { LeaseSettings } from "./settings.ts";
 
 /**
- * Where the leases of strict names are kept: an odd number of servers that fail independently. One will do if it is itself
- * replicated, as a JetStream stream is.
+ * Stores the leases of strict names on an odd number of servers that fail independently. One server is enough if it is itself
+ * replicated, like a JetStream stream.
  *
- * ## What each server promises
+ * ## What each server guarantees
  *
- * 1. **Atomic.** Each item of a request is carried out at once or not at all, and so is a request without items; different items
- *    of one request may be apart. After an answer, whatever is asked of that server finds what it says.
- * 2. **In order, at most once.** Requests of one connection are carried out in the order in which they were sent, and none of them
- *    twice: an adapter never sends one again by itself. Requests and replies may be lost, late, or carried out when nobody waits
- *    any more. What an earlier connection sent may be carried out after what a later one sent: that is what `connection` is for.
- *    A request with a lower number than its session has seen is refused (`stale`); a higher one is remembered.
- * 3. **Sessions.** `open`, `renew`, `acquire` and `attach` keep a session for `ttlMs` from when they are carried out, by the server's
- *    own clock: never less, but for steps of that clock. Afterwards it is gone for good, and whatever hangs on it with it. (That a
- *    vote lasts for a while once it is given is what `Lookup` counts on; a store of one server may leave it to `open` and `renew`.)
- * 4. **Votes.** A name has one vote on each server: session, claim, token and value. It is *live* while its session is. `acquire`
- *    gives it if there is no live one, or the same claim of the same session has it; `confirm` only if that claim has it; `attach`
- *    as `acquire`, but with the token that it says. Nothing else moves a vote, `release` and `close` end it.
- * 5. **Tokens.** The *bound* of a name is the higher of the token of its vote, live or not, and the server's `floor`. It never
- *    goes down: whoever deletes or replaces a vote raises the floor to its token first. `acquire` gives the higher of the proposal
- *    and the bound + 1; `confirm` raises the token of the vote, and never lowers it. Dead votes may be deleted at any time, so.
- * 6. **Guard.** When it cannot be sure to remember all sessions and tokens, it keeps out (`Guarded`): for `guardMs` of
- *    `LeaseTimes` by its own clock, from when it notices. It notices by what it stores beside the data: the identity of the run
- *    (restart, failover, wiped data: then it needs a floor too), and the time of the last contact (a clock that went back, or ahead
- *    by more than half a `ttlMs`: then not). A store that cannot forget, because it is replicated, needs no guard.
- * 7. **Queue.** `acquire` with a ticket that is not granted keeps a place in the name's queue, for as long as the session lives:
- *    ticket 0 gives a newcomer the highest number in the queue + 1; a higher one raises the ticket that it has, or is the one it
- *    gets. While anybody waits, a free name is kept for the first in line (lowest ticket, then session, then claim) for
- *    `RESERVATION_MS` from when the server first finds it so, in `acquire` or `release`; then for the next, and whoever has missed
- *    their turn loses their place. Whoever is granted the vote keeps its place until it leaves: a minority's votes are given back,
- *    and must not cost it. Only fairness depends on queues: they may be lost.
- * 8. **Configuration.** The first `recover` stores the store's `configuration`; whoever comes with another is refused
+ * 1. **Atomic.** Each item of a request is executed atomically, and so is a request without items. Different items of one
+ *    request may be executed separately. After a reply, every later request to that server sees its effects.
+ * 2. **In order, at most once.** Requests on one connection are executed in the order they were sent, and never twice: an
+ *    adapter never resends on its own. Requests and replies may be lost or late, and a request may be executed after its caller
+ *    gave up. A request from an earlier connection may arrive after one from a later connection, so each carries a `connection`
+ *    number. A number lower than the session has seen is refused (`stale`). A higher one is remembered.
+ * 3. **Sessions.** `open`, `renew`, `acquire` and `attach` keep a session alive for `ttlMs` from their execution, on the
+ *    server's clock: never less, unless that clock jumps. Then the session and everything attached to it is gone for good.
+ *    (`Lookup` relies on a new vote lasting for a while. A single-server store may extend sessions only on `open` and `renew`.)
+ * 4. **Votes.** A name has one vote on each server: session, claim, token and value. The vote is *live* while its session is.
+ *    `acquire` grants it if there is no live vote, or if the same claim of the same session has it. `confirm` succeeds only if
+ *    that claim has it. `attach` is like `acquire`, but stores the given token. Nothing else reassigns a vote. `release` and
+ *    `close` end it.
+ * 5. **Tokens.** The *bound* of a name is the higher of its vote's token (live or not) and the server's `floor`. It never
+ *    decreases: before a vote is deleted or replaced, the floor is raised to its token. So dead votes may be deleted at any time.
+ *    `acquire` returns the higher of the proposal and the bound + 1. `confirm` raises the vote's token and never lowers it.
+ * 6. **Guard.** A server that may have forgotten sessions or tokens refuses requests (`Guarded`) for `guardMs` of `LeaseTimes`,
+ *    on its own clock, from when it notices. It notices from two values stored with the data: the id of its run (which reveals a
+ *    restart, failover or wipe; it then also needs a floor) and the time of the last request (which reveals a clock that went
+ *    back, or ahead by more than half a `ttlMs`; it then needs no floor). A replicated store that cannot forget needs no guard.
+ * 7. **Queue.** An `acquire` with a ticket that is not granted stays in the name's queue while its session lives. Ticket 0 gives
+ *    a new waiter the highest number in the queue + 1. A higher ticket is used as given, or raises the waiter's current one.
+ *    While there are waiters, a free name is reserved for the first (lowest ticket, then session, then claim) for
+ *    `RESERVATION_MS` from when the server first finds it free, in `acquire` or `release`. A waiter that misses its reservation
+ *    is removed, and the next gets one. A waiter that is granted the vote stays queued until it leaves, because a minority of
+ *    votes must be returned and that must not cost it its position. Queues affect only fairness, so they may be lost.
+ * 8. **Configuration.** The first `recover` stores the store's `configuration`. Requests with a different one are refused
  *    (`misconfigured`).
  *
- * Votes, sessions, floor and `maxToken` need not survive a restart: the guard is for that, as long as no more than a minority
- * of servers forgets within one guard. They must not come back from the past unnoticed.
+ * Votes, sessions, the floor and `maxToken` need not survive a restart. The guard covers that, as long as at most a minority of
+ * servers loses data within one guard period. They must never be rolled back to an earlier state unnoticed.
  */
 export interface LeaseStore {
   readonly kind: "redis" | "jetstream" | "embedded" | "memory";
-  /** What errors and logs call each server. 1 to `MAX_SERVERS`; every node has them in the same order. */
+  /** The servers' names in errors and logs: 1 to `MAX_SERVERS` entries, in the same order on every node. */
   readonly servers: readonly string[];
   readonly settings: LeaseSettings;
-  /** Nodes connect when they use the first strict name, and not before: most never do. */
+  /** If true, a node connects only when it first uses a strict name. Most nodes never do. */
   readonly opensLate?: boolean;
-  /** Begins to connect to all of them, and goes on for as long as it takes. */
+  /** Starts connecting to all servers, and keeps retrying for as long as it takes. */
   open(options: LeaseOpenOptions): LeaseLinks;
 }
 
 export interface LeaseOpenOptions {
-  /** Shown in the servers' own tools: the node id. */
+  /** The node id. Shown in the servers' admin tools. */
   readonly clientName: string;
   readonly clock: Clock;
   readonly random: Random;
-  /** There is a new connection to this server. Not called while there is one: `onDisconnected` comes first. */
+  /** Called when a connection to this server opens. Not called again until after `onDisconnected`. */
   onConnected(server: number): void;
-  /** The connection is gone. No reply to anything sent on it comes any more. */
+  /** Called when the connection is lost. No more replies arrive for requests that were sent on it. */
   onDisconnected(server: number): void;
-  /** @param id that of the request */
+  /** @param id the id of the request */
   onReply(server: number, id: number, reply: LeaseReply): void;
-  /** Something that an operator should see: a server that refuses the password, or may evict data. */
+  /** Reports a problem for the operator, such as a server that rejects the password or may evict data. */
   onWarning(server: number, message: string): void;
 }
 
 /** The connections of one node to the servers of a store. */
 export interface LeaseLinks {
-  /** Sends at once, or drops without a word when there is no connection. Never throws. */
+  /** Sends the request immediately, or silently drops it if there is no connection. Never throws. */
   send(server: number, id: number, request: LeaseRequest): void;
-  /** Sends what is pending, then closes. Idempotent. Nothing is called back afterwards. */
+  /** Sends pending requests, then closes. Idempotent. No callback is called afterwards. */
   close(): Promise<void>;
 }

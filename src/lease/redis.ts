@@ -3,14 +3,15 @@ import { checkRedisLeases, type RedisLeasesOptions } from "./redis/options.ts";
 import { RedisLeaseStore } from "./redis/store.ts";
 
 /**
- * Leases on Redis servers that are independent of each other: no replication between them, no cluster. With 3 of them names
- * survive the loss of 1, with 5 of 2. One works too, and protects from less; `docs/redis.md` says what servers need.
+ * Creates a lease store on independent Redis servers (no replication between them, no Redis Cluster). Strict names survive the
+ * loss of 1 of 3 servers, or 2 of 5. A single server works too, with weaker guarantees. `docs/redis.md` lists the server
+ * requirements.
  *
- * Nothing is connected here: a server that cannot be reached, or is not fit for it, is told as a warning, and dialled for ever.
+ * This call does not connect. If a server is unreachable or unsuitable, the node logs a warning and retries forever.
  *
- * @param servers an odd number of them, 1 to 7, as `redis://user:password@host:port/database`; `rediss://` is with TLS. Every node
- * gives them in the same order.
- * @throws InvalidArgumentError naming the server or option that is wrong, without any password
+ * @param servers an odd number of URLs, 1 to 7, as `redis://user:password@host:port/database`, or `rediss://` for TLS. Every node
+ * must list them in the same order.
+ * @throws InvalidArgumentError if a server or an option is invalid. The message names it and never contains a password.
  */
 export function redisLeases(
   servers: string | readonly string[],

@@ -1,13 +1,14 @@
 import type { Brand } from "../kernel/ids.ts";
 
 /**
- * What a node asks of one lease server, and what that answers. `port.ts` says what a store has to promise about it.
+ * The requests that a node sends to one lease server, and the replies. `port.ts` states what a store must guarantee.
  *
- * A node has one **session** on each server, and every name that it holds hangs on those: renewing costs as much for 10,000 names
- * as for one. A session that was lost is never renewed; the node opens another, of which no vote given to the old one is part.
+ * A node has one **session** on each server, and all names that it holds are attached to these sessions, so renewing 10,000 names
+ * costs as much as renewing one. A lost session is never renewed. The node opens a new one, which has none of the old one's
+ * votes.
  */
 
-/** `owner#number`: one session of one node on one server. The owner is a node id, which is never used twice. */
+/** `owner#number`: identifies one session of one node on one server. The owner is a node id, which is never reused. */
 export type SessionId = Brand<string, "SessionId">;
 
 export function makeSessionId(owner: string, number: number): SessionId {
@@ -19,47 +20,51 @@ export function ownerOf(session: SessionId): string {
 }
 
 export type LeaseRequest =
-  /** How are you? Counts as contact: a server that nobody has asked anything for half a `ttlMs` keeps out for a while. */
+  /** Health check. Counts as contact: a server that has received no request for half a `ttlMs` starts a guard period. */
   | { readonly kind: "status" }
   /**
-   * Ends the lack of a floor (see `Guarded`): from here on every token given out is higher than `floor`. Carried out only if
-   * `guard` is the present one, and its wait is over; with `first`, which is for a store that was never used, also before.
+   * Gives the server the token floor that it needs (see `Guarded`): all later tokens are higher than `floor`. Takes effect only
+   * if `guard` is the current guard and its wait is over. With `first`, meant for a store that was never used, the wait is
+   * skipped.
    */
   | { readonly kind: "recover"; readonly guard: string; readonly floor: number; readonly first: boolean }
-  /** Makes a session. No id is ever sent in two of these. */
+  /** Creates a session. A session id is never sent in two `open` requests. */
   | SessionRequest<"open">
-  /** Keeps it for another `ttlMs`. */
+  /** Extends the session for another `ttlMs`. */
   | SessionRequest<"renew">
   | (SessionRequest<"acquire"> & { readonly items: readonly AcquireItem[] })
   | (SessionRequest<"confirm"> & { readonly items: readonly ConfirmItem[] })
   | (SessionRequest<"attach"> & { readonly items: readonly ConfirmItem[] })
   | (SessionRequest<"release"> & { readonly items: readonly ReleaseItem[] })
-  /** Ends the session, with all votes and tickets that hang on it. */
+  /** Ends the session and releases all its votes and tickets. */
   | SessionRequest<"close">
-  /** Who has this server's vote for each of these names? */
+  /** Returns this server's current vote for each of these names. */
   | { readonly kind: "read"; readonly names: readonly string[] };
 
 interface SessionRequest<K extends string> {
   readonly kind: K;
   readonly session: SessionId;
-  /** Goes up with each connection of this node to this server. What comes late on an earlier one is refused (`stale`). */
+  /** Increases with each connection from this node to this server. Late requests from an earlier one are refused (`stale`). */
   readonly connection: number;
 }
 
-/** Gives the vote, if it is free. */
+/** Requests the server's vote for a name. Granted if the vote is free. */
 export interface AcquireItem {
   readonly name: string;
-  /** The registration that this vote is for. Counts up on each node: another one of the same session is somebody else. */
+  /**
+   * Identifies the registration that the vote is for. A per-node counter: another claim in the same session is a different
+   * holder.
+   */
   readonly claim: number;
-  /** The token that it would like: the one it gets on every server, if none knows a higher one. 1 to `MAX_TOKEN`. */
+  /** The preferred token, 1 to `MAX_TOKEN`. Every server grants this token unless it knows a higher one. */
   readonly proposal: number;
-  /** Told to whoever asks for the holder. */
+  /** Returned to any node that looks up the holder. */
   readonly value: Uint8Array;
-  /** Given: it waits for its turn. The number it has in the queue, if it knows one; else 0. */
+  /** Set if the caller wants to queue: its ticket number, or 0 if it has none yet. */
   readonly ticket: number | undefined;
 }
 
-/** `confirm`: stores the token with a vote that was given. `attach`: gives the vote to who holds the name already, if it is free. */
+/** `confirm` stores the token in a vote that was already granted. `attach` gives a free vote to the name's current holder. */
 export interface ConfirmItem {
   readonly name: string;
   readonly claim: number;
@@ -67,7 +72,7 @@ export interface ConfirmItem {
   readonly value: Uint8Array;
 }
 
-/** Takes the vote back, if this claim of this session has it, and with `leave` its ticket too. */
+/** Releases the vote if this claim of this session has it. With `leave`, also removes its ticket from the queue. */
 export interface ReleaseItem {
   readonly name: string;
   readonly claim: number;
@@ -75,44 +80,44 @@ export interface ReleaseItem {
 }
 
 export type LeaseReply =
-  /** To `status` and `recover`. `maxToken`: the highest token ever stored there; no floor is lower than it. */
+  /** Reply to `status` and `recover`. `maxToken` is the highest token ever stored on the server. The floor never exceeds it. */
   | { readonly kind: "ready"; readonly maxToken: number }
-  /** To anything. */
+  /** Possible reply to any request. */
   | Guarded
-  /** To `open` and `renew`. `serverMs`: the clock that sessions expire by. */
+  /** Reply to `open` and `renew`. `serverMs` is the current time on the clock that expires sessions. */
   | { readonly kind: "kept"; readonly serverMs: number; readonly maxToken: number }
-  /** To anything with a session: it is not there, whether it has expired, was closed, or never was. */
+  /** Reply to any session request if the session has expired, was closed, or never existed. */
   | { readonly kind: "noSession" }
-  /** To anything with a session: it has been used on a later connection. */
+  /** Reply to any session request if the session has been used on a later connection. */
   | { readonly kind: "stale" }
   | { readonly kind: "acquired"; readonly items: readonly AcquireResult[] }
-  /** To `confirm` and `attach`. */
+  /** Reply to `confirm` and `attach`. */
   | { readonly kind: "confirmed"; readonly items: readonly ConfirmResult[] }
   | { readonly kind: "released"; readonly items: readonly ReleaseResult[] }
   | { readonly kind: "closed" }
   | { readonly kind: "read"; readonly items: readonly ReadResult[] }
-  /** To anything: the server is used by nodes that are configured otherwise (other servers, another `ttlMs`). */
+  /** Reply to any request if the server is used by nodes with a different configuration (other servers, another `ttlMs`). */
   | { readonly kind: "misconfigured"; readonly theirs: string }
-  /** To anything: the server could not; whether it did is not known. */
+  /** Reply to any request that failed on the server. The request may or may not have taken effect. */
   | { readonly kind: "failed"; readonly message: string };
 
 /**
- * The server keeps out of everything but `status` and `recover`, renewals included, because it may have forgotten sessions that
- * nodes still count on: it was restarted or replaced, its data were wiped, its clock was stepped, or it stood still.
+ * The server is in a guard period: it refuses everything but `status` and `recover`, even renewals, because it may have forgotten
+ * sessions that nodes still rely on. This follows a restart, a replacement, a data wipe, a clock jump or a stall.
  */
 export interface Guarded {
   readonly kind: "guarded";
-  /** Which guard it is. Another, never used before, each time that one begins. */
+  /** Unique id of this guard period. */
   readonly guard: string;
-  /** For how long it keeps out at least, by its own clock. */
+  /** Minimum remaining length of the guard period, on the server's clock. */
   readonly waitMs: number;
-  /** Whether it needs a floor too, because it may have forgotten tokens: all cases but those of the clock. */
+  /** True if the server may have forgotten tokens and needs a token floor. False only if a clock jump or stall caused the guard. */
   readonly needsFloor: boolean;
-  /** Whether there are no data at all: it was never used, or has lost everything. */
+  /** True if the server has no data at all: it was never used, or has lost everything. */
   readonly empty: boolean;
-  /** How long the server has been running; 0 where it can tell that data were deleted meanwhile. */
+  /** The server's uptime, or 0 if it can tell that data was deleted while it was running. */
   readonly upMs: number;
-  /** How long this guard has lasted, by the server's clock. */
+  /** How long this guard period has lasted, on the server's clock. */
   readonly ageMs: number;
 }
 
@@ -128,27 +133,27 @@ export type AcquireResult =
   | { readonly kind: "granted"; readonly token: number }
   /** `leftMs`: how long the holder's session lasts if it is not renewed. */
   | ({ readonly kind: "held"; readonly vote: Vote; readonly leftMs: number } & Place)
-  /** It is free, and kept for a waiter who came earlier, `next`. `leftMs`: for how long. */
+  /** The name is free, but reserved for an earlier waiter, `next`, for another `leftMs`. */
   | ({ readonly kind: "reserved"; readonly next: SessionId; readonly leftMs: number } & Place)
-  /** There are no higher tokens. */
+  /** The highest possible token has been used. */
   | { readonly kind: "exhausted" }
-  /** It is free, and the server has no room for another vote: what it says itself. */
+  /** The name is free, but the server has no room for another vote. `reason` is the server's own message. */
   | { readonly kind: "full"; readonly reason: string };
 
 export interface Place {
-  /** The ticket in this server's queue; undefined for those who do not wait, and when the queue is full. */
+  /** The ticket in this server's queue. Undefined if the caller does not wait, or the queue is full. */
   readonly ticket: number | undefined;
-  /** Live ones with earlier tickets, the holder included if it came by the queue. */
+  /** Number of live waiters with earlier tickets, including the holder if it came through the queue. */
   readonly ahead: number;
 }
 
 export type ConfirmResult =
   | { readonly kind: "stored" }
-  /** `confirm`: somebody else has the vote or nobody; `attach`: somebody else. */
+  /** For `confirm`: this claim does not have the vote. For `attach`: another claim has it. */
   | { readonly kind: "lost" };
 
 export interface ReleaseResult {
-  /** Whose turn it is now, if the name is free and somebody waits. */
+  /** The session of the next waiter, if the name is now free and has waiters. */
   readonly next: SessionId | undefined;
 }
 

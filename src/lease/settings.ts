@@ -1,12 +1,12 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
 
-/** What all nodes and servers of one store must agree on. */
+/** Settings that must be the same on all nodes and servers of one store. */
 export interface LeaseSettings {
-  /** How long a server keeps a session that is not renewed, in milliseconds of its own clock. 50 to 600,000. */
+  /** How long a server keeps a session that is not renewed, in milliseconds on its own clock. 50 to 600,000. */
   readonly ttlMs: number;
-  /** By how much the rates of two clocks may differ over a `ttlMs`: 0.01 is one percent. 0 to 0.2. */
+  /** Maximum difference between the rates of two clocks over one `ttlMs`: 0.01 is one percent. 0 to 0.2. */
   readonly clockRateBound: number;
-  /** How far the calendar of a server may step ahead unnoticed during a `ttlMs`, in milliseconds. */
+  /** How far a server's wall clock may jump ahead unnoticed during one `ttlMs`, in milliseconds. */
   readonly serverStepMs: number;
 }
 
@@ -16,25 +16,25 @@ export const DEFAULT_LEASE_SETTINGS: LeaseSettings = {
   serverStepMs: 250,
 };
 
-/** For the resolution of clocks. A holder gives up so much earlier. */
+/** Safety margin for clock resolution. A holder gives up its lease this much earlier. */
 const RESOLUTION_MS = 5;
 
-/** What follows from the settings, in milliseconds. */
+/** Durations derived from the settings, in milliseconds. */
 export interface LeaseTimes {
   /**
-   * For how long after a request was **sent** its answer proves that the session is kept. The server counts a whole `ttlMs` from
-   * when it came there, so this is less by what the clocks may differ in.
+   * How long a session is guaranteed to live, counted from when the acknowledged request was **sent**. The server counts a full
+   * `ttlMs` from the request's arrival, so this is `ttlMs` minus the allowed clock error.
    */
   readonly lifeMs: number;
-  /** Between two renewals. Two may fail before the session is lost. */
+  /** Interval between renewals. Two renewals may fail before the session is lost. */
   readonly renewEveryMs: number;
-  /** An answer that takes longer is not waited for. It still counts when it comes. */
+  /** Request timeout. A reply that arrives later still counts. */
   readonly requestMs: number;
-  /** How long a server keeps out when it may have forgotten sessions: until every node has given them up. */
+  /** How long a server that may have forgotten sessions refuses requests: until every node has given those sessions up. */
   readonly guardMs: number;
 }
 
-/** @throws InvalidArgumentError when a lease could not be held with such settings */
+/** @throws InvalidArgumentError if no lease could be held with these settings */
 export function leaseTimes(settings: LeaseSettings): LeaseTimes {
   const { ttlMs, clockRateBound, serverStepMs } = settings;
   check("ttlMs", ttlMs, ttlMs >= 50 && ttlMs <= 600_000, "a number of milliseconds from 50 to 600000");
@@ -60,7 +60,7 @@ export function leaseTimes(settings: LeaseSettings): LeaseTimes {
   };
 }
 
-/** How many servers are a majority of so many. */
+/** Returns the size of a majority of `servers` servers. */
 export function majorityOf(servers: number): number {
   return Math.floor(servers / 2) + 1;
 }

@@ -3,17 +3,17 @@ import { REFUSED_MS, TOLD_AGAIN_MS } from "./limits.ts";
 import { isFull, NO_ANSWER, NOBODY, type Refusal, remedyFor } from "./remedies.ts";
 import type { StreamPlan } from "./stream.ts";
 
-/** Warnings that are not told again. Those that hold numbers may be many. */
+/** Maximum number of warnings remembered for deduplication. Warnings that contain numbers can have many variants. */
 const MAX_TOLD = 100;
 
-/** What an operator is told of the log of leases, without being told the same over and over. */
+/** Reports problems with the lease log to the operator, and suppresses repeats. */
 export class Complaints {
   readonly #plan: StreamPlan;
   readonly #clock: Clock;
   readonly #tell: (message: string) => void;
-  /** Told since the log could be used last: a server that greets and cannot be used is tried for ever. */
+  /** Warnings reported since the log was last usable. Without this, every retry of an unusable server would warn again. */
   readonly #told = new Set<string>();
-  /** Since when the stream has taken nothing. */
+  /** When the stream began to reject all entries. */
   #refusedSinceMs: number | undefined;
   #refusalToldMs = Number.NEGATIVE_INFINITY;
 
@@ -30,17 +30,17 @@ export class Complaints {
     this.#tell(message);
   }
 
-  /** The log can be used. */
+  /** Called when the log is usable again. */
   usable(): void {
     this.#told.clear();
   }
 
-  /** The stream took an entry. */
+  /** Called when the stream has accepted an entry. */
   taken(): void {
     this.#refusedSinceMs = undefined;
   }
 
-  /** The stream did not take an entry. That passes by itself, mostly. */
+  /** Called when the stream has rejected an entry. This is usually temporary, so it warns only after a grace period. */
   refused(refusal: Refusal): void {
     const nowMs = this.#clock.now().monotonicMs;
     this.#refusedSinceMs ??= nowMs;

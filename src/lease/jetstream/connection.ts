@@ -30,21 +30,24 @@ export interface ConnectionSettings {
   readonly nats: NatsSettings;
   readonly bucket: string;
   readonly plan: StreamPlan;
-  /** Whether the server waits now and then until it is told that what it sent has been read. */
+  /** Whether the consumer uses flow control: the server periodically pauses until the client acknowledges what it has read. */
   readonly hasFlowControl: boolean;
   readonly clientName: string;
-  /** A text that nobody else uses: where answers come. */
+  /** A unique subject prefix for replies. */
   readonly inbox: string;
-  /** Neither answered by the server nor any word of the log for so long: it is given up. */
+  /** The connection is dropped after this long without a reply from the server or a message from the log. */
   readonly silentMs: number;
   readonly clock: Clock;
 }
 
 interface ConnectionHandlers {
   onMessage(message: LogMessage): void;
-  /** The stream did not take what was published with this id. */
+  /** Called when the stream has rejected the message published with this id. */
   onRefused(id: number, refusal: Refusal): void;
-  /** The user of this connection may not do this. @param operation `publish` or `subscription` */
+  /**
+   * Called when the NATS user lacks a permission.
+   * @param operation `publish` or `subscription`
+   */
   onForbidden(operation: string, subject: string): void;
   onEnd(reason: string): void;
 }
@@ -52,8 +55,8 @@ interface ConnectionHandlers {
 const STATUS = 100;
 
 /**
- * One connection to one NATS server, from dial to end. Whatever goes wrong with it, or with the consumer that reads the log on it,
- * ends it: the client does not reconnect, sends nothing twice, and keeps nothing for later.
+ * One connection to one NATS server. Any failure of the connection, or of its log consumer, ends it. The client never reconnects,
+ * resends or buffers messages.
  */
 export class JetstreamConnection {
   readonly #client: NatsConnection;
@@ -112,7 +115,7 @@ export class JetstreamConnection {
     return { ...greeting, warnings: [...greeting.warnings, warning] };
   }
 
-  /** Has the log read from `first` on, for as long as the connection lasts. */
+  /** Starts consuming the log at sequence number `first`, for as long as the connection lasts. */
   async read({ config }: StreamInfo, first: number): Promise<void> {
     const { hasFlowControl, inbox, plan, silentMs } = this.#settings;
     this.#client.subscribe(`${inbox}.log`, { callback: (_error, message) => this.#deliver(message) });
@@ -125,7 +128,7 @@ export class JetstreamConnection {
       replay_policy: ReplayPolicy.Instant,
       flow_control: hasFlowControl,
       idle_heartbeat: nanos(HEARTBEAT_MS),
-      // The server takes whole numbers only.
+      // The server accepts only integers.
       inactive_threshold: Math.ceil(nanos(2 * silentMs)),
       mem_storage: true,
       num_replicas: 1,
@@ -140,7 +143,10 @@ export class JetstreamConnection {
     this.#watch();
   }
 
-  /** Sends at once. @param id `onRefused` tells it; without, nobody is told */
+  /**
+   * Publishes immediately.
+   * @param id passed to `onRefused` if the stream rejects the message. Without it, a rejection is not reported.
+   */
   publish(kind: LogMessage["kind"], data: Uint8Array, id?: number): void {
     const { bucket, inbox } = this.#settings;
     if (this.#isOver || this.#client.isClosed()) return;
@@ -148,7 +154,7 @@ export class JetstreamConnection {
     try {
       this.#client.publish(`rollcall-lease.${bucket}.${kind}`, data, reply);
     } catch (error) {
-      // Larger than the server takes, say. Not told while the caller is still sending.
+      // For example, the message is too large. Report it asynchronously, because the caller is still sending.
       if (id === undefined) return;
       this.#settings.clock.endOfTurn(() => {
         if (!this.#isOver) this.#handlers.onRefused(id, refusalOf(error));
@@ -156,19 +162,22 @@ export class JetstreamConnection {
     }
   }
 
-  /** Deletes what stands before `at`. Rejects when the server does not. @returns how many messages that were */
+  /**
+   * Deletes all messages before sequence number `at`. Rejects if the server fails to do so.
+   * @returns the number of deleted messages
+   */
   async purgeBefore(at: number): Promise<number> {
     const answer = await this.#manager?.streams.purge(this.#settings.plan.stream, { seq: at });
     return answer?.purged ?? 0;
   }
 
-  /** Ends it at once, with this reason. */
+  /** Ends the connection immediately with this reason. */
   fail(reason: string): void {
     void this.#client.close();
     this.#over(reason);
   }
 
-  /** Sends what is pending, then hangs up. Resolves when the socket is gone. Idempotent. */
+  /** Flushes pending messages, then disconnects. Resolves when the socket is closed. Idempotent. */
   async close(): Promise<void> {
     if (!this.#client.isClosed()) {
       const { clock } = this.#settings;
@@ -238,7 +247,7 @@ export class JetstreamConnection {
   }
 
   #hearStatus(message: Msg): void {
-    // Flow control: the server waits for an answer before it sends more. A heartbeat names it when one was lost.
+    // Flow control: the server waits for a reply before it sends more. If its request was lost, a heartbeat carries the subject.
     const stalled = message.headers?.get("Nats-Consumer-Stalled");
     if (message.reply !== undefined && message.reply !== "") this.#client.publish(message.reply);
     else if (stalled !== undefined && stalled !== "") this.#client.publish(stalled);
@@ -259,7 +268,7 @@ export class JetstreamConnection {
   }
 }
 
-/** Where a message came from, as JetStream writes it into the subject for answers: with a domain there are two fields more. */
+/** Parses the delivery metadata that JetStream encodes in the reply subject. With a domain, the subject has two more fields. */
 function readDelivery(
   reply: string,
 ): { readonly delivered: number; readonly at: number; readonly writtenMs: number } | undefined {

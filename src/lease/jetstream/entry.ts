@@ -5,33 +5,33 @@ import { bytes, counted, flag, list, text, whole } from "./fields.ts";
 import { LOG_START, type LogMark } from "./log-mark.ts";
 import { fieldsOf } from "./request-fields.ts";
 
-/** What stands in the log beside the requests: what the nodes tell each other about it. */
+/** A log entry that is not a lease request. Nodes use notes to tell each other about timeouts and log losses. */
 export type LogNote =
-  /** Somebody has waited for a whole `ttlMs` since this session was kept last. Without effect if it has been kept since. */
+  /** A node has waited a full `ttlMs` since entry `keptAt` renewed this session. Has no effect if it was renewed again since. */
   | { readonly kind: "expire"; readonly session: SessionId; readonly keptAt: number }
   /**
-   * Somebody has seen more of the log than there is, or another one. Everything ends, and begins anew with this: the state from here
-   * on follows from it alone. `epoch`: higher than any that was known; without effect if it is not. `maxToken`: the highest that they
-   * know of.
+   * A node has found the log truncated, or different from the one it had read. All state is reset, and from here on depends only
+   * on this entry. `epoch` must be higher than any known epoch, or the note has no effect. `maxToken` is the highest token that
+   * the author knows.
    */
   | { readonly kind: "lost"; readonly epoch: number; readonly maxToken: number }
-  /** Somebody has waited for as long as this guard has to last. */
+  /** A node has waited for the full length of this guard period. */
   | { readonly kind: "endGuard"; readonly guard: string };
 
 export interface LogEntry {
-  /** One connection of one node: a text that nobody else uses. */
+  /** A unique id of the node connection that wrote the entry. */
   readonly author: string;
-  /** Goes up with each entry of the same author. */
+  /** Increases with each entry from the same author. */
   readonly number: number;
-  /** What the author knows its request by. */
+  /** The author's request id. */
   readonly id: number;
   readonly configuration: string;
-  /** What its author had carried out of the log when it wrote this. */
+  /** How much of the log the author had applied when it wrote this entry. */
   readonly mark: LogMark;
   readonly request: LeaseRequest | LogNote;
 }
 
-/** Fields of a request, at most: the mark stands behind so many, where nodes of an older layout do not look. */
+/** Maximum number of fields in a request. The mark comes after this many, where nodes with an older layout ignore it. */
 const MOST_FIELDS = 3;
 
 export function encodeEntry({ author, configuration, id, mark, number, request }: LogEntry): Uint8Array {
@@ -44,7 +44,7 @@ export function markFields({ count, digest, epoch }: LogMark): readonly number[]
   return [epoch, count, digest];
 }
 
-/** @param fields none: it is of an older layout. Its configuration says so, and only that has to be understood. */
+/** @param fields empty for an entry in an older layout. Only its configuration has to be decoded, which reveals the mismatch. */
 export function readMark(fields: readonly unknown[]): LogMark {
   if (fields.length === 0) return LOG_START;
   const [epoch, count, digest] = fields;
@@ -64,7 +64,7 @@ function fieldsOfEntry(request: LeaseRequest | LogNote): readonly unknown[] {
   }
 }
 
-/** @throws MalformedError when it is none */
+/** @throws MalformedError if the data is not a valid entry */
 export function decodeEntry(data: Uint8Array): LogEntry {
   const [author, number, id, configuration, kind, ...rest] = list(unpack(data));
   return {

@@ -1,7 +1,7 @@
 import { MalformedError } from "../../kernel/malformed.ts";
 import { MAX_MARK } from "./limits.ts";
 
-// What the fields of an entry or a snapshot may be. Each throws a MalformedError for anything else.
+// Validators for the fields of log entries and snapshots. Each throws a MalformedError for an invalid value.
 
 export function list(value: unknown): readonly unknown[] {
   if (Array.isArray(value)) return value;
@@ -19,7 +19,7 @@ export function whole(value: unknown): number {
   throw new MalformedError(`${typeof value} where the log of leases has a whole number`);
 }
 
-/** Something to count with, that leaves room to count on. */
+/** Validates a counter: a non-negative integer that is small enough to keep increasing. */
 export function counted(value: unknown): number {
   const number = whole(value);
   if (number >= 0 && number <= MAX_MARK) return number;
@@ -36,7 +36,7 @@ export function flag(value: unknown): boolean {
   throw new MalformedError(`${typeof value} where the log of leases has true or false`);
 }
 
-/** A copy: what comes is a part of all that came from the socket with it. */
+/** Returns a copy, because the decoded value is a view into a larger socket buffer. */
 export function bytes(value: unknown): Uint8Array {
   if (value instanceof Uint8Array) return new Uint8Array(value);
   throw new MalformedError(`${typeof value} where the log of leases has bytes`);

@@ -1,33 +1,34 @@
 import type { LogMessage } from "./log-reader.ts";
 
-/** What the stream says of itself when a message is missing in what is read from it. */
+/** Which messages the stream still has. Requested when a reader finds a gap in the sequence numbers. */
 export interface Standing {
-  /** The first message that stands. */
+  /** The sequence number of the stream's first message. */
   readonly first: number;
-  /** Those behind it that are gone for good. */
+  /** Later sequence numbers whose messages were permanently deleted. */
   readonly deleted: ReadonlySet<number>;
 }
 
 export interface Passed {
-  /** Can be read now, in this order. */
+  /** Messages that can be applied now, in order. */
   readonly ready: readonly LogMessage[];
-  /** `ask`: there is more as soon as the stream has said what stands. `lacking`: others have what is missing here. */
+  /** `ask`: query the stream's state before more can be read. `lacking`: this copy of the log lacks messages that others have. */
   readonly next: "read" | "ask" | "lacking";
 }
 
 /**
- * Servers leave holes in a log: one whose account is full stores a message, and removes it again. All who read it pass over the same
- * hole. But a message may also be missing because the log was shortened before it was read here, or because this copy of the log
- * lacks it; and others have carried it out. So whoever meets a hole asks, **after** the message behind it has come, what stands: if
- * the message before the hole still does, nothing was cut off up to there, and the stream tells which of the others were deleted.
+ * Handles gaps in the log's sequence numbers. A server whose account is full stores a message and then removes it, which leaves a
+ * hole that all readers skip. But a message can also be missing because the log was truncated before this node read it, or
+ * because this copy of the log lacks it, while other nodes have applied it. So a reader queries the stream **after** it has
+ * received the message that follows the gap. If the message before the gap still exists, the log was not truncated up to there,
+ * and the stream lists which of the missing messages were deleted.
  */
 export class Holes {
   #last = 0;
   #waiting: LogMessage[] = [];
-  /** The last message that had come when the stream was asked. What it says tells nothing of later ones. */
+  /** The last message received before the stream was queried. The reply says nothing about later messages. */
   #askedAt: number | undefined;
 
-  /** Messages that wait for an answer. */
+  /** Number of messages held back until the stream replies. */
   get size(): number {
     return this.#waiting.length;
   }

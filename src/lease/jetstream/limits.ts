@@ -1,97 +1,103 @@
 import { MAX_TOKEN } from "../limits.ts";
 
-/** Log entries between two snapshots, at least; and at least twice as many as there are sessions and votes, so that writing it again pays. */
+/** Minimum number of log entries between snapshots. Also at least twice the number of sessions and votes, to amortize the cost. */
 export const ENTRIES_PER_SNAPSHOT = 1_024;
 
 /**
- * Log entries before the first snapshot, for a log that has one can make room when its stream is full; and between two while there is
- * a hole to be got rid of.
+ * Number of log entries before the first snapshot, which comes early because only a log with a snapshot can free space when its
+ * stream is full. Also the interval between snapshots while the log has a hole to get rid of.
  */
 export const ENTRIES_PER_URGENT_SNAPSHOT = 64;
 
-/** Bytes of entries between two snapshots, at most, or twice what a snapshot takes: an entry may be as large as the server allows. */
+/**
+ * Maximum entry bytes between snapshots, or twice the snapshot size if that is more. One entry can be as large as the server
+ * allows.
+ */
 export const BYTES_PER_SNAPSHOT = 16_777_216;
 
-/** The stream has to take so many bytes, at least: enough for a few names, and the entries between two snapshots of them. */
+/** Minimum stream size in bytes: enough for a few names and for the entries between two snapshots. */
 export const LEAST_ROOM = 65_536;
 
-/** In a stream that takes a limited number of bytes, entries are no more than this part of it between two snapshots. */
+/** If the stream has a size limit, the entries between two snapshots take at most that limit divided by this number. */
 export const SNAPSHOTS_PER_ROOM = 8;
 
-/** A snapshot is written in parts of so many bytes: far below the 1 MiB that a NATS server takes by default. */
+/** Size of each part of a snapshot. Well below the default NATS payload limit of 1 MiB. */
 export const SNAPSHOT_PART_BYTES = 262_144;
 
-/** Parts of one snapshot, at most: 1 GiB. */
+/** Maximum number of parts in one snapshot: 1 GiB. */
 export const SNAPSHOT_PARTS = 4_096;
 
-/** Snapshots that are being written at once, at most. The one that has had no part for longest is given up. */
+/** Maximum number of incomplete snapshots that a reader assembles at once. The least recently updated one is dropped. */
 export const OPEN_SNAPSHOTS = 4;
 
-/** Entries that are kept until the snapshot that they follow has been read, at most. */
+/** Maximum number of entries buffered until the snapshot that they follow has been read. */
 export const MAX_BUFFERED = 1_000_000;
 
 /**
- * For so many entries back a node can tell whether somebody else has read the same log: 128 KiB. Whoever lags by more is not
- * compared with, and compares by itself.
+ * How many past log digests a node keeps (128 KiB) to check that other nodes have read the same log. A node that lags further
+ * behind is not checked by this node, but still runs its own check.
  */
 export const MARKS_KEPT = 16_384;
 
 /**
- * Epochs count up by so much, and what is below is drawn: two nodes that say at once that the log was lost say different ones, and
- * all who read both, in any order, go on from the higher one.
+ * Epochs increase in steps of this size, and the lower bits are random. So two nodes that report a lost log at the same time pick
+ * different epochs, and all readers continue from the higher one, whatever order they read them in.
  */
 export const EPOCH_STEP = 2 ** 20;
 
 /**
- * The epoch goes up by so much at a time, at most: 1,024 losses. Whoever is really further ahead is met after several words. Without
- * it one stray number would take all there are; so it takes four million entries.
+ * Maximum increase of the epoch per entry: 1,024 losses. A node that really is further ahead needs several notes. Without this
+ * limit, one bad value could use up all epochs. With it, that takes four million entries.
  */
 export const EPOCH_REACH = 1_024 * EPOCH_STEP;
 
-/** Epochs and counts are no higher. What is above is nobody's: there would be no number left to go on with. */
+/** The highest valid epoch or entry count. Higher values are rejected, because they would leave no room to keep counting. */
 export const MAX_MARK = 2 ** 52;
 
-/** Tokens up to here are anyone's guess: calendars up to the year 2112, in microseconds. */
+/** Tokens up to this value are always plausible: wall-clock times up to the year 2112, in microseconds. */
 export const SANE_TOKEN = Math.floor(MAX_TOKEN / 2);
 
-/** Above that, a token is higher than any before by so much at most. To use up the rest takes a million entries. */
+/** Above `SANE_TOKEN`, the maximum increase over the highest token so far. Using up the remaining tokens takes a million entries. */
 export const TOKEN_REACH = 2 ** 32;
 
-/** A node says so often in a `ttlMs` that the log was lost, at most, whatever it reads. The guard that follows lasts for all of it. */
+/** Maximum number of `lost` notes that a node writes per `ttlMs`. The guard period after a note covers that whole time anyway. */
 export const LOSSES_PER_TTL = 6;
 
-/** Sessions of which one node remembers whether they have ended with the log that it read, at most. It uses one at a time. */
+/** Maximum number of its own sessions for which a node remembers whether a log reset ended them. It uses one session at a time. */
 export const MAX_SESSIONS_KNOWN = 64;
 
-/** Requests of which one connection remembers what became of them. The two words about one come within milliseconds. */
+/** Number of request outcomes that one connection remembers. Two reports about the same request arrive within milliseconds. */
 export const OUTCOMES_KNOWN = 1_024;
 
-/** Sessions that one node reports as silent at once, at most. The rest a moment later. */
+/** Maximum number of sessions that a node reports as expired in one check. The rest follow in the next check. */
 export const EXPIRED_AT_ONCE = 256;
 
-/** How often a consumer of the log says that it is there, in milliseconds: NATS takes 100 at least. */
+/** Idle heartbeat interval of the log consumer, in milliseconds. NATS requires at least 100. */
 export const HEARTBEAT_MS = 500;
 
 /**
- * A connection on which the log says nothing for so long is given up, in milliseconds: a third of `ttlMs` within these. The server
- * on which the consumer lives has stopped, say. At least three heartbeats.
+ * Bounds of the silence timeout, in milliseconds, which is otherwise a third of `ttlMs`. A connection that gets nothing from the
+ * log for that long is dropped: the consumer's server may have stopped, for example. The minimum is three heartbeats.
  */
 export const SILENT_MS = { least: 1_500, most: 5_000 } as const;
 
-/** Between two dials, in milliseconds: drawn from up to the first, doubled up to the last. For ever. */
+/** Reconnect backoff, in milliseconds. Random, with a cap that doubles from `first` to `last`. Retries never stop. */
 export const REDIAL_MS = { first: 100, last: 2_000 } as const;
 
-/** How long it takes until it is told that the stream took nothing, in milliseconds: drawn from up to the first, doubled up to the last. */
+/**
+ * Delay before reporting that the stream rejected a request, in milliseconds. Random, with a cap that doubles from `first` to
+ * `last`.
+ */
 export const REFUSAL_MS = { first: 20, last: 500 } as const;
 
-/** How long reading the log may take at the start, in milliseconds. */
+/** Timeout for the initial read of the log, in milliseconds. */
 export const CATCH_UP_MS = 60_000;
 
-/** How long a close waits for what is pending to be written, in milliseconds. A hung server must not hold it. */
+/** How long closing waits for pending writes, in milliseconds. A hung server must not block it. */
 export const CLOSE_MS = 1_000;
 
-/** The stream refuses everything for so long before that is told, in milliseconds. Nobody leads it while the next leader is elected. */
+/** How long the stream may reject everything before a warning is logged, in milliseconds. It is leaderless during each election. */
 export const REFUSED_MS = { full: 1_000, leaderless: 12_000 } as const;
 
-/** How often it is told again as long as it lasts, in milliseconds. */
+/** Interval at which that warning is repeated while the stream keeps rejecting entries, in milliseconds. */
 export const TOLD_AGAIN_MS = 60_000;

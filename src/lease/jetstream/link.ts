@@ -26,32 +26,32 @@ import { lastStanding, planOf, type StreamPlan } from "./stream.ts";
 interface LinkSettings {
   readonly jetstream: JetstreamLeasesSettings;
   readonly configuration: string;
-  /** A text that nobody else will ever use. */
+  /** A globally unique string. */
   readonly nonce: string;
   readonly silentMs: number;
 }
 
-/** What one connection is in. */
+/** The state of one connection to NATS. Not a lease session. */
 interface Session {
   readonly author: string;
   address: ServerAddress | undefined;
   connection: JetstreamConnection | undefined;
-  /** By when it must be open. */
+  /** Cancels the timeout for opening the connection. */
   cancelDeadline: Cancel;
-  /** The end of the log when it began: once it has been read, requests are taken. */
+  /** The log's last sequence number at connect time. Requests are accepted once the log has been read up to there. */
   goal: number;
   isOpen: boolean;
   upkeep: LogUpkeep | undefined;
-  /** Entries up to this number were sent before the user of this link was told that the connection is gone: not answered. */
+  /** Entries up to this number were sent before `onDisconnected` was reported, so they get no reply. */
   forgotten: number;
   readonly outcomes: Outcomes;
   readonly patience: Patience;
   readonly refusals: Refusals;
-  /** The last message that was read before this connection, which it begins with, to see that it is still there. */
+  /** The last message read before this connection. Reading restarts there, to verify that the message still exists. */
   known: { readonly at: number; readonly writtenMs: number } | undefined;
 }
 
-/** The log of leases: a connection, and another one when it ends; and a replica that outlives them. */
+/** This node's link to the lease log. It reconnects when the connection ends, and keeps its replica across connections. */
 export class JetstreamLink {
   readonly #needs: LinkNeeds;
   readonly #settings: LinkSettings;
@@ -99,18 +99,18 @@ export class JetstreamLink {
     else this.#publish(session, id, request);
   }
 
-  /** Not while the caller is still sending. */
+  /** Replies `noSession`, asynchronously because the caller is still sending. */
   #refuse(
     session: Session,
     id: number,
     { connection, session: ended }: Extract<LeaseRequest, { readonly session: SessionId }>,
   ): void {
-    // The others need not wait for it to fall silent.
+    // Close the session in the log, so that other nodes need not wait for it to expire.
     if (this.#isTrusted) this.#publish(session, 0, { kind: "close", session: ended, connection });
     this.#needs.clock.endOfTurn(this.#replyLater(session, id, { kind: "noSession" }));
   }
 
-  /** @returns what answers, unless the user of this link was told meanwhile that the connection is gone */
+  /** @returns a function that delivers the reply, unless `onDisconnected` has been reported in the meantime */
   #replyLater(session: Session, id: number, reply: LeaseReply): () => void {
     const { forgotten } = session;
     return () => {
@@ -129,7 +129,7 @@ export class JetstreamLink {
     session?.cancelDeadline();
     session?.refusals.stop();
     await session?.connection?.close();
-    // What is being dialled is closed when it is there.
+    // A connection attempt in progress closes its connection when it completes.
     await this.#dialing;
   }
 
@@ -210,7 +210,7 @@ export class JetstreamLink {
     if (this.#session === session) this.#openIfRead(session);
   }
 
-  /** From where the log is to be read on this connection: from where the last one ended, if that is still there. */
+  /** Returns the sequence number to read from: where the previous connection stopped, if the stream still has that position. */
   #firstToRead(session: Session, first: number, end: number): number {
     const last = this.#reader?.last;
     const isShorter = last !== undefined && last.at > end;
@@ -227,7 +227,7 @@ export class JetstreamLink {
     return Math.max(1, first);
   }
 
-  /** The log is not the one that was read: it was deleted, or its servers have lost what was not on their disks. */
+  /** Called when the log is not the one that this node has read: it was deleted, or its servers lost unsynced writes. */
   #forget(): void {
     if (this.#reader !== undefined) this.#losses.give(this.#reader);
     this.#complaints.warn(
@@ -236,7 +236,7 @@ export class JetstreamLink {
     this.#giveUpReader();
   }
 
-  /** Another one reads the log from its beginning. */
+  /** Discards the reader, so that a new one reads the log from the beginning. */
   #giveUpReader(): void {
     if (this.#reader !== undefined) this.#losses.learn(this.#reader);
     this.#reader = undefined;
@@ -249,7 +249,7 @@ export class JetstreamLink {
     if (known !== undefined) {
       session.known = undefined;
       if (message.at !== known.at) {
-        // Deleted meanwhile, or not in this copy: what was read rests on something that is not there.
+        // The message was deleted or is missing from this copy, so the replica's state can no longer be verified.
         this.#giveUpReader();
         session.connection?.fail("the last message that was read has been deleted");
         return;
@@ -293,7 +293,7 @@ export class JetstreamLink {
     else this.#handlers.onReply(id, isLate ? TOO_LATE : reply);
   }
 
-  /** Whoever uses this link looks at its session again at once, and learns that it has ended. */
+  /** Reports a reconnect, so that the caller renews its lease session immediately and learns that it has ended. */
   #endSessions(session: Session): void {
     this.#readings.beginAnew();
     if (!session.isOpen) return;
@@ -302,7 +302,7 @@ export class JetstreamLink {
     if (this.#session === session) this.#handlers.onConnected();
   }
 
-  /** Not if it is refused: then those say it whose settings the log has. */
+  /** Writes a `lost` note if the log is not trusted. A misconfigured node leaves that to nodes with the log's settings. */
   #tellOfLoss(session: Session): void {
     const reader = this.#reader;
     if (this.#isTrusted || this.#session !== session || !session.isOpen || reader === undefined) return;
@@ -335,7 +335,7 @@ export class JetstreamLink {
     this.#redial.succeeded();
     this.#complaints.usable();
     this.#isTrusted = this.#losses.trusts(reader, this.#replica.maxToken);
-    // Before anything else that this node asks.
+    // The `lost` note must precede all other requests from this node.
     this.#tellOfLoss(session);
     this.#handlers.onConnected();
   }
@@ -374,7 +374,8 @@ export class JetstreamLink {
     if (this.#session !== session) return;
     this.#complaints.warn(forbidden(operation, subject));
     if (!subject.startsWith("$JS.FC.")) return;
-    // The server waits for that for ever. Without it, a node that is too slow is thrown out, and begins where it was.
+    // The server would wait forever for the flow-control reply. Without flow control, a slow node is disconnected and then
+    // resumes.
     this.#hasFlowControl = false;
     session.connection?.fail("flow control is not allowed, so the node reads without it");
   }
@@ -388,20 +389,20 @@ export class JetstreamLink {
     session.connection?.publish("entry", encodeEntry(entry), id);
   }
 
-  /** Now and then: who has not been heard of for too long? */
+  /** Periodic check for expired sessions, finished guard periods and an unresponsive stream. */
   #look(): void {
     const { clock, random } = this.#needs;
     const { ttlMs } = this.#settings.jetstream.lease;
     const session = this.#session;
     if (session !== undefined) this.#tellOfLoss(session);
-    // Neither taken nor refused: a server whose disk is full may say nothing at all.
+    // Entries were neither accepted nor rejected. A server with a full disk may not reply at all.
     if (session?.isOpen === true && session.patience.isOver(clock.now().monotonicMs)) {
       this.#complaints.refused(NO_ANSWER);
     }
     if (session?.isOpen === true && this.#isTrusted) {
       for (const note of this.#replica.overdue(ttlMs / 6, EXPIRED_AT_ONCE)) this.#publish(session, 0, note);
     }
-    // Not all nodes at once: the word of the first does for all.
+    // Add jitter so that nodes do not all check at once. The first node's note is enough for all.
     const everyMs = (ttlMs / LOOKS_PER_TTL) * (0.5 + fraction(random));
     this.#cancelLook = clock.after(everyMs, () => this.#look());
   }
@@ -412,14 +413,14 @@ export class JetstreamLink {
   }
 }
 
-/** What this copy of the log says to it does not count. */
+/** The reply while this copy of the log is not trusted. */
 const COPIES_DIFFER: LeaseReply = {
   kind: "failed",
   message: "the servers have different copies of the log of leases",
 };
 
-/** It may stand in one copy only. What it was about is asked again. */
+/** The reply for a late entry, which may exist in only one copy of the log. The caller retries the request. */
 const TOO_LATE: LeaseReply = { kind: "failed", message: "the log of leases did not answer in time" };
 
-/** How often it is looked for sessions that have ended: they end so much of a `ttlMs` late. */
+/** Number of expiry checks per `ttlMs`. Sessions expire about one check interval late. */
 const LOOKS_PER_TTL = 50;

@@ -2,15 +2,15 @@ import { digestBytes } from "../../kernel/hash.ts";
 import { MARKS_KEPT } from "./limits.ts";
 
 /**
- * What somebody has carried out of the log. Everyone who is at the same `epoch` and `count` must have the same `digest`; if not, they
- * have read different logs, and are in different states.
+ * Identifies how much of the log a node has applied. Nodes with the same `epoch` and `count` must have the same `digest`.
+ * Otherwise they have read different logs, and their states differ.
  */
 export interface LogMark {
-  /** Which `lost` the state begins with; 0: the beginning of the log. Never used twice, and goes up. */
+  /** The epoch of the last applied `lost` note, or 0 if there was none. Only increases, and is never reused. */
   readonly epoch: number;
-  /** Entries since then. Not their place in the stream: that may be another in another copy of it. */
+  /** Number of entries applied in this epoch. Not the stream sequence number, which can differ between copies of the stream. */
   readonly count: number;
-  /** Of all of these, each with when it was written, in order. 53 bits. */
+  /** A 53-bit running digest of those entries and their timestamps, in order. */
   readonly digest: number;
 }
 
@@ -18,20 +18,20 @@ export const LOG_START: LogMark = { epoch: 0, count: 0, digest: 0x5eed };
 
 type Comparison =
   | "same"
-  /** The other one had not read yet of the last `lost`, or has joined what it was about. Nothing of theirs counts. */
+  /** The other node had not yet read the last `lost` note, or is on the log that was reported lost. Its entries do not count. */
   | "older"
-  /** The other one was so far behind that it is not known here any more. */
+  /** The other node was so far behind that this node no longer has the digest to compare with. */
   | "unknown"
-  /** The other one reads another log. */
+  /** The other node reads a different log. */
   | "different";
 
-/** The mark of one reader, and what it was for a while back. */
+/** One reader's current mark, and its recent digests. */
 export class MarkHistory {
   #mark = LOG_START;
-  /** The oldest count that is known. */
+  /** The lowest entry count whose digest is known. */
   #from = 0;
   readonly #digests = new Float64Array(MARKS_KEPT);
-  /** A time as the bytes that it is. */
+  /** Scratch buffer for reading a timestamp as bytes. */
   readonly #writtenMs = new Float64Array(1);
   readonly #writtenBytes = new Uint8Array(this.#writtenMs.buffer);
 
@@ -49,23 +49,23 @@ export class MarkHistory {
     this.#digests[mark.count % MARKS_KEPT] = mark.digest;
   }
 
-  /** One more entry has been carried out. */
+  /** Advances the mark by one applied entry. */
   extend(data: Uint8Array, writtenMs: number): void {
     const { count, digest, epoch } = this.#mark;
     this.#mark = { epoch, count: count + 1, digest: this.#digestOf(data, writtenMs, digest) };
     this.#digests[this.#mark.count % MARKS_KEPT] = this.#mark.digest;
   }
 
-  /** What comes from here on follows from this entry alone, and so does the chain. */
+  /** Starts a new epoch. The digest chain, like the state, restarts from this entry alone. */
   restart(epoch: number, data: Uint8Array, writtenMs: number): void {
     this.load({ epoch, count: 0, digest: this.#digestOf(data, writtenMs, LOG_START.digest) });
   }
 
-  /** @param other the mark of somebody who must not have read more than this reader has */
+  /** @param other the mark of another node, which cannot legitimately be ahead of this reader */
   compare({ count, digest, epoch }: LogMark): Comparison {
     const own = this.#mark;
     if (epoch < own.epoch) return "older";
-    // 1. Its author has read of a `lost` that was not here, or 2. of more entries than there are before this one.
+    // The other node has read a `lost` note that this log lacks, or more entries than this log has before this one.
     if (epoch > own.epoch || count > own.count) return "different";
     if (count < this.#from || count <= own.count - MARKS_KEPT) return "unknown";
     return this.#digests[count % MARKS_KEPT] === digest ? "same" : "different";

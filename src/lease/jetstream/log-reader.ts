@@ -17,25 +17,25 @@ import { type Snapshot, SnapshotAssembly, type WholeSnapshot } from "./snapshot.
 export interface LogMessage extends LogPlace {
   readonly kind: "entry" | "part";
   readonly data: Uint8Array;
-  /** The message before it, where that is not the one with the number before: there is a hole, for all who read. */
+  /** The sequence number of the previous message, set if it is not `at - 1` because of a hole that all readers skip. */
   readonly follows?: number | undefined;
 }
 
 export type ReadResult =
   | { readonly kind: "applied"; readonly entry: LogEntry; readonly reply: LeaseReply | undefined }
-  /** Nothing of what was read before counts any more. */
+  /** A `lost` note has reset the state. Nothing read earlier counts any more. */
   | { readonly kind: "restarted" }
   /**
-   * There is another whole snapshot in the log now. What stands before `at`, the last entry that the one before it stands for, is not
-   * needed any more. The rest is left for those who read a little later, so that they can go on from where they are.
+   * The log has a new complete snapshot. `at` is the last entry covered by the previous snapshot, and everything before it can be
+   * deleted. Later entries stay, so that slightly lagging readers can continue from their position.
    */
   | { readonly kind: "snapshot"; readonly at: number }
-  /** Neither, or nothing that can be used yet. */
+  /** There is nothing to act on, or nothing usable yet. */
   | { readonly kind: "none" }
-  /** What was in between has been deleted. There is a later snapshot: read from the start again. */
+  /** Unread entries have been deleted. A later snapshot exists, so the log must be read again from the start. */
   | { readonly kind: "gap" };
 
-/** An entry, the bytes that it was read from, and its place in the stream. */
+/** A decoded entry, its raw bytes, and its position in the stream. */
 interface Written {
   readonly entry: LogEntry;
   readonly data: Uint8Array;
@@ -43,20 +43,20 @@ interface Written {
 }
 
 /**
- * Reads the log into a replica, from its beginning, or from a snapshot. A snapshot of the state at entry 100 stands somewhere behind
- * entry 100, for others go on writing while it is made. So entries are kept, from the first that is there, until a whole snapshot
- * has come that says what was before them.
+ * Applies the log to a replica, from the beginning or from a snapshot. A snapshot of the state at entry 100 appears some way
+ * after entry 100, because other nodes keep writing while it is made. So entries are buffered from the first available one until
+ * a complete snapshot supplies the state before them.
  *
- * Servers have been seen to keep different copies of one log, so it is compared with what others have read, as their entries and
- * snapshots say. Which of two is right cannot be told; it is only told that they differ (`isForked`).
+ * Servers have been seen to keep different copies of one log, so the reader compares its log with the marks in other nodes'
+ * entries and snapshots. It cannot tell which copy is right, and only reports that they differ (`isForked`).
  */
 export class LogReader {
   readonly #replica: LeaseReplica;
   readonly #snapshots = new SnapshotAssembly();
-  /** How many bytes the stream takes. */
+  /** The stream's size limit in bytes. */
   room = Number.POSITIVE_INFINITY;
   readonly #first: number;
-  /** Where what has been read without a gap begins. */
+  /** The sequence number from which the log has been read without a gap. */
   #from: number;
   #position: number;
   #lastWrittenMs = 0;
@@ -64,9 +64,9 @@ export class LogReader {
   #buffer: Written[] = [];
   #snapshotAt = 0;
   #snapshotBytes = 0;
-  /** How many snapshots it takes until the last hole can be deleted. */
+  /** How many more snapshots are needed before the last hole can be deleted. */
   #holeSnapshots = 0;
-  /** Of the entries since there was a snapshot, in bytes; and before the last one. */
+  /** Total size of the entries since the last snapshot, with and without the latest entry. */
   #entryBytes = 0;
   #entryBytesBefore = 0;
   readonly #marks = new MarkHistory();
@@ -74,7 +74,7 @@ export class LogReader {
   #highestToken = 0;
   #highestEpoch = 0;
 
-  /** @param first the first message that the stream has, or would have */
+  /** @param first the sequence number of the stream's first message, or of its next one if it is empty */
   constructor(replica: LeaseReplica, first: number) {
     this.#replica = replica;
     this.#first = first;
@@ -88,67 +88,67 @@ export class LogReader {
     return { at: this.#position, writtenMs: this.#lastWrittenMs };
   }
 
-  /** Whether the replica is what the log comes to. */
+  /** True if the replica has the full state, because the log was read from its beginning or from a snapshot. */
   get isKnown(): boolean {
     return this.#isKnown;
   }
 
-  /** What the replica has carried out. */
+  /** Identifies how much of the log the replica has applied. */
   get mark(): LogMark {
     return this.#marks.mark;
   }
 
-  /** Whether somebody has read another log since the last `lost`: what the replica says is not what all of them say. */
+  /** True if another node has read a different log since the last `lost` note, so this replica may disagree with the others. */
   get isForked(): boolean {
     return this.#isForked;
   }
 
-  /** The highest token that was ever read of, also before a `lost` that did not know of it. */
+  /** The highest token ever seen in the log, including tokens from before a `lost` note that did not know them. */
   get highestToken(): number {
     return Math.max(this.#highestToken, this.#replica.maxToken);
   }
 
-  /** The highest token that a loss may tell of now. */
+  /** The highest token that a `lost` note may report now. */
   get tokenReach(): number {
     return tokenReach(this.#replica.maxToken);
   }
 
-  /** The highest epoch that was ever read of, also of a `lost` that is not there; as far as it may be believed. */
+  /** The highest epoch ever seen in the log, even if its `lost` note is missing here. Capped at a plausible value. */
   get highestEpoch(): number {
     return this.#highestEpoch;
   }
 
-  /** What stands up to here is in a snapshot that the log has; 0: there is none. */
+  /** The last sequence number covered by a snapshot in the log, or 0 if there is no snapshot. */
   get snapshotAt(): number {
     return this.#snapshotAt;
   }
 
-  /** Whether the last entry is the one whose author writes the next snapshot: all readers say the same. */
+  /** True if the author of the last entry should write the next snapshot. All readers compute the same answer. */
   get isSnapshotDue(): boolean {
-    // Nodes of an earlier version do not pass over a hole: they wait until it is gone.
+    // Snapshot sooner if there is a hole: nodes of an earlier version cannot skip it, and wait until it is deleted.
     const least = this.#holeSnapshots > 0 ? ENTRIES_PER_URGENT_SNAPSHOT : ENTRIES_PER_SNAPSHOT;
     const every = Math.max(least, 2 ** Math.ceil(Math.log2(2 * this.#replica.size + 1)));
     const bytes = Math.max(BYTES_PER_SNAPSHOT, 2 * this.#snapshotBytes);
     const everyBytes = Math.min(bytes, this.room / SNAPSHOTS_PER_ROOM);
-    // Many entries may come before the first snapshot does. With another one of these the log would be shortened up to the first, and
-    // whoever was away for a moment would have to begin anew.
+    // Many entries may arrive before the first snapshot does. Trigger only one early snapshot: a second would truncate the log up
+    // to the first, and any node that was briefly disconnected would have to start over.
     const from = this.#snapshotAt === 0 ? ENTRIES_PER_URGENT_SNAPSHOT : this.#snapshotAt;
     const isLong = (this.#position - from) % every === 0;
-    // Then at twice as much, and so on: large entries come together, and the snapshot is on its way.
+    // Trigger again only at each doubling of the size, because large entries come in bursts while the snapshot is in flight.
     const times = (bytes: number): number => Math.floor(Math.log2(Math.max(0.5, bytes / everyBytes)));
     const isLarge = times(this.#entryBytes) > times(this.#entryBytesBefore);
     return this.#isKnown && (isLong || isLarge);
   }
 
-  /** What was read is not what the others have, as somebody knows for another reason than marks. */
+  /** Marks the log as forked, when evidence other than marks shows that this node has read something that others have not. */
   doubt(): void {
     this.#isForked = true;
   }
 
   /**
-   * To be called when all was read, and there is neither a beginning nor a snapshot. Nobody can know what stood there, so it counts
-   * as lost, until somebody says so in the log.
-   * @returns false: it was shortened while it was read, and has to be read anew
+   * Call this when the whole log has been read and it has neither its beginning nor a snapshot. The missing state is unknown, so
+   * the log is treated as forked until a node writes a `lost` note.
+   * @returns false if the log was truncated during the read and must be read again
    */
   beginWithoutBeginning(): boolean {
     if (this.#from !== this.#first) return false;
@@ -176,7 +176,7 @@ export class LogReader {
     try {
       return kind === "part" ? this.#takePart(message) : this.#takeEntry(message);
     } catch (error) {
-      // Somebody else has written to the stream. All readers skip it alike.
+      // Another program has written to the stream. All readers skip such a message.
       if (error instanceof MalformedError) return { kind: "none" };
       throw error;
     }
@@ -188,7 +188,7 @@ export class LogReader {
     const written = { entry: decodeEntry(data), data, place: { at, writtenMs } };
     if (this.#isKnown) return this.#carryOut(written);
     if (this.#buffer.length >= MAX_BUFFERED) return { kind: "gap" };
-    // A copy: what comes is a part of all that came from the socket with it.
+    // Copy the data, because it is a view into a larger socket buffer.
     this.#buffer.push({ ...written, data: new Uint8Array(data) });
     return { kind: "none" };
   }
@@ -196,7 +196,7 @@ export class LogReader {
   #carryOut({ data, entry, place: { writtenMs } }: Written): ReadResult {
     const { configuration, mark, request } = entry;
     const marks = this.#marks;
-    // Not one of those that this log is of: it is refused, and what it says of epochs is nothing to the others.
+    // An entry with a different configuration is refused, and its epochs are ignored.
     const isOurs = this.#replica.accepts(configuration);
     if (isOurs && request.kind === "lost" && request.maxToken > this.tokenReach) return { kind: "none" };
     if (isOurs) this.#learnEpochs(entry);
@@ -224,7 +224,7 @@ export class LogReader {
     this.#highestEpoch = Math.max(this.#highestEpoch, Math.min(told, epochReach(this.#marks.mark.epoch)));
   }
 
-  /** @returns whether it is known that they have read the same */
+  /** @returns true if the mark proves that its author has read the same log */
   #compare(mark: LogMark): boolean {
     const comparison = this.#marks.compare(mark);
     if (comparison === "different") this.#isForked = true;
@@ -237,7 +237,8 @@ export class LogReader {
     if (!this.#isKnown) return this.#begin(snapshot);
     const { configuration } = snapshot.dump.data;
     if (configuration !== undefined && !this.#replica.accepts(configuration)) return { kind: "none" };
-    // One of before a `lost` is right too, but nobody could begin with it if that is deleted, so it does not count for that.
+    // A snapshot from before a `lost` note is valid, but a reader could not start from it once that note is deleted, so ignore
+    // it.
     if (!this.#compare(snapshot.mark)) return { kind: "none" };
     const before = this.#snapshotAt;
     this.#hasSnapshot(snapshot);

@@ -7,17 +7,17 @@ import type { StreamPlan } from "./stream.ts";
 
 interface LogUpkeepOptions {
   readonly connection: JetstreamConnection;
-  /** Whoever writes on this connection. */
+  /** The author id of entries written on this connection. */
   readonly author: string;
   readonly plan: StreamPlan;
   readonly complaints: Complaints;
-  /** Whether this connection is used, and what was read on it is what all have read. */
+  /** True if this connection is in use and its log is believed to match what all other nodes have read. */
   isTrusted(): boolean;
-  /** Whether what was asked on it has been waited for in vain for too long. */
+  /** True if requests on this connection have gone unanswered for too long. */
   isHanging(): boolean;
 }
 
-/** Keeps the log of leases short, over one connection: writes snapshots, and deletes what they stand for. */
+/** Compacts the lease log over one connection: writes snapshots, and deletes the entries that they cover. */
 export class LogUpkeep {
   readonly #options: LogUpkeepOptions;
   #isMakingRoom = false;
@@ -35,10 +35,10 @@ export class LogUpkeep {
   }
 
   /**
-   * Whoever sees a whole snapshot while it is up to date may do it; all do the same, so it does not matter who is first. The last entry
-   * that it stands for is left, so that whoever reads what is behind it knows that nothing is missing in between.
+   * Deletes the log before `at`. Any up-to-date node that sees a complete snapshot may do this. All delete the same range, so it
+   * does not matter which is first. The last covered entry stays, so that a reader of later entries knows that none are missing.
    *
-   * @returns how many messages were deleted
+   * @returns the number of deleted messages
    */
   async shorten(at: number): Promise<number> {
     const { complaints, connection, isTrusted, plan } = this.#options;
@@ -56,8 +56,8 @@ export class LogUpkeep {
   }
 
   /**
-   * The stream is full, so there is no next snapshot that the log could be shortened by. What the last one stands for can go all the
-   * same: those who read so late that they needed it begin anew. Whoever has made the room uses it for a snapshot first.
+   * Frees space when the stream is too full for a new snapshot. Deletes the entries that the latest snapshot covers, so readers
+   * that still need them must start over. The freed space is used for a snapshot first.
    */
   async makeRoom(reader: LogReader, { code }: Refusal): Promise<void> {
     if (this.#isMakingRoom) return;
@@ -70,8 +70,8 @@ export class LogUpkeep {
   }
 
   /**
-   * So much was asked at once that the stream was full before it had a snapshot, or the next one: for good. After a while all have read
-   * its end, so a snapshot can take its place, if it fits. Who begins to read in between counts the log as lost.
+   * True if a burst filled the stream for good before it had a snapshot, or the next one. After a while all nodes have read to
+   * the end, so a snapshot can replace the log, if it fits. A node that starts reading in between treats the log as lost.
    */
   #isStuck(reader: LogReader): boolean {
     if (!Number.isFinite(reader.room) || !this.#options.isHanging()) return false;

@@ -4,43 +4,44 @@ import { EPOCH_STEP } from "./limits.ts";
 import type { LogReader } from "./log-reader.ts";
 import { epochReach } from "./reach.ts";
 
-/** What one node knows about logs that it cannot go on from, and has to tell the others. It outlives readers and replicas. */
+/** Tracks lost or forked logs that this node must report to the others. Outlives readers and replicas. */
 export class Losses {
   readonly #random: Random;
   readonly #againMs: number;
-  /** What was read in this epoch, or an earlier one, is not what all have read. */
+  /** Logs of this epoch or an earlier one are not trusted. */
   #lostEpoch = -1;
   #highestToken = 0;
   #highestEpoch = 0;
   #saidMs = Number.NEGATIVE_INFINITY;
 
-  /** @param againMs between two times that it is said, at least: so a log that goes on differing makes no storm */
+  /** @param againMs minimum interval between `lost` notes, so that a log that keeps diverging causes no message storm */
   constructor(random: Random, againMs: number) {
     this.#random = random;
     this.#againMs = againMs;
   }
 
-  /** The log that was read is not there any more: nothing can be trusted until somebody has said so in the one that is. */
+  /** Records that the reader's log no longer exists. Nothing is trusted until the current log has a `lost` note. */
   give(reader: LogReader): void {
     this.learn(reader);
     this.#lostEpoch = Math.max(this.#lostEpoch, reader.mark.epoch);
   }
 
-  /** To be called before a reader is given up, so that what it has read of is not forgotten. */
+  /** Remembers the reader's highest token and epoch. Call this before discarding a reader. */
   learn({ highestEpoch, highestToken }: LogReader): void {
     this.#highestToken = Math.max(this.#highestToken, highestToken);
     this.#highestEpoch = Math.max(this.#highestEpoch, highestEpoch);
   }
 
-  /** Whether what this reader comes to is what all others come to, as far as is known, and tokens go on above all that are known. */
+  /** True if the reader's state matches all other nodes' as far as is known, and new tokens will exceed all known ones. */
   trusts(reader: LogReader, maxToken: number): boolean {
     const isLost = reader.isForked || reader.mark.epoch <= this.#lostEpoch;
     return !isLost && maxToken >= Math.max(this.#highestToken, reader.highestToken);
   }
 
   /**
-   * @returns what to say, when the reader is not trusted; undefined when it was said a moment ago, and may be on its way, or when
-   * there is no higher epoch. Readers skip what is out of their reach: whoever knows of more says it in several steps.
+   * Builds the `lost` note for an untrusted reader. Readers skip implausibly large jumps, so a node that is far ahead reports its
+   * values in several steps.
+   * @returns undefined if a recent note may still be in flight, or if there is no higher epoch
    */
   note(reader: LogReader, nowMs: number): LogNote | undefined {
     if (nowMs < this.#saidMs + this.#againMs) return undefined;

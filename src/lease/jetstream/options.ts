@@ -10,28 +10,31 @@ import { checkBusOptions } from "../../clients/options.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../settings.ts";
 import { LEAST_ROOM } from "./limits.ts";
 
-/** How to reach NATS, as for `natsBus`; and what all nodes that share a bucket must give alike: whoever differs is refused. */
+/**
+ * Options of `jetstreamLeases`. The connection options are those of `natsBus`. All nodes that share a bucket must use the same
+ * lease settings. A node that differs is refused.
+ */
 export interface JetstreamLeasesOptions extends Omit<NatsBusOptions, "connection" | "advisories"> {
   /**
-   * On how many NATS servers the log of leases is kept: 1, 3 or 5. Default: 3, which survives the loss of one, and 1 on a server
-   * that is in no cluster.
+   * The number of NATS servers that store the lease log: 1, 3 or 5. Default: 3, which survives the loss of one server, or 1 if
+   * the server is not in a cluster.
    */
   readonly replicas?: 1 | 3 | 5 | undefined;
   /**
-   * How long a session that is not renewed is kept: a whole number of milliseconds, 50 to 600,000. Default 30,000, because a
-   * cluster of NATS servers may take 10 s to elect the next leader of a stream, and nothing is renewed meanwhile.
+   * How long a session lasts if it is not renewed: a whole number of milliseconds, 50 to 600,000. Default 30,000, because a NATS
+   * cluster may take 10 s to elect a new stream leader, and no session can be renewed during that time.
    */
   readonly ttlMs?: number | undefined;
-  /** By how much the rates of two machines' clocks may differ: 0.01 is one percent. 0 to 0.2. Default 0.01. */
+  /** Maximum difference between the clock rates of two machines: 0.01 is one percent. 0 to 0.2. Default 0.01. */
   readonly clockRateBound?: number | undefined;
   /**
-   * The stream is `rollcall-lease-<bucket>`, and its subjects are `rollcall-lease.<bucket>.>`. Clusters that share NATS servers need
-   * one each. 1 to 64 letters, digits, dashes and underscores. Default `default`.
+   * Names the stream, `rollcall-lease-<bucket>`, and its subjects, `rollcall-lease.<bucket>.>`. Clusters that share NATS servers
+   * each need their own bucket. 1 to 64 letters, digits, dashes and underscores. Default `default`.
    */
   readonly bucket?: string | undefined;
   /**
-   * How many bytes the stream may take, when this node makes it: a whole number from 65,536. `docs/jetstream.md` says how much it needs.
-   * Default: no limit, which some accounts do not allow. One that is there already keeps what it has.
+   * The stream's size limit in bytes, if this node creates it: a whole number from 65,536. An existing stream keeps its limit.
+   * Default: no limit, which some accounts do not allow. `docs/jetstream.md` explains how much is needed.
    */
   readonly maxBytes?: number | undefined;
 }
@@ -48,7 +51,7 @@ const OWNER = "jetstreamLeases";
 const DEFAULT_BUCKET = "default";
 const DEFAULT_TTL_MS = 30_000;
 
-/** The bus takes two more, which make no sense here. */
+/** `natsBus` has two more options, which do not apply here. */
 const { advisories, connection, ...reaching } = BUS_TAKES;
 const TAKES = {
   ...reaching,
@@ -58,7 +61,7 @@ const TAKES = {
   bucket: "1 to 64 letters, digits, dashes and underscores",
   maxBytes: `a whole number of bytes from ${LEAST_ROOM}`,
 };
-/** Those of the connection are looked at as the bus does it. */
+/** Only the lease options. The connection options are validated as for `natsBus`. */
 const own = z.looseObject({
   replicas: z.union([z.literal(1), z.literal(3), z.literal(5)]).optional(),
   ttlMs: z.int().optional(),
@@ -70,7 +73,7 @@ const own = z.looseObject({
   maxBytes: z.int().min(LEAST_ROOM).optional(),
 });
 
-/** @throws InvalidArgumentError for the first option that is wrong */
+/** @throws InvalidArgumentError for the first invalid option */
 export function checkJetstreamLeases(input: unknown): JetstreamLeasesSettings {
   const { bucket, clockRateBound, maxBytes, replicas, ttlMs, ...rest } = checkBusOptions(
     OWNER,
@@ -84,7 +87,7 @@ export function checkJetstreamLeases(input: unknown): JetstreamLeasesSettings {
   const lease = {
     ttlMs: ttlMs ?? DEFAULT_TTL_MS,
     clockRateBound: clockRateBound ?? DEFAULT_LEASE_SETTINGS.clockRateBound,
-    // No server's calendar counts.
+    // Session expiry does not depend on any server's wall clock.
     serverStepMs: 0,
   };
   leaseTimes(lease);

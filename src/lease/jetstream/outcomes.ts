@@ -4,13 +4,13 @@ import { OUTCOMES_KNOWN } from "./limits.ts";
 type Outcome = "read" | "refused";
 
 /**
- * What became of the last requests of one connection. None can be both: 1. a server whose account is full stores an entry; 2. it is
- * read; 3. the server removes it again, and says that it has refused it. Whoever has read it is in another state than all others.
+ * Detects a recent request that was both read back and rejected: 1. a server whose account is full stores an entry; 2. this node
+ * reads it; 3. the server removes it and reports a rejection. This node's state then differs from that of all other nodes.
  */
 export class Outcomes {
   readonly #known = new Map<number, Outcome>();
 
-  /** @returns whether it contradicts what was heard of this request before */
+  /** @returns true if this outcome contradicts an earlier one for the same request */
   note(id: number, outcome: Outcome): boolean {
     const before = this.#known.get(id);
     this.#known.set(id, outcome);

@@ -1,11 +1,11 @@
 /**
- * Which answers come too late to count. A server that leads the log and is cut off goes on taking what it is given. On nats-server 2.9
- * it carries that out when it is back, in its own copy only, and so answers what was asked long ago. So when nothing has come back for
- * a while, nothing that was asked until then is answered any more. What is asked afterwards is seen by all.
+ * Identifies replies that arrive too late to be trusted. A partitioned stream leader keeps accepting entries. On nats-server 2.9
+ * it applies them when it rejoins, but only to its own copy, and so answers old requests. So after a period without replies, all
+ * requests sent until then count as late. Later requests are seen by all nodes.
  */
 export class Patience {
   readonly #mostMs: number;
-  /** Since when something is waited for without a word. */
+  /** When the current wait without any reply began. */
   #sinceMs: number | undefined;
   #last = 0;
   #lateUpTo = 0;
@@ -19,12 +19,15 @@ export class Patience {
     this.#sinceMs ??= nowMs;
   }
 
-  /** Whether what was asked has been waited for in vain for too long. */
+  /** True if a request has been pending for too long without any reply. */
   isOver(nowMs: number): boolean {
     return this.#sinceMs !== undefined && nowMs - this.#sinceMs > this.#mostMs;
   }
 
-  /** This entry has been read back. @returns whether that was too late */
+  /**
+   * Records that this entry has been read back.
+   * @returns true if it came too late
+   */
   isLate(number: number, nowMs: number): boolean {
     if (this.isOver(nowMs)) this.#lateUpTo = this.#last;
     this.#sinceMs = number < this.#last ? nowMs : undefined;

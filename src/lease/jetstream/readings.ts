@@ -3,13 +3,13 @@ import type { SessionId } from "../requests.ts";
 import { MAX_SESSIONS_KNOWN } from "./limits.ts";
 
 /**
- * How often there was no going on from what had been read of the log. A lease session lasts no longer than the reading that it was
- * opened in: 1. this node reads, in one copy of the log, that it was given a name; 2. it connects anew, and the copy there does not
- * have that; 3. its session is in both. If it were kept, so would be the name that nobody else knows this node has.
+ * Counts how often this node had to discard what it had read of the log. Each such reset ends the lease sessions opened before
+ * it: 1. this node reads in one copy of the log that it was granted a name; 2. it reconnects to a copy without that grant; 3. its
+ * session exists in both. If the session were kept, the node would hold a name that no other node knows about.
  */
 export class Readings {
   #count = 0;
-  /** In which of these each session was opened, oldest first. */
+  /** The reset count at which each session was opened, oldest first. */
   readonly #openedIn = new Map<SessionId, number>();
 
   beginAnew(): void {

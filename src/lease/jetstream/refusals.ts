@@ -3,9 +3,9 @@ import { doubled, fraction, type Random } from "../../kernel/random.ts";
 import { REFUSAL_MS } from "./limits.ts";
 
 /**
- * Who is told that the stream did not take a request asks again at once. Without a leader, which may take 10 s, that would be
- * thousands of requests a second that nobody takes. So all that are refused within a while are told together at its end, and it is
- * longer each time until something is taken.
+ * Delays failure replies for requests that the stream rejected, because callers retry immediately. During a leader election,
+ * which can take 10 s, that would cause thousands of useless requests per second. So rejections are reported in batches, after a
+ * delay that grows until the stream accepts an entry.
  */
 export class Refusals {
   readonly #clock: Clock;
@@ -19,13 +19,13 @@ export class Refusals {
     this.#random = random;
   }
 
-  /** @param tell run later, unless `stop` comes first */
+  /** @param tell called after the delay, unless `stop` is called first */
   add(tell: () => void): void {
     this.#waiting.push(tell);
     if (this.#waiting.length > 1) return;
     const spreadMs = doubled(REFUSAL_MS, this.#rounds);
     this.#rounds += 1;
-    // Half of it at least: one draw near 0 would be a round for nothing.
+    // Wait at least half the backoff, because a delay near 0 would waste a round.
     this.#cancel = this.#clock.after(spreadMs * (0.5 + fraction(this.#random) / 2), () => {
       const told = this.#waiting;
       this.#waiting = [];
@@ -33,7 +33,7 @@ export class Refusals {
     });
   }
 
-  /** Something was taken: there is a leader again. */
+  /** Resets the backoff. The stream has accepted an entry, so it has a leader again. */
   taken(): void {
     this.#rounds = 0;
   }

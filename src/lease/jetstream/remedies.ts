@@ -2,22 +2,22 @@ import { ErrorCode, NatsError } from "nats";
 import { messageOf } from "../../kernel/errors.ts";
 import type { StreamPlan } from "./stream.ts";
 
-/** Why something was not done, in the words of the server. */
+/** Why a JetStream operation failed, with the server's own message. */
 export interface Refusal {
   readonly words: string;
-  /** The more exact one of the two that JetStream has for most errors, or what the client calls it. */
+  /** The more specific of the two codes that JetStream gives most errors, or else the client's error code. */
   readonly code: number | string | undefined;
 }
 
-/** Nobody is there to answer. */
+/** The NATS status "no responders". */
 export const NOBODY = 503;
 export const NO_ANSWER: Refusal = { words: "JetStream does not answer", code: ErrorCode.Timeout };
-/** The stream itself has as much as it may take. */
+/** The error code for a stream that has reached its own size limit. */
 export const STORE_FAILED = 10_077;
 const ACCOUNT_FULL = 10_002;
 const SERVER_FULL: ReadonlySet<Refusal["code"]> = new Set([10_023, 10_028, 10_047]);
 
-/** Whether there is no room for more: it may be that the log can make some. */
+/** True if the error means that storage is full. Truncating the log may help. */
 export function isFull({ code }: Refusal): boolean {
   return code === STORE_FAILED || code === ACCOUNT_FULL || SERVER_FULL.has(code);
 }
@@ -33,7 +33,10 @@ export function refusalOf(error: unknown): Refusal {
   return code === NO_ANSWER.code ? NO_ANSWER : { words, code };
 }
 
-/** @param answer to something that was published to the stream. @returns undefined: it was taken */
+/**
+ * @param answer the stream's reply to a publish
+ * @returns undefined if the message was accepted
+ */
 export function readAcknowledgement(answer: string): Refusal | undefined {
   if (!answer.includes('"error"')) return undefined;
   try {
@@ -45,7 +48,7 @@ export function readAcknowledgement(answer: string): Refusal | undefined {
   }
 }
 
-/** What an operator can do about it. */
+/** Returns advice for the operator on how to fix the error. */
 export function remedyFor({ code }: Refusal, { replicas, stream }: StreamPlan): string {
   if (SERVER_FULL.has(code)) return "Free disk space on the servers, or raise max_file_store";
   switch (code) {
@@ -85,7 +88,7 @@ export function remedyFor({ code }: Refusal, { replicas, stream }: StreamPlan): 
   }
 }
 
-/** @param operation as the server calls it: `publish` or `subscription` */
+/** @param operation the server's term: `publish` or `subscription` */
 export function forbidden(operation: string, subject: string): string {
   const what = operation === "publish" ? "publish to" : "subscribe to";
   return `The server does not allow this user to ${what} "${subject}", which strict names need. ${PERMISSIONS}.`;

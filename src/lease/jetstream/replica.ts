@@ -7,19 +7,19 @@ import type { ReplicaDump } from "./snapshot.ts";
 
 type Lost = Extract<LogNote, { readonly kind: "lost" }>;
 
-/** How a session was used last. */
+/** The latest activity of a session. */
 interface Use {
-  /** The place in the log of what kept it last. */
+  /** The log position of the entry that last renewed the session. */
   keptAt: number;
-  /** When this node read that, by its own monotonic clock. */
+  /** When this node read that entry, on its own monotonic clock. */
   readMs: number;
-  /** When this node said that it is silent. */
+  /** The earliest time at which this node may report the session as expired again. */
   reportedMs: number;
   author: string;
   number: number;
 }
 
-/** Sessions do not end by a calendar here, so all that time says is how long this node has not heard of one. */
+/** Sessions in the log have no expiry time, so `leftMs` is based on how long ago this node read their last renewal. */
 class ReplicaData extends ServerData {
   readonly #leftMs: (session: SessionId) => number;
 
@@ -33,32 +33,32 @@ class ReplicaData extends ServerData {
   }
 }
 
-/** A place in the log, and when the leader of the stream wrote it, by its calendar. */
+/** A position in the log, and the stream leader's wall-clock time when it stored the message there. */
 export interface LogPlace {
   readonly at: number;
   readonly writtenMs: number;
 }
 
-/** Where an entry is carried out. */
+/** The position at which an entry is applied. */
 interface EntryPlace extends LogPlace {
-  /** Whether its author knew of the last `lost`, and of no other: what they ask rests on the same beginning as this state. */
+  /** True if the entry's author was in the current epoch, so that its request is based on the same history as this state. */
   readonly isCurrent: boolean;
 }
 
-/** For whoever had read something else than what the state rests on now. */
+/** The reply to a request from another epoch. */
 const OF_ANOTHER_LOG: LeaseReply = { kind: "failed", message: "the log of leases was lost meanwhile" };
 
 /**
- * The rules of `LeaseStore`, carried out over a log. Every node has one, and gives it the same entries in the same order, so all of
- * them are in the same state at the same place: what an entry is answered depends on nothing but those before it. What is read on
- * this node's clock goes into no state. It is told (`leftMs`), and it leads to entries (`expire`, `endGuard`).
+ * Applies the rules of `LeaseStore` to a log. Every node has a replica and feeds it the same entries in the same order, so all
+ * have the same state at the same position: a reply depends only on the preceding entries. This node's clock never affects the
+ * state directly. It only appears in replies (`leftMs`) and triggers new entries (`expire`, `endGuard`).
  */
 export class LeaseReplica {
   readonly #settings: LeaseSettings;
   readonly #times: LeaseTimes;
   readonly #nowMs: () => number;
   #data = this.#makeData();
-  /** Longest unheard of first. */
+  /** Least recently renewed first. */
   #uses = new Map<SessionId, Use>();
   #guard: { readonly id: string; readMs: number; reportedMs: number } | undefined;
 
@@ -69,7 +69,7 @@ export class LeaseReplica {
     this.#nowMs = nowMs;
   }
 
-  /** Sessions and votes. */
+  /** Number of sessions and votes. */
   get size(): number {
     return this.#data.size;
   }
@@ -78,19 +78,19 @@ export class LeaseReplica {
     return Math.max(this.#data.maxToken, this.#data.floor);
   }
 
-  /** Whether this configuration is the one that all must have. Nobody's, as long as nothing was asked. */
+  /** True if this configuration matches the log's. Before the first entry, any configuration is accepted. */
   accepts(configuration: string): boolean {
     return (this.#data.configuration ?? configuration) === configuration;
   }
 
   /**
-   * @param place counted from the last `lost`
-   * @returns undefined for a note, and for what came out of order
+   * @param place counted from the last `lost` note
+   * @returns the reply, or undefined for a note or an out-of-order request
    */
   apply(entry: LogEntry, { at, isCurrent, writtenMs }: EntryPlace): LeaseReply | undefined {
     const data = this.#data;
     const { configuration, request } = entry;
-    // The next leader's calendar may be behind. Only reservations go by it.
+    // A new leader's wall clock may be behind. Only reservations depend on this time.
     data.seenMs = Math.max(data.seenMs, writtenMs);
     data.configuration ??= configuration;
     if (data.configuration !== configuration) return { kind: "misconfigured", theirs: data.configuration };
@@ -100,7 +100,7 @@ export class LeaseReplica {
         if (isCurrent) this.#note(request);
         return undefined;
       case "lost":
-        // One that counts is carried out by `restart`.
+        // A valid `lost` note is handled by `restart` instead.
         return undefined;
     }
     const guarded = this.#guarded();
@@ -118,8 +118,8 @@ export class LeaseReplica {
   }
 
   /**
-   * All that was known ends, whatever it was: replicas that differed are alike from here on. Sessions that are known here may not be
-   * elsewhere, and of those that are, renewals may be lost; so all are opened anew, when everyone has had the time to give up.
+   * Resets all state, so that diverged replicas are identical again. Sessions known here may be unknown elsewhere, or may have
+   * lost renewals. So all must be reopened, after a guard period in which every node gives up its leases.
    */
   restart(configuration: string, { epoch, maxToken }: Lost): void {
     this.#uses = new Map();
@@ -128,7 +128,7 @@ export class LeaseReplica {
     this.#guard = { id: `${epoch}`, readMs: this.#nowMs(), reportedMs: 0 };
   }
 
-  /** What there is to say about the time that has passed; not again before `againMs`. */
+  /** Returns notes for expired sessions and a finished guard period. Each note is repeated at most every `againMs`. */
   overdue(againMs: number, atOnce: number): readonly LogNote[] {
     const nowMs = this.#nowMs();
     const notes: LogNote[] = [];
@@ -156,7 +156,7 @@ export class LeaseReplica {
   load({ data, guard, uses }: ReplicaDump): void {
     this.#data = this.#makeData();
     this.#data.load(data);
-    // Whoever reads of a session only now has to wait for a whole ttl from now.
+    // A node that learns of a session from a snapshot must wait a full TTL from now.
     const readMs = this.#nowMs();
     this.#uses = new Map(uses.map(({ session, ...use }) => [session, { ...use, readMs, reportedMs: 0 }]));
     this.#guard = guard === undefined ? undefined : { id: guard, readMs, reportedMs: 0 };
@@ -207,8 +207,8 @@ export class LeaseReplica {
       const session = data.session(id);
       if (session === undefined) return { kind: "noSession" };
       if (connection < session.connection) return { kind: "stale" };
-      // 1. Two requests go to a leader; 2. it steps down with the first still in its hands; 3. the next leader takes the second.
-      // The first must not come after that, should the old leader be elected again.
+      // 1. Two requests are sent to the leader; 2. it steps down before it stores the first; 3. the next leader stores the
+      // second. If the old leader is re-elected, the first request must not be applied after the second.
       if (use.author === author && use.number >= number) return undefined;
       session.connection = connection;
     }

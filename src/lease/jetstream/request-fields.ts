@@ -1,6 +1,6 @@
 import type { LeaseRequest } from "../requests.ts";
 
-/** What a request says besides its kind, in the order in which the log has it. */
+/** Returns a request's fields other than its kind, in the order in which the log stores them. */
 export function fieldsOf(request: LeaseRequest): readonly unknown[] {
   switch (request.kind) {
     case "status":

@@ -6,12 +6,12 @@ import { isHandshakeFirst } from "../../clients/nats/tls.ts";
 import type { Clock } from "../../kernel/clock.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
 
-/** Finds the first server that greets, because the client would wait for one that hangs. Servers that have failed come last. */
+/** Picks the first server to send its NATS greeting, because the client would wait on a hung one. Failed servers come last. */
 export class ServerFinder {
   readonly #nats: NatsSettings;
   readonly #clock: Clock;
   readonly #random: Random;
-  /** Oldest failure first. Such a server may greet, but refuse its login or be cut off from the others. */
+  /** Oldest failure first. Such a server may send a greeting but reject the login, or be partitioned from the others. */
   readonly #failed = new Set<ServerAddress>();
   #asking = new AbortController();
 
@@ -21,7 +21,7 @@ export class ServerFinder {
     this.#random = random;
   }
 
-  /** @param wasConnected whether the server had accepted the login: then earlier failures no longer count */
+  /** @param wasConnected true if the server had accepted the login, which clears earlier failures */
   failed(address: ServerAddress | undefined, wasConnected: boolean): void {
     if (address === undefined || wasConnected) this.#failed.clear();
     if (address === undefined) return;

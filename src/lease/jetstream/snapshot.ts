@@ -9,10 +9,10 @@ import { bytes, finite, list, text, whole } from "./fields.ts";
 import { OPEN_SNAPSHOTS, SNAPSHOT_PART_BYTES, SNAPSHOT_PARTS } from "./limits.ts";
 import type { LogMark } from "./log-mark.ts";
 
-/** All that a replica knows at one place of the log. */
+/** The complete state of a replica at one log position. */
 export interface ReplicaDump {
   readonly data: DataDump;
-  /** Longest unheard of first. */
+  /** Least recently renewed first. */
   readonly uses: readonly {
     readonly session: SessionId;
     readonly author: string;
@@ -23,20 +23,20 @@ export interface ReplicaDump {
 }
 
 export interface Snapshot {
-  /** It is what the log comes to up to here, this entry included. */
+  /** The sequence number of the last entry that the snapshot covers. */
   readonly at: number;
-  /** What had been carried out by then. */
+  /** The log mark at that position. */
   readonly mark: LogMark;
   readonly dump: ReplicaDump;
 }
 
-/** One that was read. */
+/** A snapshot that was read from the log and reassembled. */
 export interface WholeSnapshot extends Snapshot {
-  /** What it takes in the log. */
+  /** Its encoded size. */
   readonly bytes: number;
 }
 
-/** @returns the messages that it is written in, in this order; undefined when it is too large */
+/** @returns the snapshot's parts in publishing order, or undefined if it is too large */
 export function encodeSnapshot(
   { at, dump, mark }: Snapshot,
   author: string,
@@ -64,13 +64,15 @@ interface Parts {
   readonly parts: Uint8Array[];
 }
 
-/** Puts snapshots together. Those of several authors may stand in the log between each other; parts that are missing spoil one. */
+/**
+ * Reassembles snapshots from their parts. Parts from several authors may be interleaved. A missing part invalidates its snapshot.
+ */
 export class SnapshotAssembly {
   readonly #open = new Map<string, Parts>();
 
   /**
-   * @returns the snapshot that this part completes
-   * @throws MalformedError when it is no part of any, or the whole is no snapshot
+   * @returns the snapshot if this part completes it
+   * @throws MalformedError if the part or the assembled snapshot is invalid
    */
   take(message: Uint8Array): WholeSnapshot | undefined {
     const [id, at, index, count, part] = list(unpack(message));

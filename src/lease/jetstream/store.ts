@@ -7,10 +7,10 @@ import { SILENT_MS } from "./limits.ts";
 import { JetstreamLink } from "./link.ts";
 import type { JetstreamLeasesSettings } from "./options.ts";
 
-/** What entries and snapshots look like, and what they mean. Changes when older nodes would answer otherwise. */
+/** Version of the format and semantics of entries and snapshots. Changes when older nodes would compute different replies. */
 const LAYOUT = 3;
 
-/** The stream is one server to those who use it: how many servers of NATS it is kept on is their affair. */
+/** The stream counts as a single lease server, however many NATS servers replicate it. */
 const SERVER = 0;
 
 export class JetstreamLeaseStore implements LeaseStore {

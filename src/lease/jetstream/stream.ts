@@ -9,25 +9,25 @@ import {
 } from "nats";
 import { refusalOf, remedyFor } from "./remedies.ts";
 
-/** What is found when a connection begins. */
+/** The result of checking the server and the stream on a new connection. */
 export type Greeting =
   | { readonly kind: "ready"; readonly info: StreamInfo; readonly warnings: readonly string[] }
-  /** Not now. Mostly an operator has to do something: the message says what. */
+  /** The stream is not usable now. Usually an operator must act, and the message says how. */
   | { readonly kind: "refused"; readonly message: string };
 
 export interface StreamPlan {
   readonly stream: string;
   readonly subjects: string;
   readonly replicas: number;
-  /** Whether the user asked for so many. Else one will do where the server is in no cluster. */
+  /** True if the user set `replicas`. Otherwise one replica is used if the server is not in a cluster. */
   readonly insists: boolean;
-  /** What it takes, if it is made; undefined: all that there is room for. */
+  /** The size limit for a newly created stream, or undefined for no limit. */
   readonly maxBytes: number | undefined;
 }
 
 const DEFAULT_REPLICAS = 3;
 
-/** @param replicas undefined: three, or one where the server is in no cluster */
+/** @param replicas if undefined: three, or one if the server is not in a cluster */
 export function planOf(bucket: string, replicas?: number, maxBytes?: number): StreamPlan {
   return {
     stream: `rollcall-lease-${bucket}`,
@@ -38,12 +38,12 @@ export function planOf(bucket: string, replicas?: number, maxBytes?: number): St
   };
 }
 
-/** @param cluster the server's, as it says when it greets */
+/** @param cluster the cluster name from the server's INFO, if any */
 export function planFor(plan: StreamPlan, cluster: string | undefined): StreamPlan {
   return plan.insists || cluster !== undefined ? plan : { ...plan, replicas: 1 };
 }
 
-/** Consumers that are kept in memory on one server, and may say when they are alive, came with it. */
+/** The version that introduced single-replica in-memory consumers with idle heartbeats. */
 const OLDEST_VERSION = [2, 9] as const;
 
 const STREAM_NOT_FOUND = 10_059;
@@ -52,10 +52,10 @@ const STREAM_DIFFERS = 10_058;
 const ONE_REPLICA =
   "The leases are stored on only one NATS server. If it goes down, all strict names are lost. Use three servers and replicas: 3 in production.";
 
-/** The first in which neither of the faults below is known. */
+/** The first version with neither of the known faults below. */
 const SOUND_VERSION = "2.10.23";
 
-/** @returns what an operator should know of it, although it is used */
+/** @returns a warning for the operator if this version is usable but has known faults */
 export function warnOfVersion(version: string, replicas: number): string | undefined {
   const [, minor, patch = 0] = /^2\.(9|10)\.(\d+)/.exec(version)?.map(Number) ?? [];
   if (replicas === 1 || minor === undefined || (minor === 10 && patch >= 23)) return undefined;
@@ -66,7 +66,7 @@ export function warnOfVersion(version: string, replicas: number): string | undef
   return `The server runs nats-server ${version}. ${fault}. Upgrade it to ${SOUND_VERSION} or later with sync_interval: always, or use rollcall/redis.`;
 }
 
-/** @param version as the server tells it */
+/** Returns an error message if the version that the server reports is too old. */
 export function judgeVersion(version: string): string | undefined {
   const [major = 0, minor = 0] = version.split(".").map(Number);
   const [oldestMajor, oldestMinor] = OLDEST_VERSION;
@@ -75,7 +75,7 @@ export function judgeVersion(version: string): string | undefined {
   return `The server runs nats-server ${name}. Upgrade it to ${OLDEST_VERSION.join(".")} or later.`;
 }
 
-/** Looks for the stream, makes it if it is not there, and looks whether it keeps what it is given. */
+/** Finds or creates the stream, and checks that its configuration cannot lose entries. */
 export async function findStream(manager: JetStreamManager, plan: StreamPlan): Promise<Greeting> {
   try {
     const info = await findOrMake(manager, plan);
@@ -99,13 +99,13 @@ async function findOrMake(manager: JetStreamManager, plan: StreamPlan): Promise<
   try {
     return await manager.streams.add(configOf(plan));
   } catch (error) {
-    // Another node has made it meanwhile, with another `maxBytes`, say.
+    // Another node has just created the stream with different settings, such as another `maxBytes`.
     if (refusalOf(error).code !== STREAM_DIFFERS) throw error;
     return find();
   }
 }
 
-/** The last message that can be read: those behind it may have been taken back. */
+/** Returns the sequence number of the last readable message. Later ones may have been deleted. */
 export function lastStanding({ deleted = [], last_seq }: StreamInfo["state"]): number {
   const gone = new Set(deleted);
   let last = last_seq;
@@ -121,7 +121,7 @@ function configOf({ maxBytes, replicas, stream, subjects }: StreamPlan): Partial
     num_replicas: replicas,
     storage: StorageType.File,
     retention: RetentionPolicy.Limits,
-    // Full is an error. With the other policy the beginning of the log would go, and nobody would be told.
+    // Reject writes when full. The other policy would silently delete the beginning of the log.
     discard: DiscardPolicy.New,
     max_bytes: maxBytes ?? -1,
     max_age: 0,
@@ -131,7 +131,7 @@ function configOf({ maxBytes, replicas, stream, subjects }: StreamPlan): Partial
   };
 }
 
-/** @returns what is wrong with it, and what to do */
+/** @returns what is wrong with the stream and how to fix it, or undefined if nothing is */
 export function judgeStream(config: StreamConfig, plan: StreamPlan): string | undefined {
   const remake = "Stop all nodes and delete it, then start them again. Or use another bucket";
   if (config.subjects.length !== 1 || config.subjects[0] !== plan.subjects) {

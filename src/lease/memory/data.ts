@@ -6,27 +6,30 @@ interface Session {
   expiresMs: number;
 }
 
-/** All of it as plain values, for another server to go on from exactly there. */
+/** A server's data as plain values, from which another server can continue exactly. */
 export interface DataDump {
   readonly configuration: string | undefined;
   readonly seenMs: number;
   readonly floor: number;
   readonly maxToken: number;
   readonly sweepAt: number;
-  /** Id, connection, and when it ends. */
+  /** Session id, connection number and expiry time. */
   readonly sessions: readonly (readonly [SessionId, number, number])[];
   readonly votes: readonly (readonly [string, Vote])[];
   readonly queues: readonly (readonly [string, QueueDump])[];
 }
 
-/** Dead votes, sessions and waiters are looked for when there are so many of these and of queues, and then twice as many as were left. */
+/**
+ * Dead votes, sessions and waiters are swept once there are this many sessions, votes and queues in total. Later sweeps run at
+ * twice the number that survived the previous one.
+ */
 const LEAST_SWEEP = 1_024;
 
-/** What one server remembers. */
+/** The stored state of one lease server. */
 export class ServerData {
-  /** Undefined until the first `recover`: there are no data yet. */
+  /** Undefined until the first `recover`, which means that there is no data yet. */
   configuration: string | undefined;
-  /** The run that wrote here last. */
+  /** Id of the server run that last wrote this data. It changes at each restart. */
   run = "";
   guard = "";
   guardUntilMs = 0;
@@ -39,7 +42,7 @@ export class ServerData {
   #queues = new Map<string, WaiterQueue>();
   #sweepAt = LEAST_SWEEP;
 
-  /** As of now: what a server has on its disk. The queues are not there. */
+  /** Returns a copy of what a server would have on disk now. Queues are not included. */
   copy(): ServerData {
     const copy = new ServerData();
     const { configuration, run, guard, guardUntilMs, needsFloor, seenMs, floor, maxToken } = this;
@@ -49,7 +52,7 @@ export class ServerData {
     return copy;
   }
 
-  /** Queues and the next sweep are part of it: two servers that are asked the same must answer the same. Without the guard. */
+  /** Includes the queues and the sweep threshold, so that two servers reply identically to the same requests. Omits the guard. */
   dump(): DataDump {
     const { configuration, floor, maxToken, seenMs } = this;
     return {
@@ -60,7 +63,11 @@ export class ServerData {
     };
   }
 
-  /** In place of what there is. @param laterMs added to all times in it */
+  /**
+   * Replaces the current data.
+   *
+   * @param laterMs added to all timestamps in the dump
+   */
   load(dump: DataDump, laterMs = 0): void {
     const { configuration, floor, maxToken, queues, seenMs, sessions, sweepAt, votes } = dump;
     Object.assign(this, { configuration, floor, maxToken, seenMs: seenMs + laterMs });
@@ -77,7 +84,7 @@ export class ServerData {
     }
   }
 
-  /** Sessions and votes. */
+  /** Number of sessions and votes. */
   get size(): number {
     return this.#sessions.size + this.#votes.size;
   }
@@ -100,7 +107,7 @@ export class ServerData {
     this.#sessions.delete(id);
   }
 
-  /** How long it lasts if it is not renewed. */
+  /** Returns how long the session lasts if it is not renewed. */
   leftMs(id: SessionId): number {
     return Math.max(0, (this.#sessions.get(id)?.expiresMs ?? 0) - this.seenMs);
   }
@@ -110,12 +117,12 @@ export class ServerData {
     return vote !== undefined && this.session(vote.session) !== undefined ? vote : undefined;
   }
 
-  /** The token that the next one of this name has to be higher than. */
+  /** Returns the value that the next token for this name must exceed. */
   bound(name: string): number {
     return Math.max(this.floor, this.#votes.get(name)?.token ?? 0);
   }
 
-  /** In place of the one there is, whose token goes into the floor if it is the higher one: the bound never goes down. */
+  /** Replaces the name's vote. If the old token is higher, the floor is raised to it, so that the bound never decreases. */
   setVote(name: string, vote: Vote): void {
     if (this.bound(name) > vote.token) this.deleteVote(name);
     this.#votes.set(name, vote);
@@ -135,14 +142,14 @@ export class ServerData {
   queueToEnter(name: string): WaiterQueue {
     const known = this.#queues.get(name);
     if (known !== undefined) return known;
-    // Before it is there: nobody is in it yet.
+    // Sweep first, because a sweep would delete the new, empty queue.
     this.#sweep();
     const queue = this.#makeQueue();
     this.#queues.set(name, queue);
     return queue;
   }
 
-  /** A queue that nobody is in takes no room. */
+  /** Deletes the name's queue if it is empty. */
   tidyQueue(name: string): void {
     if (this.#queues.get(name)?.size === 0) this.#queues.delete(name);
   }
@@ -156,8 +163,9 @@ export class ServerData {
   }
 
   /**
-   * When it is due follows from what was asked, and so does what it leaves: servers that are asked the same sweep at the same request.
-   * Names that are asked for once and never again would else keep their queues for ever, once all who waited have died.
+   * Removes dead sessions, votes and waiters. Timing and result depend only on the requests, so servers that get the same
+   * requests sweep identically. Without it, a name that is never requested again would keep its queue forever after all its
+   * waiters died.
    */
   #sweep(): void {
     if (this.#entries < this.#sweepAt) return;

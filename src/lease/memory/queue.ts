@@ -9,13 +9,13 @@ interface Waiter {
 }
 
 export interface QueueDump {
-  /** In line. */
+  /** In queue order. */
   readonly waiters: readonly Waiter[];
-  /** For which of them the name is kept, counted from 0, and until when. */
+  /** The index of the waiter that the name is reserved for, and when the reservation ends. */
   readonly kept: { readonly index: number; readonly untilMs: number } | undefined;
 }
 
-/** Those who wait for one name on one server. */
+/** The waiters for one name on one server. */
 export class WaiterQueue {
   readonly #isLive: (session: SessionId) => boolean;
   #waiters: Waiter[] = [];
@@ -45,7 +45,7 @@ export class WaiterQueue {
       kept === undefined || waiter === undefined ? undefined : { waiter, untilMs: kept.untilMs + laterMs };
   }
 
-  /** Takes a place, or raises the ticket of the one that it has. */
+  /** Adds the waiter, or raises its ticket if it is already queued. */
   enter(session: SessionId, claim: number, ticket: number): void {
     this.dropDead();
     const known = this.#find(session, claim);
@@ -59,7 +59,7 @@ export class WaiterQueue {
     this.#waiters.sort(inLine);
   }
 
-  /** Those whose session has ended. */
+  /** Removes waiters whose session has ended. */
   dropDead(): void {
     this.#remove((waiter) => !this.#isLive(waiter.session));
   }
@@ -76,7 +76,7 @@ export class WaiterQueue {
       : { ticket: waiter.ticket, ahead: index };
   }
 
-  /** For whom the name, which is free, is kept; and for how much longer. */
+  /** Returns the waiter that the free name is reserved for, and the time left on the reservation. */
   turn(nowMs: number): { readonly waiter: Waiter; readonly leftMs: number } | undefined {
     this.dropDead();
     for (;;) {
@@ -90,8 +90,8 @@ export class WaiterQueue {
   }
 
   /**
-   * Whoever has not come has died, as a rule, and with it those of the same session that are next in line: the others would have to
-   * wait for each of them in turn. Who has not died comes back with its ticket.
+   * Removes a waiter that missed its reservation, and the waiters of the same session directly behind it. Their node has usually
+   * died, and the others would otherwise wait for each of them in turn. A waiter that is still alive returns with its ticket.
    */
   #passOver(session: SessionId): void {
     for (let first = this.#waiters[0]; first?.session === session; first = this.#waiters[0]) {

@@ -5,17 +5,17 @@ import { acquire, attach, confirm, read, release } from "./votes.ts";
 
 interface MemoryLeaseServerOptions {
   readonly settings: LeaseSettings;
-  /** Its own clock, in milliseconds: it may step. */
+  /** The server's own clock, in milliseconds. It may jump. */
   readonly now: () => number;
-  /** Since when it has been running, by that clock. Default: now. */
+  /** When the server started, on that clock. Default: now. */
   readonly startedMs?: number | undefined;
-  /** The nodes count by the same clock, so it cannot have stepped, or stood still, without theirs. */
+  /** True if the nodes use the same clock, so that it cannot jump or stall for the server alone. */
   readonly sharesClock?: boolean | undefined;
 }
 
 /**
- * One lease server in memory: the rules of `LeaseStore`, as they are, to be read beside them. It can be restarted, with all of its
- * data, with older ones or with none, and wiped as it runs.
+ * An in-memory lease server: a direct implementation of the rules of `LeaseStore`. It can be restarted with all of its data, with
+ * older data or with none, and it can be wiped while running.
  */
 export class MemoryLeaseServer {
   readonly #settings: LeaseSettings;
@@ -26,7 +26,7 @@ export class MemoryLeaseServer {
   #run = 1;
   #guards = 0;
   #data: ServerData | undefined;
-  /** As it ran. */
+  /** True if the data was wiped during the current run. */
   #wasWiped = false;
 
   constructor(options: MemoryLeaseServerOptions) {
@@ -37,22 +37,22 @@ export class MemoryLeaseServer {
     this.#startedMs = options.startedMs ?? options.now();
   }
 
-  /** Whether it takes part, as far as it knows itself. */
+  /** True if the server serves requests: as far as it knows, it is not in a guard period. */
   get isReady(): boolean {
     return (
       this.#data !== undefined && this.#data.run === `${this.#run}` && this.#guarded(this.#data) === undefined
     );
   }
 
-  /** For another server to go on from, once this one answers no more. Undefined: it keeps out, and is sure of nothing. */
+  /** Returns the state for a successor to take over after this server stops replying. Undefined during a guard period. */
   dump(): DataDump | undefined {
     const data = this.isReady ? this.#data : undefined;
     return data && { ...data.dump(), seenMs: this.#now() };
   }
 
   /**
-   * Goes on from where another server has ended. That had another clock, so what lasted a while longer there lasts as long from now
-   * on: never less.
+   * Takes over the state of another server. That server had a different clock, so the time that was left on each session is
+   * counted from now. No session ends earlier than it would have.
    */
   succeed(dump: DataDump): void {
     this.#data = new ServerData();
@@ -60,12 +60,12 @@ export class MemoryLeaseServer {
     Object.assign(this.#data, { run: `${this.#run}`, needsFloor: false, guardUntilMs: this.#data.seenMs });
   }
 
-  /** What a restart could find later. */
+  /** Returns a copy of the data, for a later `restart`. */
   snapshot(): ServerData | undefined {
     return this.#data?.copy();
   }
 
-  /** @param data what it finds then: undefined for nothing */
+  /** @param data the data that the server finds after the restart, or undefined for none */
   restart(data: ServerData | undefined): void {
     this.#wasWiped = false;
     this.#run += 1;
@@ -73,13 +73,13 @@ export class MemoryLeaseServer {
     this.#data = data?.copy();
   }
 
-  /** Everything is deleted, and the server runs on. */
+  /** Deletes all data while the server keeps running. */
   wipe(): void {
     this.#data = undefined;
     this.#wasWiped = true;
   }
 
-  /** @param configuration that of the store the request comes from */
+  /** @param configuration the configuration of the store that sent the request */
   execute(request: LeaseRequest, configuration: string): LeaseReply {
     const data = this.#look();
     if (data.configuration !== undefined && data.configuration !== configuration) {
@@ -98,7 +98,7 @@ export class MemoryLeaseServer {
     }
   }
 
-  /** Every contact: has something happened since the last that may have made this server forget? */
+  /** Runs on every request. Starts a guard period if the server may have forgotten state since the previous request. */
   #look(): ServerData {
     const nowMs = this.#now();
     const run = `${this.#run}`;

@@ -11,7 +11,7 @@ import type {
 } from "../requests.ts";
 import type { ServerData } from "./data.ts";
 
-/** Gives the vote of a name, if it is free and nobody came earlier; takes a place in its queue, if asked to. */
+/** Grants the vote for a name if it is free and no earlier waiter has it reserved. Queues the caller if the item has a ticket. */
 export function acquire(data: ServerData, session: SessionId, item: AcquireItem): AcquireResult {
   const { name, claim, proposal, value, ticket } = item;
   const vote = data.liveVote(name);
@@ -22,7 +22,7 @@ export function acquire(data: ServerData, session: SessionId, item: AcquireItem)
   if (vote !== undefined && !isOwn) {
     return { kind: "held", vote, leftMs: data.leftMs(vote.session), ...place };
   }
-  // Who comes when it is first in line is served, even if it has let its reservation run out.
+  // The first waiter is served even if its reservation has expired.
   const isFirst = isOwn || (place.ticket !== undefined && place.ahead === 0);
   const turn = isFirst ? undefined : queue?.turn(data.seenMs);
   if (
@@ -44,7 +44,7 @@ export function acquire(data: ServerData, session: SessionId, item: AcquireItem)
   return { kind: "granted", token };
 }
 
-/** Stores the token with a vote that was given. */
+/** Stores the token in a vote that was already granted. */
 export function confirm(data: ServerData, session: SessionId, item: ConfirmItem): ConfirmResult {
   const vote = data.liveVote(item.name);
   if (vote?.session !== session || vote.claim !== item.claim) return { kind: "lost" };
@@ -52,7 +52,7 @@ export function confirm(data: ServerData, session: SessionId, item: ConfirmItem)
   return { kind: "stored" };
 }
 
-/** Gives the vote to who holds the name already. */
+/** Gives the vote to the name's current holder, unless another claim has it. */
 export function attach(data: ServerData, session: SessionId, item: ConfirmItem): ConfirmResult {
   const { name, claim, token, value } = item;
   const vote = data.liveVote(name);
@@ -61,7 +61,7 @@ export function attach(data: ServerData, session: SessionId, item: ConfirmItem):
   return { kind: "stored" };
 }
 
-/** Takes the vote back, and says whose turn it is then. */
+/** Releases the vote and returns the next waiter's session, if any. */
 export function release(data: ServerData, session: SessionId, item: ReleaseItem): ReleaseResult {
   const { name, claim, leave } = item;
   const vote = data.liveVote(name);
@@ -73,7 +73,7 @@ export function release(data: ServerData, session: SessionId, item: ReleaseItem)
   return { next };
 }
 
-/** Who has the vote? */
+/** Returns the live vote for the name, if any. */
 export function read(data: ServerData, name: string): ReadResult {
   const vote = data.liveVote(name);
   if (vote === undefined) return { kind: "none" };

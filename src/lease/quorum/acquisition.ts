@@ -16,19 +16,20 @@ interface AcquisitionOptions {
 }
 
 /**
- * Gets a name, by one ballot after another. What a lost one gave is taken back at once, everywhere, also where no answer came:
- * votes that were kept until the next attempt would block everyone, this node included, until the session ends.
+ * Acquires a name by running ballots until one wins. The votes of a lost ballot are released immediately on all servers,
+ * including those that did not reply. Keeping them until the next attempt would block every node, including this one, until the
+ * session ends.
  *
- * Whoever waits has a ticket on each server. Tickets are numbered as those of a baker: one gets the highest number that any server
- * gave, and brings it to all of them. So whoever comes when another has done that at a majority gets a higher one.
+ * A waiter has a ticket on each server, numbered as in the bakery algorithm: it takes the highest number that any server gave it,
+ * and sends that number to all servers. Once a majority has it, every later waiter gets a higher number.
  */
 export class Acquisition extends Command {
-  /** Whether it stands in line while somebody has the name. */
+  /** True if this command queues while the name is held. */
   readonly isWaiting: boolean;
   readonly #claim: number;
   readonly #options: AcquisitionOptions;
   #ballot: Ballot | undefined;
-  /** Until its ballot is over, or while it waits for one. */
+  /** This command's slot in the ballot window. Set while it waits for a ballot or runs one. */
   #turn: Turn | undefined;
   /** When the last ballot began. */
   #begunMs = 0;
@@ -44,7 +45,7 @@ export class Acquisition extends Command {
     this.isPatient = options.wait;
   }
 
-  /** A releaser says that it is this node's turn. */
+  /** Called when the node that released the name reports that this node is next. */
   yourTurn(): void {
     if (this.hasEnded) return;
     this.#isMyTurn = true;
@@ -81,7 +82,7 @@ export class Acquisition extends Command {
     const claim = this.#claim;
     const { name, value, wait } = this.#options;
     const ticket = wait ? this.#ticket : undefined;
-    // Those who wait are in line anyway.
+    // On a retry, ask one server first to avoid split votes. Waiters do not need this, because the queue orders them.
     const oneFirst = !wait && this.#tries > 1;
     const ballot: Ballot = new Ballot({
       core,
@@ -106,7 +107,7 @@ export class Acquisition extends Command {
   #won(ballot: Ballot, { open, token, votes }: Won): void {
     const { core, held } = this.port;
     const mask = held.maskOf(votes);
-    // Time has passed since the servers were asked, and maybe too much.
+    // The sessions may have expired since the requests were sent.
     if (held.leftMs(mask) <= 0) {
       this.#lost(ballot);
       return;
@@ -121,7 +122,7 @@ export class Acquisition extends Command {
 
   #lost(ballot: Ballot): void {
     const { results } = ballot;
-    // Else its time runs out as well, while somebody is being asked about it, and two attempts follow.
+    // Cancel the ballot's timeout. Otherwise it could fire while the holder is being queried, and start a second attempt.
     this.stayAwake();
     ballot.giveUp(false);
     this.#endTurn();
@@ -137,13 +138,13 @@ export class Acquisition extends Command {
     const refused = results.filter(isRefused);
     const tickets = refused.map(({ ticket }) => ticket ?? 0);
     this.#ticket = Math.max(this.#ticket, ...tickets);
-    // A server that granted has taken it out of the line, and one that numbered it lower must be told.
+    // Retry soon if a server granted the vote (and so reported no ticket), or must be told the higher ticket number.
     const isInPlace = refused.length === results.length && tickets.every((ticket) => ticket === this.#ticket);
     const ahead = Math.max(0, ...refused.map((result) => result.ahead));
     const leftMs = Math.max(0, ...refused.map((result) => result.leftMs));
     const inLineMs = Math.min(POLL_MS.next + ahead * POLL_MS.perPlace, this.port.core.times.renewEveryMs);
     const pollMs = Math.max(inLineMs, this.port.waiters() * POLL_MS.perWaiter);
-    // Whoever it is kept for may not know, because the line has changed since the release.
+    // Notify the waiter that the name is reserved for. It may not know, because the queue has changed since the release.
     const next = refused.flatMap((result) => (result.kind === "reserved" ? [ownerOf(result.next)] : []));
     for (const owner of new Set(next)) this.port.passOn(owner, this.name);
     if (this.#isMyTurn || !isInPlace) this.#again();
@@ -165,7 +166,7 @@ export class Acquisition extends Command {
       this.#again();
       return;
     }
-    // Only one of those who voted for it could be asked, say: the others may have voted for it too.
+    // The leading claim may have a majority if the silent servers voted for it too, so ask its node.
     this.isUnclear = true;
     this.askHolder(leading, (holds) => {
       if (holds === true) this.refuse({ kind: "taken", vote: leading });
@@ -177,7 +178,7 @@ export class Acquisition extends Command {
   }
 
   #again(): void {
-    // Those that answer that they cannot are asked again all the same: nobody tells when they can.
+    // Retry servers that reply with errors too, because nothing signals when they recover.
     this.haveTooFewAnswered(this.#begunMs);
     this.wakeAfter(this.port.core.backoffMs(this.#tries, `${this.#claim}`), () => this.attempt());
   }
@@ -189,7 +190,10 @@ function isRefused(result: AcquireResult): result is Refused {
   return result.kind === "held" || result.kind === "reserved";
 }
 
-/** The same for everyone who is after this name. One that cannot would, if it were asked alone, keep the others from being asked. */
+/**
+ * Sorts the servers in an order that is the same on all nodes for this name. Failing servers go last: asked first and alone, they
+ * would keep the others from being asked.
+ */
 function inOrderFor(name: string, links: readonly ServerLink[]): readonly ServerLink[] {
   const weight = ({ failure, index }: ServerLink): number =>
     failure !== undefined ? -1 : hashText(name, hashText(`server ${index}`));

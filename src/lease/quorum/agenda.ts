@@ -1,4 +1,4 @@
-/** Withdraws what was to be done. Harmless afterwards. */
+/** Cancels a scheduled task. Does nothing if the task has already run. */
 type Withdraw = () => void;
 
 interface Item {
@@ -7,22 +7,22 @@ interface Item {
   run: (() => void) | undefined;
 }
 
-/** Fewer than this are not worth the trouble of taking withdrawn ones out. */
+/** A heap smaller than this is not worth compacting. */
 const COMPACT_FROM = 64;
 
-/** What a machine means to do later, by its own monotonic clock: it keeps no timers, and says when it is due. */
+/** Tasks scheduled on a state machine's monotonic clock. It uses no real timers, and only reports when the next task is due. */
 export class Agenda {
   #heap: Item[] = [];
   #numbers = 0;
-  /** Those in the heap that are not to be done any more. */
+  /** Number of cancelled tasks still in the heap. */
   #withdrawn = 0;
 
-  /** How many items it keeps, withdrawn ones included. */
+  /** Number of tasks in the heap, including cancelled ones. */
   get size(): number {
     return this.#heap.length;
   }
 
-  /** When the next thing is due; Infinity: nothing is. */
+  /** When the next task is due, or Infinity if there is none. */
   get nextMs(): number {
     while (this.#heap[0] !== undefined && this.#heap[0].run === undefined) {
       this.#pop();
@@ -48,21 +48,21 @@ export class Agenda {
     };
   }
 
-  /** Does what is due by now, in order, and what that puts on the agenda for now. */
+  /** Runs all due tasks in order, including those that they schedule for now. */
   runDue(nowMs: number): void {
     while (this.nextMs <= nowMs) {
       const item = this.#pop();
       const run = item?.run;
-      // It is not in the heap any more, and is not to be counted there when it is withdrawn.
+      // The task has left the heap, so cancelling it later must not count it as a cancelled heap entry.
       if (item !== undefined) item.run = undefined;
       run?.();
     }
   }
 
-  /** Commands end long before their time runs out, as a rule: what was to be done then would pile up until it is due. */
+  /** Removes cancelled tasks. Commands usually finish long before their timeouts, which would otherwise pile up until due. */
   #compact(): void {
     if (this.#heap.length < COMPACT_FROM || 2 * this.#withdrawn <= this.#heap.length) return;
-    // What is in order is a heap.
+    // A sorted array is a valid heap.
     this.#heap = this.#heap.filter(({ run }) => run !== undefined).sort(byTime);
     this.#withdrawn = 0;
   }

@@ -8,42 +8,45 @@ export interface Voter {
   readonly session: SessionId | undefined;
 }
 
-/** A majority's votes, and in which session each was given. */
+/** The result of a won ballot: a majority's votes, and the session in which each was granted. */
 export interface Won {
   readonly token: number;
   readonly votes: readonly Voter[];
-  /** One bit for each server that may still answer: see `onLate`. */
+  /** Bitmask of the servers that may still reply. See `onLate`. */
   readonly open: number;
 }
 
 interface BallotOptions {
   readonly core: QuorumCore;
   readonly item: AcquireItem;
-  /** A majority at least. */
+  /** The servers to ask: at least a majority. */
   readonly links: readonly ServerLink[];
   /**
-   * Asks the first alone, and the others when it has granted. Of several who contend only the one that gets this vote asks for
-   * more, so that they do not split the votes between them.
+   * If true, asks only the first server, and the others after it has granted its vote. Only the contender that gets this vote
+   * asks for more, so contenders do not split the votes.
    */
   readonly oneFirst: boolean;
   onWon(won: Won): void;
-  /** There is nothing to be won any more. Not called after `giveUp`. */
+  /** Called when the ballot can no longer be won. Not called after `giveUp`. */
   onLost(): void;
-  /** After it was won a server has answered too. @param session in which it voted for the token that was won, if it did */
+  /**
+   * Called when a server replies after the ballot was won.
+   * @param session the session in which the server voted for the winning token, or undefined if it did not
+   */
   onLate(link: ServerLink, session: SessionId | undefined): void;
 }
 
 interface Asked extends Voter {
-  /** Undefined: not answered yet. `unknown`: it will not be, and may have been carried out. */
+  /** Undefined until the server replies. `unknown` if no reply will come and the request may have been executed. */
   result: AcquireResult | { readonly kind: "unknown" } | undefined;
 }
 
 type Granted = Asked & { readonly result: Extract<AcquireResult, { readonly kind: "granted" }> };
 
 /**
- * One attempt to get a majority's votes for a name. A majority that granted **the same token** is enough: one round trip. If the
- * tokens differ, the highest is stored with the votes of a majority before it counts; else the next to come could be given the
- * same one by servers that know the lower only.
+ * One attempt to get a majority's votes for a name. If a majority grants **the same token**, one round trip is enough. If the
+ * tokens differ, the highest must first be stored on a majority. Otherwise servers that know only the lower token could give the
+ * next holder the same token.
  */
 export class Ballot {
   readonly #options: BallotOptions;
@@ -61,7 +64,7 @@ export class Ballot {
     this.#askNext(this.#options.oneFirst ? 1 : this.#rest.length);
   }
 
-  /** What was answered, by those who answered. */
+  /** The results received so far. */
   get results(): readonly AcquireResult[] {
     return this.#asked.flatMap(({ result }) =>
       result === undefined || result.kind === "unknown" ? [] : [result],
@@ -69,8 +72,8 @@ export class Ballot {
   }
 
   /**
-   * Takes back whatever a server may have given, also one that did not answer.
-   * @param leave the place in its queue too
+   * Releases every vote that may have been granted, including on servers that did not reply.
+   * @param leave true to leave the servers' queues too
    */
   giveUp(leave: boolean): void {
     this.#state = "over";
@@ -129,8 +132,8 @@ export class Ballot {
         if (stored.length >= this.#options.core.needed) this.#win(stored);
         else if (stored.length + open < this.#options.core.needed) this.#lose();
       };
-      // A vote of a session that has ended is gone. It must not be made anew in the next one: somebody else may have held the name
-      // meanwhile, with a higher token.
+      // The vote ended with its session. Do not recreate it in the new session, because another node may have held the name in
+      // between, with a higher token.
       if (each.link.session !== each.session) answered(false);
       else {
         each.link.store("confirm", [{ name, claim, token: this.#token, value }], (results) => {

@@ -7,25 +7,25 @@ import type { ServerLink } from "./server-link.ts";
 import type { Refusal, Refusing } from "./types.ts";
 import type { BallotWindow } from "./window.ts";
 
-/** For so many times `requestMs` a command waits until a majority answers: a node that has just started has to connect first. */
+/** How long a command waits for a majority to respond, in multiples of `requestMs`. A new node has to connect first. */
 const PATIENCE = 2;
 
-/** What commands work with. */
+/** The parts of the quorum machine that commands use. */
 export interface CommandPort {
   readonly core: QuorumCore;
   readonly links: readonly ServerLink[];
   readonly held: HeldNames;
   readonly questions: Questions;
   readonly window: BallotWindow;
-  /** Commands of this node that stand in line. */
+  /** Returns the number of this node's commands that are queued for a name. */
   waiters(): number;
-  /** Tells whoever a name is kept for. */
+  /** Notifies the node that the name is reserved for. */
   passOn(owner: string, name: string): void;
-  /** It has come to an end. */
+  /** Called when the command has finished. */
   ended(command: Command): void;
 }
 
-/** An `acquire` or a `lookup` under way. */
+/** A running `acquire` or `lookup`. */
 export abstract class Command {
   readonly id: number;
   readonly name: string;
@@ -35,15 +35,15 @@ export abstract class Command {
   readonly #endsAtMs: number;
   #wake: (() => void) | undefined;
   #hasEnded = false;
-  /** Nobody could tell whether the name is held. */
+  /** True if the last attempt could not determine whether the name is held. */
   protected isUnclear = false;
-  /** Too many servers had no room at the last attempt. Some may come, so it goes on. */
+  /** Set if servers were out of space at the last attempt. The command keeps trying, because space may become free. */
   protected full: Refusing | undefined;
-  /** Whether it waits for as long as it may until enough servers can be asked; else it is refused after a while. */
+  /** If true, the command waits for a quorum until its own timeout. Otherwise it is refused after a shorter time. */
   protected isPatient = false;
-  /** Too few servers can be asked, or answer. */
+  /** True while too few servers are usable or replying. */
   #isStuck = false;
-  /** How long it waits until a majority answers. */
+  /** When the command stops waiting for a majority to respond. */
   #patientUntilMs: number | undefined;
   #withdrawPatience: (() => void) | undefined;
 
@@ -57,14 +57,14 @@ export abstract class Command {
     this.#withdraw = core.after(timeoutMs, () => this.refuse(this.#overdue()));
   }
 
-  /** More servers than before may take part. */
+  /** Called when more servers may have become usable. */
   linksChanged(): void {
     if (this.#isStuck && !this.#hasEnded) this.attempt();
   }
 
   abstract attempt(): void;
 
-  /** Takes back what was done. */
+  /** Undoes the command's work so far. */
   protected abstract giveUp(): void;
 
   cancel(): void {
@@ -90,7 +90,7 @@ export abstract class Command {
     return this.#hasEnded;
   }
 
-  /** Goes on after that time, if nothing else does before. */
+  /** Schedules `run` after the delay, replacing the previously scheduled step. */
   protected wakeAfter(delayMs: number, run: () => void): void {
     this.#wake?.();
     if (!this.#hasEnded) this.#wake = this.port.core.after(delayMs, run);
@@ -106,8 +106,8 @@ export abstract class Command {
   }
 
   /**
-   * Whether so many servers are too few. Then the command waits for more, for a while.
-   * @param sinceMs when that began to show
+   * Returns true if `reached` servers are less than a majority. The command then waits a limited time for more.
+   * @param sinceMs when the shortage began
    */
   protected areTooFew(reached: number, sinceMs = this.port.core.now.monotonicMs): boolean {
     const { core } = this.port;
@@ -115,7 +115,7 @@ export abstract class Command {
     const nowMs = core.now.monotonicMs;
     this.#isStuck = reached < core.needed;
     if (!this.#isStuck || this.isPatient) return this.#isStuck;
-    // Servers that say nothing may have too much to do, and this node may have stood still: that is not taken off.
+    // Do not count time spent waiting for silent servers: they may be overloaded, or this node may have stalled.
     const askedMs = nowMs - sinceMs < requestMs ? sinceMs : nowMs;
     this.#patientUntilMs ??= askedMs + PATIENCE * requestMs;
     const leftMs = this.#patientUntilMs - nowMs;
@@ -125,16 +125,16 @@ export abstract class Command {
     }
     this.#withdrawPatience ??= core.after(leftMs, () => {
       this.#withdrawPatience = undefined;
-      // Else servers are being asked, and it is judged when they had their time.
+      // If the command is not stuck, requests are in flight, and it decides when they are answered or time out.
       if (this.#isStuck) this.attempt();
     });
     return true;
   }
 
   /**
-   * As `areTooFew`, when servers have been asked: that they can be is not enough. Those of a log that has no leader, say, answer at
-   * once, each time, that they cannot.
-   * @param sinceMs when they were asked
+   * Like `areTooFew`, but counts only servers that answered successfully. Being reachable is not enough: a JetStream log without
+   * a leader, for example, fails every request immediately.
+   * @param sinceMs when the requests were sent
    */
   protected haveTooFewAnswered(sinceMs: number): boolean {
     if (this.areTooFew(this.#answering(sinceMs), sinceMs)) return true;
@@ -144,11 +144,11 @@ export abstract class Command {
     return false;
   }
 
-  /** Servers that were just started, say, take part after a known time: that is worth waiting for, if it is over soon enough. */
+  /** Waits for guard periods (of restarted servers, for example) if enough of them end before the timeout. Otherwise refuses. */
   #waitForGuards(reached: number): void {
     const { core, links } = this.port;
     const overMs = enoughAtMs(links, core.needed - reached);
-    // Then they are told a token floor, and sessions are opened.
+    // Allow one more request time for setting the token floor and opening sessions.
     const leftMs = overMs + core.times.requestMs - core.now.monotonicMs;
     if (overMs >= this.#endsAtMs || leftMs <= 0) {
       this.refuse({ kind: "noQuorum", ...quorumOf(core, links, reached) });
@@ -163,7 +163,7 @@ export abstract class Command {
     return links.filter((link) => link.answersSince(sinceMs) && link.keepsOutUntilMs === undefined).length;
   }
 
-  /** Asks who may hold it, where too few servers could tell. `then` is not called when the command has ended meanwhile. */
+  /** Asks the possible holder directly when the votes are inconclusive. `then` is not called if the command has ended by then. */
   protected askHolder(vote: Vote, then: (holds: boolean | undefined) => void): void {
     this.port.questions.ask(vote, this.name, (holds) => {
       if (!this.#hasEnded) then(holds);

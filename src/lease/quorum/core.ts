@@ -7,30 +7,30 @@ import { Agenda } from "./agenda.ts";
 import type { LeaseEffect } from "./types.ts";
 
 export interface QuorumOptions {
-  /** Who this is to the servers: the id of the node, which no other run of it has. */
+  /** This node's identity on the servers: its node id, which is unique per incarnation. */
   readonly owner: string;
-  /** How many servers there are. */
+  /** Number of servers. */
   readonly servers: number;
   readonly settings: LeaseSettings;
 }
 
-/** A calendar that is further ahead than this (the year 2112) is taken for broken: it would use up the tokens of everyone. */
+/** A wall clock beyond this value (the year 2112) is treated as broken, because it would use up the tokens of all nodes. */
 const SANE_WALL_MICROS = MAX_TOKEN / 2;
 
-/** By how much two clocks may seem to disagree because one of them tells whole milliseconds only. */
+/** Tolerance for comparing two clocks, because one of them has only millisecond resolution. */
 const CLOCK_GRAIN_MS = 2;
 
-/** What all parts of the quorum machine share. */
+/** State shared by all parts of the quorum machine. */
 export class QuorumCore {
   readonly owner: string;
   readonly settings: LeaseSettings;
   readonly times: LeaseTimes;
-  /** How many servers are a majority. */
+  /** The number of servers in a majority. */
   readonly needed: number;
   readonly agenda = new Agenda();
   #now: Now | undefined;
   #elapsedMs = 0;
-  /** By how much the calendar was ahead of the monotonic clock when that was counted last. */
+  /** The wall clock's offset from the monotonic clock when it was last accounted for. */
   #wallAheadMs: number | undefined;
   #effects: LeaseEffect[] = [];
   #highestToken = 0;
@@ -48,9 +48,9 @@ export class QuorumCore {
   }
 
   /**
-   * How long this node has been at it, as leases count: by the monotonic clock, and by how much further the calendar has gone, for
-   * the former stands still on some systems while the machine is suspended. So a calendar that steps ahead can end a lease early;
-   * one that steps back makes none last, unless it does so between two looks with a sleep in between.
+   * The clock that leases expire by: monotonic time, plus any extra time that passed on the wall clock, because the monotonic
+   * clock stops during suspend on some systems. So a forward jump of the wall clock can end a lease early. A backward jump
+   * extends no lease, unless the machine was also suspended between the same two readings.
    */
   get elapsedMs(): number {
     return this.#elapsedMs;
@@ -62,7 +62,7 @@ export class QuorumCore {
     this.#elapsedMs += Math.max(0, now.monotonicMs - last.monotonicMs);
     const aheadMs = now.wallMs - now.monotonicMs;
     this.#wallAheadMs ??= aheadMs;
-    // Calendars tell whole milliseconds: what they seem to gain from one look to the next, they do not gain again and again.
+    // The wall clock has millisecond resolution. Ignore its rounding noise, which would otherwise accumulate.
     if (Math.abs(aheadMs - this.#wallAheadMs) <= CLOCK_GRAIN_MS) return;
     this.#elapsedMs += Math.max(0, aheadMs - this.#wallAheadMs);
     this.#wallAheadMs = aheadMs;
@@ -78,7 +78,7 @@ export class QuorumCore {
     return effects;
   }
 
-  /** For requests, claims and questions alike. */
+  /** Returns a new id. Requests, claims and holder queries share one counter. */
   nextId(): number {
     this.#lastId += 1;
     return this.#lastId;
@@ -93,8 +93,8 @@ export class QuorumCore {
   }
 
   /**
-   * A token that is likely to be higher than what any server knows, so that all grant the same one and no second round is needed.
-   * It is no more than a guess: the calendar plays no part in what is promised about tokens.
+   * Returns a token that is probably higher than any server knows, so that all grant the same one and no second round is needed.
+   * This is only an optimization: the token guarantees do not depend on the wall clock.
    */
   proposeToken(): number {
     return Math.min(MAX_TOKEN, Math.max(this.#highestToken + 1, Math.min(this.wallMicros, SANE_WALL_MICROS)));
@@ -104,7 +104,7 @@ export class QuorumCore {
     return Math.max(1, Math.floor(this.now.wallMs * 1_000));
   }
 
-  /** Full jitter: others who failed at the same moment do not come back at the same moment. */
+  /** Backoff with full jitter, so that nodes that failed at the same moment do not retry at the same moment. */
   backoffMs(tries: number, key: string): number {
     const drawn = hashText(`${this.owner} ${key} ${tries}`) / 0x1_0000_0000;
     return 1 + drawn * doubled(BACKOFF_MS, tries);

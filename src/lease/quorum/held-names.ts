@@ -15,26 +15,26 @@ export interface Held {
 }
 
 interface Entry extends Held {
-  /** One bit for each server whose vote it has, given in the session that is open there now. */
+  /** Bitmask of the servers that voted for this name in their current session. */
   mask: number;
 }
 
 /**
  * The names that this node holds, and until when.
  *
- * A name is held until the Q-th longest of the sessions **on the servers that voted for it** ends. "A majority voted for it, and a
- * majority renews the session" is not enough, for these may be different ones: 1. votes of A and B, renewals of B and C; 2. A lets
- * the session expire; 3. a rival gets A and C. So names are kept in groups by who voted for them, of which there are few, and
- * looking whether all are still held costs as much for ten thousand names as for one.
+ * With a majority size of Q, a name is held until the Q-th longest session **on the servers that voted for it** ends. "A majority
+ * voted for it, and a majority renews the session" is not enough, because the majorities may differ: 1. A and B vote, B and C
+ * renew; 2. A lets the session expire; 3. a rival gets A and C. So names are grouped by the set of servers that voted for them.
+ * There are few such sets, so checking ten thousand names costs as much as checking one.
  */
 export class HeldNames {
   readonly #core: QuorumCore;
   readonly #links: readonly ServerLink[];
   readonly #byName = new HashTable<string, Entry>();
   readonly #byMask = new SetsByKey<number, Entry>();
-  /** For each server, the names that it has still to be asked for. */
+  /** Per server, the held names whose vote still has to be requested there. */
   readonly #missing: readonly Set<Entry>[];
-  /** And those that it has refused since the last renewal: kept apart, so that they do not keep the others from being asked for. */
+  /** Per server, the names that it refused since the last renewal. Kept separately so that they do not block the other names. */
   readonly #refused: readonly Set<Entry>[];
   readonly #isAttaching: boolean[];
 
@@ -54,7 +54,7 @@ export class HeldNames {
     return this.#byName.get(name);
   }
 
-  /** The mask of those of these sessions that are still the ones that are open. */
+  /** Returns the bitmask of the voters whose session is still the current one. */
   maskOf(voters: readonly Voter[]): number {
     let mask = 0;
     for (const { link, session } of voters) {
@@ -63,9 +63,9 @@ export class HeldNames {
     return mask;
   }
 
-  /** How long a name is held that these servers voted for; negative or 0: it is not. */
+  /** Returns how much longer a name with these servers' votes is held. Zero or less if it is not held. */
   leftMs(mask: number): number {
-    // The longest time that a majority of them lasts. Without sorting: every step asks for it.
+    // Find the longest time that a majority of these sessions lasts. Avoid sorting, because this runs in every step.
     let longestMs = Number.NEGATIVE_INFINITY;
     for (const { leftMs } of this.#links) {
       let lasting = 0;
@@ -80,7 +80,7 @@ export class HeldNames {
     return entry?.claim === claim ? Math.max(0, this.leftMs(entry.mask)) : 0;
   }
 
-  /** @param asked servers that may still answer: they are not asked again meanwhile */
+  /** @param asked bitmask of the servers that may still reply. They are not asked again until then. */
   hold({ name, claim, token, value }: Held, mask: number, asked: number): void {
     const entry: Entry = { name, claim, token, value, mask };
     this.#byName.set(name, entry);
@@ -93,7 +93,7 @@ export class HeldNames {
     });
   }
 
-  /** A server that was asked before the name was held has answered, or will not. */
+  /** Handles a late reply, or a failed request, from a server that was asked in the winning ballot. */
   answered(held: Pick<Held, "name" | "claim">, link: ServerLink, session: SessionId | undefined): void {
     const entry = this.#byName.get(held.name);
     if (entry?.claim !== held.claim || (entry.mask & link.bit) !== 0) return;
@@ -105,7 +105,7 @@ export class HeldNames {
     }
   }
 
-  /** Whether a name would be lost with this server's votes. */
+  /** True if a name would be lost without this server's votes. */
   needs({ bit }: ServerLink): boolean {
     for (const mask of this.#byMask.keys()) {
       if ((mask & bit) !== 0 && this.leftMs(mask) > 0 && this.leftMs(mask & ~bit) <= 0) return true;
@@ -123,7 +123,7 @@ export class HeldNames {
     return entry;
   }
 
-  /** Its votes are gone, and have to be made anew. */
+  /** Marks this server's votes as gone, so that they are requested again. */
   sessionLost(link: ServerLink): void {
     const groups = [...this.#byMask.entries()].filter(([mask]) => (mask & link.bit) !== 0);
     for (const [mask, entries] of groups) {
@@ -134,7 +134,7 @@ export class HeldNames {
     }
   }
 
-  /** The session has been opened or renewed: what somebody else was trying to get may be free now. */
+  /** Called when the session was opened or renewed. Retries refused names, because a rival may have released their votes. */
   kept(link: ServerLink): void {
     const refused = this.#refused[link.index];
     for (const entry of refused ?? []) this.#missing[link.index]?.add(entry);
@@ -142,7 +142,7 @@ export class HeldNames {
     this.attach(link);
   }
 
-  /** Asks a server for the votes that are missing there, so that every name survives the loss of any server. */
+  /** Requests the votes that are missing on a server, so that every name survives the loss of any one server. */
   attach(link: ServerLink): void {
     const missing = this.#missing[link.index];
     const { session } = link;
@@ -166,7 +166,7 @@ export class HeldNames {
     });
   }
 
-  /** Takes out the names that are not held any more. */
+  /** Removes and returns the names that are no longer held. */
   takeLost(): readonly Held[] {
     const lost: Held[] = [];
     for (const [mask, entries] of this.#byMask.entries()) {
@@ -176,16 +176,16 @@ export class HeldNames {
     return lost;
   }
 
-  /** How long all of them are held, if nothing is renewed. */
+  /** Time until the first name expires if no session is renewed. */
   get leastLeftMs(): number {
     let leastMs = Number.POSITIVE_INFINITY;
     for (const mask of this.#byMask.keys()) leastMs = Math.min(leastMs, this.leftMs(mask));
     return leastMs;
   }
 
-  /** When `takeLost` has something to take, by the monotonic clock, if nothing is renewed. */
+  /** The monotonic time at which the first name expires if no session is renewed. */
   get nextLossMs(): number {
-    // Timers know no less than a millisecond; and the two clocks may disagree by less than either can tell.
+    // At least 1 ms: timers have no finer resolution, and the two clocks may differ by less than either can measure.
     return this.#core.now.monotonicMs + Math.max(1, this.leastLeftMs);
   }
 

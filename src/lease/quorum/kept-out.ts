@@ -2,7 +2,7 @@ import type { QuorumCore } from "./core.ts";
 import type { ServerLink } from "./server-link.ts";
 import type { Quorum, Refusing } from "./types.ts";
 
-/** What there is to say of a majority when so many servers take part. */
+/** Returns the quorum status when `reached` servers are usable. */
 export function quorumOf(core: QuorumCore, links: readonly ServerLink[], reached: number): Quorum {
   const ends = endsOf(links);
   const lastMs = ends.at(-1) ?? core.now.monotonicMs;
@@ -17,7 +17,7 @@ function refusingOf(links: readonly ServerLink[], most: number): Refusing | unde
   return reasons[0] === undefined || servers <= 0 ? undefined : { servers, reason: reasons[0] };
 }
 
-/** When as many servers as are missing will have stopped keeping out, as far as is known. Infinity: not by themselves. */
+/** Returns when `missing` more servers are expected to have ended their guard period. Infinity if waiting will not be enough. */
 export function enoughAtMs(links: readonly ServerLink[], missing: number): number {
   return endsOf(links)[missing - 1] ?? Number.POSITIVE_INFINITY;
 }

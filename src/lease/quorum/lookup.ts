@@ -3,15 +3,15 @@ import { Command } from "./command.ts";
 import { tallyOf } from "./tally.ts";
 
 /**
- * Who holds a name? Servers are asked at different moments, so what they say is put together with care:
+ * Finds the holder of a name. Servers reply at different moments, so their replies are combined by these rules:
  *
- * - A majority has votes of one holder: it is that one.
- * - A majority has no votes, **twice in a row**: nobody. Once is not enough, for votes move from server to server as sessions end and
- *   others step in: 1. server C has no vote of the holder; 2. C is given one; 3. the holder's session on A ends; 4. A has none.
- *   Whoever holds it between the two looks has votes that a majority had neither before nor after; and a vote that is given
- *   lasts for a `ttlMs` at least, which is longer than both looks may take.
- * - Else whoever may be the holder is asked, and its yes is the truth. Votes are never helped on by readers: an attempt that was
- *   taken back already could come to life.
+ * - If a majority voted for one holder, that is the holder.
+ * - If a majority has no vote **twice in a row**, the name is free. Once is not enough, because votes move between servers as
+ *   sessions end: 1. server C has no vote for the holder; 2. C is given one; 3. the holder's session on A ends; 4. A has none.
+ *   A holder between the two reads would need votes that a majority had neither before nor after. But a new vote lasts at least
+ *   `ttlMs`, which is longer than both reads may take.
+ * - Otherwise the possible holder is asked, and its yes is authoritative. Readers never copy votes to other servers, because that
+ *   could revive an attempt that was already withdrawn.
  */
 export class Lookup extends Command {
   #collect: { readonly results: ReadResult[]; open: number } | undefined;

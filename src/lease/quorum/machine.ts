@@ -15,11 +15,11 @@ import type { HoldingQuestion, LeaseEffect, LeaseInput, Quorum } from "./types.t
 import { BallotWindow } from "./window.ts";
 
 /**
- * One node's side of the leases: it gets names from a majority of servers, keeps them, and knows until when. Pure: it is told what
- * happens and what time it is, and says what is to be done.
+ * One node's side of the lease protocol: it acquires names from a majority of servers, renews them, and tracks when they expire.
+ * It is a pure state machine that takes inputs and the current time, and returns effects.
  *
- * Every `step`, and every question about a name, first ends what has run out. So whoever asks after the event loop stood still is
- * told the truth, whatever timers have had no chance to fire.
+ * Every `step` and every query about a name checks for expiry first. So answers are correct after an event-loop stall, even if
+ * timers have not fired yet.
  */
 export class QuorumMachine {
   readonly #core: QuorumCore;
@@ -28,7 +28,7 @@ export class QuorumMachine {
   readonly #recovery: Recovery;
   readonly #questions: Questions;
   readonly #commands = new HashTable<number, Command>();
-  /** Those who wait for a name, by name. */
+  /** Queued acquisitions, by name. */
   readonly #waiting = new SetsByKey<string, Acquisition>();
   readonly #port: CommandPort;
   readonly #window = new BallotWindow();
@@ -59,37 +59,40 @@ export class QuorumMachine {
     };
   }
 
-  /** When it wants a `tick` at the latest, by the monotonic clock. */
+  /** The monotonic time at which the machine needs its next `tick`. */
   get deadlineMs(): number | undefined {
     if (this.#closed) return undefined;
     const nextMs = Math.min(this.#core.agenda.nextMs, this.#held.nextLossMs);
     return nextMs === Number.POSITIVE_INFINITY ? undefined : nextMs;
   }
 
-  /** Names held. */
+  /** Number of names held. */
   get size(): number {
     return this.#held.size;
   }
 
-  /** How many servers this node can ask for votes now, and how many it needs. */
+  /** Returns how many servers this node can ask for votes now, and how many it needs. */
   quorum(now: Now): Quorum {
     this.#core.look(now);
     const reached = this.#links.filter((link) => link.isUsable).length;
     return quorumOf(this.#core, this.#links, reached);
   }
 
-  /** For how long this claim certainly holds the name, if nothing is renewed; 0: it does not. */
+  /** Returns how long this claim is guaranteed to hold the name without renewal, or 0 if it does not hold it. */
   remainingMs(name: string, claim: number, now: Now): number {
     this.#core.look(now);
     return this.#held.leftMsOf(name, claim);
   }
 
-  /** How long, from the latest step or question, every name is certainly held; Infinity when there are none, 0 or less: not all are. */
+  /**
+   * How long all names are guaranteed to be held, from the latest step or query. Infinity if there are none, 0 or less if one
+   * expired.
+   */
   get allHeldForMs(): number {
     return this.#held.leastLeftMs;
   }
 
-  /** The answer to another node's `ask`. */
+  /** Answers another node's `ask`: true if this node holds the name with that claim and token. */
   holds({ claim, name, token }: HoldingQuestion, now: Now): boolean {
     return this.#held.get(name)?.token === token && this.remainingMs(name, claim, now) > 0;
   }
@@ -188,10 +191,10 @@ export class QuorumMachine {
       this.#waiters -= 1;
   }
 
-  /** A name that has run out is lost for good, and given back: whoever waits need not wait for the session to end. */
+  /** Drops expired names for good and releases their votes, so that waiters need not wait for the session to end. */
   #endLost(): void {
     const lost = this.#held.takeLost();
-    // All are told before anything is done about the first: they may be thousands.
+    // Emit all `lost` effects before releasing any votes, because there may be thousands of names.
     for (const { claim, name, token } of lost) this.#core.emit({ kind: "lost", name, claim, token });
     for (const held of lost) this.#free(held, () => {});
   }
@@ -216,9 +219,9 @@ export class QuorumMachine {
     }
   }
 
-  /** @param onMajority called when a majority has no vote any more */
+  /** @param onMajority called when a majority of servers has released the vote */
   #free({ claim, name }: Pick<Held, "claim" | "name">, onMajority: () => void): void {
-    /** By owner, how many servers keep the name for it. Mostly nobody waits. */
+    /** By node, the number of servers that reserved the name for it. Created lazily, because usually there are no waiters. */
     let turns: Map<string, number> | undefined;
     const { needed } = this.#core;
     let gone = 0;
@@ -229,11 +232,13 @@ export class QuorumMachine {
         const owner = ownerOf(next);
         turns ??= new Map();
         turns.set(owner, (turns.get(owner) ?? 0) + 1);
-        // Whoever a majority keeps it for will get it. Not before: it would come too early for the rest.
+        // Notify a waiter once a majority has reserved the name for it. Any earlier, and it would reach the other servers too
+        // soon.
         if (turns.get(owner) === needed) this.#passOn(owner, name);
       }
       if (gone < this.#links.length || turns === undefined) return;
-      // Servers that number the waiters differently keep it for different ones. Once these have looked again they agree.
+      // Servers that order the waiters differently reserve the name for different ones. They agree once those waiters have
+      // retried.
       for (const [other, times] of turns) if (times < needed) this.#passOn(other, name);
     };
     const item = { name, claim, leave: true };
@@ -241,7 +246,7 @@ export class QuorumMachine {
   }
 
   #passOn(owner: string, name: string): void {
-    // Not at once: whoever says so may be one of those whose turn it is, and in the middle of something.
+    // Defer a local notification, because the caller may itself be one of the waiters, in the middle of an operation.
     if (owner === this.#core.owner) this.#core.after(0, () => this.#take({ kind: "yourTurn", name }));
     else this.#core.emit({ kind: "passOn", owner, name });
   }

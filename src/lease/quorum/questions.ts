@@ -2,7 +2,7 @@ import { ownerOf, type Vote } from "../requests.ts";
 import type { QuorumCore } from "./core.ts";
 import type { HeldNames } from "./held-names.ts";
 
-/** Asks nodes whether they hold a name, where votes do not tell. Their yes is the truth at that moment; silence says nothing. */
+/** Asks a node whether it holds a name when the votes are inconclusive. A yes is true at that moment. No reply proves nothing. */
 export class Questions {
   readonly #core: QuorumCore;
   readonly #held: HeldNames;
@@ -16,7 +16,7 @@ export class Questions {
     this.#held = held;
   }
 
-  /** @param then undefined: no answer */
+  /** @param then called with the answer, or with undefined after a timeout */
   ask({ session, claim, token }: Vote, name: string, then: (holds: boolean | undefined) => void): void {
     const owner = ownerOf(session);
     if (owner === this.#core.owner) {

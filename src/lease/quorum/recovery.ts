@@ -2,33 +2,34 @@ import type { Guarded } from "../requests.ts";
 import type { QuorumCore } from "./core.ts";
 import type { ServerLink } from "./server-link.ts";
 
-/** A guard that is so many times as old as it has to be is over, also for who sees it for the first time. */
+/** A guard period that has lasted this many times `guardMs` counts as over, even for a node that sees it for the first time. */
 const OLD = 3;
 
 /**
- * Gets servers going that keep out because they may have forgotten tokens. Any node may do it, and all do.
+ * Brings back servers that are in a guard period because they may have forgotten tokens. Every node runs this.
  *
- * Waiting makes sure that nobody counts on forgotten votes, and says nothing about tokens: 1. token 5 is stored on A and B; 2. A
- * restarts empty; 3. a majority of A and C would give out 1. So the server gets a floor: the highest token that N - Q + 1 others
- * have ever stored, which is at least one of every majority. They are asked **after** its wait is over. Before, a token that counts
- * the forgotten vote may still be on its way to them.
+ * Waiting ensures that no node relies on forgotten votes, but does not protect tokens: 1. token 5 is stored on A and B; 2. A
+ * restarts empty; 3. a majority of A and C would issue 1. So the server gets a floor: the highest token ever stored on N - Q + 1
+ * other servers (N servers, majority Q), which include a member of every majority. They are queried **after** the wait is over.
+ * Before that, a token that relies on the forgotten vote may still be on its way to them.
  */
 export class Recovery {
   readonly #core: QuorumCore;
   readonly #links: readonly ServerLink[];
-  /** What each server said last, if it keeps out. */
+  /** Per server, its latest `guarded` reply, if it is in a guard period. */
   readonly #guards: (Guarded | undefined)[];
-  /** Of each server, which guard this node has seen there last, and when for the first time. */
+  /** Per server, the latest guard that this node has seen, and when it first saw it. */
   readonly #seen: ({ readonly guard: string; readonly sinceMs: number } | undefined)[];
-  /** When the others were asked for a floor for it last. */
+  /** Per server, when the other servers were last queried for its token floor. */
   readonly #askedMs: number[];
   /**
-   * The guard of each server when nobody had used any of them. It is told so until it has heard it: by then others may take part, and
-   * nobody could see any more that all were new. Under the same guard it has given no votes since.
+   * Each server's guard at the time when all servers were found unused. The first-use `recover` is repeated until the server
+   * accepts it, because by then other servers may be in use, and no node could tell any more that all were new. This is safe:
+   * under the same guard, the server has granted no votes.
    */
   #unused: readonly (string | undefined)[] = [];
   #hasWarned = false;
-  /** This node has had a session on any of them. */
+  /** True if this node has had a session on any of the servers. */
   #isUsed = false;
 
   constructor(core: QuorumCore, links: readonly ServerLink[]) {
@@ -56,27 +57,27 @@ export class Recovery {
     this.#warnIfClosed();
   }
 
-  /** Its session was opened or renewed. */
+  /** Called when the session on this server was opened or renewed. */
   kept(link: ServerLink): void {
     this.#isUsed = true;
     this.forget(link);
   }
 
-  /** It takes part, or cannot be reached. */
+  /** Clears the server's guard when the server is usable again, or disconnected. */
   forget(link: ServerLink): void {
     this.#guards[link.index] = undefined;
   }
 
   /**
-   * Whether a guard has lasted long enough whatever was done to the server's calendar, which is likely to be put right just after a
-   * restart: a wait that is cut short by that would be none. Nodes that live for less than that must not keep the server out for
-   * ever, so a guard that is several times as old as it must be has lasted, too: unnoticed steps are of less than half a ttl each.
+   * True if a guard has lasted long enough regardless of the server's wall clock, which is often corrected just after a restart
+   * and could cut the wait short. Short-lived nodes must not leave the server guarded forever, so a guard that is several times
+   * older than required also counts: each unnoticed clock jump is less than half a TTL.
    */
   #hasLasted(link: ServerLink, guarded: Guarded): boolean {
     return guarded.ageMs >= OLD * this.#core.times.guardMs || this.#leftMs(link, guarded) === 0;
   }
 
-  /** How long the guard has still to last by this node's monotonic clock, from when this node saw it first. */
+  /** Returns the time left in the guard period on this node's monotonic clock, counted from when this node first saw it. */
   #leftMs(link: ServerLink, { guard }: Guarded): number {
     const { monotonicMs } = this.#core.now;
     const known = this.#seen[link.index];
@@ -86,8 +87,8 @@ export class Recovery {
   }
 
   /**
-   * All are empty. If they have been running for long enough nobody has ever used them, as far as can be told: then nobody counts on
-   * anything, and there is no need to wait. A node that has used them itself knows better.
+   * True if all servers are empty and can be initialized. If they have been up for long enough, they were presumably never used,
+   * so no node relies on them and there is no need to wait. This shortcut does not apply if this node has used them itself.
    */
   #isFirstUse(): boolean {
     const { ttlMs } = this.#core.settings;
@@ -110,14 +111,14 @@ export class Recovery {
 
   #findFloor(link: ServerLink, guard: string): void {
     const others = this.#links.filter((other) => other !== link);
-    // One alone has nobody to ask. Nobody but it has ever given out tokens, by the same calendar as at first use.
+    // A single server has no peers to query. Only it has ever issued tokens, so use the wall clock, as at first use.
     if (others.length === 0) {
       this.#recover(link, guard, this.#core.proposeToken(), false);
       return;
     }
     const enough = this.#links.length - this.#core.needed + 1;
     const nowMs = this.#core.now.monotonicMs;
-    // What the others answer may be that they keep out too, and nobody is to be asked for that over and over.
+    // Rate-limit the queries: the other servers may reply that they are guarded too, which would trigger endless queries.
     if (others.length < enough || nowMs < (this.#askedMs[link.index] ?? 0) + this.#core.times.requestMs / 2)
       return;
     this.#askedMs[link.index] = nowMs;

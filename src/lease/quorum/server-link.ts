@@ -14,18 +14,18 @@ import {
 } from "../requests.ts";
 import type { QuorumCore } from "./core.ts";
 
-/** What one server's link tells the rest of the machine. */
+/** Callbacks from one server's link to the rest of the machine. */
 interface LinkHooks {
-  /** The session has just been opened or renewed: whatever waits for this server can go on. */
+  /** Called when the session was opened or renewed, so that work waiting for this server can continue. */
   onKept(link: ServerLink): void;
-  /** The session is gone, and every vote given to it. */
+  /** Called when the session is gone, along with all its votes. */
   onSessionLost(link: ServerLink): void;
   onGuarded(link: ServerLink, guarded: Guarded): void;
-  /** Whether a name would be lost without the votes that hang on this session. */
+  /** True if a name would be lost without this session's votes. */
   isNeeded(link: ServerLink): boolean;
 }
 
-/** When something was sent, by the monotonic clock and by the one that leases count by. */
+/** When a request was sent, on the monotonic clock and on the lease clock (`elapsedMs`). */
 interface Sent {
   readonly atMs: number;
   readonly elapsedMs: number;
@@ -34,18 +34,18 @@ interface Sent {
 interface InFlight {
   readonly sentMs: number;
   readonly session: SessionId | undefined;
-  /** Undefined: there will be no answer, and whether it was carried out is not known. */
+  /** Called with undefined if no reply will come. The request may or may not have been executed. */
   readonly done: (reply: LeaseReply | undefined) => void;
 }
 
-/** A vote, or a ticket, that this node does not want (any more), until the server has said that it is gone. */
+/** A release of a vote or ticket that the server has not acknowledged yet. */
 interface Owed {
   readonly item: ReleaseItem;
   readonly sinceMs: number;
   readonly done: Released | undefined;
 }
 
-/** @param next whose turn the server says it is */
+/** @param next the session of the next waiter, according to the server */
 type Released = (next: SessionId | undefined) => void;
 
 interface Acquiring {
@@ -55,41 +55,41 @@ interface Acquiring {
 
 type InSession = Extract<LeaseRequest, { readonly session: SessionId }>["kind"];
 
-/** One server, as this node knows it: the connection, the session, and what is under way. */
+/** This node's state for one lease server: the connection, the session, and the requests in flight. */
 export class ServerLink {
   readonly index: number;
   readonly bit: number;
   readonly #core: QuorumCore;
   readonly #hooks: LinkHooks;
   readonly #inFlight = new Map<number, InFlight>();
-  /** Votes that are asked for in this step. */
+  /** Vote requests batched during the current step. */
   #acquiring: Acquiring[] = [];
-  /** By claim, the oldest first. */
+  /** Unacknowledged releases by claim, oldest first. */
   #owed = new HashTable<number, Owed>();
-  /** Those of them that no request is under way for. */
+  /** The unacknowledged releases that are not in flight. */
   #unsent = new Set<Owed>();
-  /** Whether something was owed in this step. What could not be paid is tried again with the next renewal, not at once. */
+  /** True if a release was queued in this step. Failed releases are retried with the next renewal, not immediately. */
   #isPaymentDue = false;
-  /** So much is overdue that nothing new is asked for. */
+  /** True if so many releases are overdue that no new votes are requested. */
   #isOverdrawn = false;
-  /** Those who want to know when a session that was given up is gone. Undefined: there is none, or its end was not heard of. */
+  /** Release callbacks that wait for an abandoned session to be closed. Undefined if no `close` request is in flight. */
   #closing: Released[] | undefined;
   #isConnected = false;
   #connection = 0;
   #session: SessionId | undefined;
   #sessions = 0;
-  /** Until when, of the core's `elapsedMs`, the session is certainly kept. Undefined: it has not been opened. */
+  /** The session is guaranteed to live until this time, on the core's `elapsedMs` clock. Undefined if it has not been opened. */
   #deadlineMs: number | undefined;
   #heardMs = Number.NEGATIVE_INFINITY;
-  /** The last that it said is that it cannot do what it is asked, and why. */
+  /** The error message, if the server's last reply was a failure. */
   #failure: string | undefined;
   #tendedMs = Number.NEGATIVE_INFINITY;
   #withdraw: (() => void) | undefined;
   #lastKept: { readonly serverMs: number; readonly elapsedMs: number } | undefined;
   #misconfigured = false;
-  /** It keeps out: what it promised before still counts, and it will promise nothing more for now. */
+  /** True if the server is in a guard period. Its earlier promises still count, but it makes no new ones. */
   #isGuarded = false;
-  /** Until when it said that it does, by the monotonic clock. Given from then on until it has opened a session, or renewed it. */
+  /** The monotonic time at which the server's guard period ends. Stays set until a session is opened or renewed. */
   #keepsOutUntilMs: number | undefined;
 
   constructor(core: QuorumCore, index: number, hooks: LinkHooks) {
@@ -103,22 +103,22 @@ export class ServerLink {
     return this.#isConnected;
   }
 
-  /** Which session votes are given to now. Votes of another one are gone. */
+  /** The open session, which new votes are attached to. Votes of any other session are gone. */
   get session(): SessionId | undefined {
     return this.#deadlineMs === undefined ? undefined : this.#session;
   }
 
-  /** How long the session is certainly kept. */
+  /** How much longer the session is guaranteed to live. */
   get leftMs(): number {
     return (this.#deadlineMs ?? Number.NEGATIVE_INFINITY) - this.#core.elapsedMs;
   }
 
-  /** Whether it makes sense to ask for a vote. A server that owes an answer for long has enough to do. */
+  /** True if it makes sense to request a vote. A server with a long overdue reply is treated as too busy. */
   get isUsable(): boolean {
     return this.isReachable && !this.#isGuarded && !this.#isOverdrawn && this.leftMs > 0;
   }
 
-  /** Whether it can be asked what needs no session. */
+  /** True if the server can take requests that need no session. */
   get isReachable(): boolean {
     return this.#isConnected && this.#isResponsive;
   }
@@ -127,7 +127,7 @@ export class ServerLink {
     return this.isReachable ? this.#failure : undefined;
   }
 
-  /** False if it can be asked for nothing, has left all unanswered since then, or says that it cannot. */
+  /** False if the server is unreachable, reports failures, or has requests pending and has not replied since `sinceMs`. */
   answersSince(sinceMs: number): boolean {
     return (
       this.isReachable &&
@@ -136,15 +136,15 @@ export class ServerLink {
     );
   }
 
-  /** Until when at least it keeps out, though it answers. In the past: that is not known. */
+  /** The earliest end of the guard period of a reachable server. A time in the past means that the end is unknown. */
   get keepsOutUntilMs(): number | undefined {
     return this.isReachable ? this.#keepsOutUntilMs : undefined;
   }
 
-  /** Its guard lasts for so long still. */
+  /** Records that the server's guard period lasts another `waitMs`. */
   keepsOutFor(waitMs: number): void {
     const { monotonicMs } = this.#core.now;
-    // Once the wait is over it may lack a floor for ever: that moment stays where it was.
+    // After the wait, the server may lack a token floor indefinitely. Keep the original end time.
     if (waitMs > 0) this.#keepsOutUntilMs = monotonicMs + waitMs;
     else this.#keepsOutUntilMs ??= monotonicMs;
   }
@@ -177,7 +177,7 @@ export class ServerLink {
     request.done(reply);
   }
 
-  /** A request that is about no session. */
+  /** Sends a request as it is, without adding the session. */
   ask(request: LeaseRequest, done: (reply: LeaseReply | undefined) => void): void {
     this.sendAcquires();
     if (!this.#isConnected || this.#inFlight.size >= MAX_IN_FLIGHT) {
@@ -190,16 +190,16 @@ export class ServerLink {
     this.#core.emit({ kind: "send", server: this.index, id, request });
   }
 
-  /** Sent with others of the same step, or before whatever else is sent. */
+  /** Queues a vote request. It is sent in a batch at the end of the step, or before any other request. */
   acquire(item: AcquireItem, done: (result: AcquireResult | undefined) => void): void {
-    // What was owed for an earlier attempt goes ahead on the same connection, and must not come again behind this.
+    // A release from an earlier attempt must be sent first on the same connection, and must not be resent after this request.
     this.#payOwed();
     this.#forget(item.claim);
     this.#acquiring.push({ item, done });
     if (this.#acquiring.length >= ITEMS_PER_REQUEST) this.sendAcquires();
   }
 
-  /** Sends what has come together in this step: what takes votes back goes behind what asks for them. */
+  /** Sends the batches of this step: vote requests first, then releases. */
   endStep(): void {
     this.sendAcquires();
     if (!this.#isPaymentDue) return;
@@ -219,13 +219,13 @@ export class ServerLink {
     });
   }
 
-  /** @param done undefined: not answered */
+  /** @param done called with undefined if the request failed or got no reply */
   store(
     kind: "confirm" | "attach",
     items: readonly ConfirmItem[],
     done: (results: readonly ConfirmResult[] | undefined) => void,
   ): void {
-    // As in `acquire`: what a lost ballot of the same claim owed would take this vote back, if it came again behind it.
+    // As in `acquire`: a release from a lost ballot of the same claim would undo this vote if it were resent afterwards.
     for (const { claim } of items) this.#forget(claim);
     this.#askInSession(kind, { items }, (reply) => {
       done(reply?.kind === "confirmed" ? reply.items : undefined);
@@ -233,9 +233,9 @@ export class ServerLink {
   }
 
   /**
-   * Has a vote, or ticket, taken back, for as long as it takes. That is forgotten only with the session: then they are gone. Sent
-   * with others of the same step, or before the next vote is asked for.
-   * @param done called once that is so
+   * Queues the release of a vote or ticket, and retries until the server acknowledges it or the session ends, which also releases
+   * it. It is sent in a batch at the end of the step, or before the next vote request.
+   * @param done called once the vote is released
    */
   owe(item: ReleaseItem, done?: Released): void {
     if (this.session === undefined) {
@@ -250,13 +250,13 @@ export class ServerLink {
     this.#isPaymentDue = true;
   }
 
-  /** Ends the session: there will be nothing more to say. */
+  /** Closes the session for good. */
   close(): void {
     this.#withdraw?.();
     if (this.#session !== undefined) this.#askInSession("close", {}, () => {});
   }
 
-  /** Another look at the server, soon. */
+  /** Schedules the next attempt to open or renew the session. */
   lookAgain(inMs: number): void {
     this.#tendAt(this.#core.now.monotonicMs + inMs);
   }
@@ -268,7 +268,7 @@ export class ServerLink {
     return this.#core.now.monotonicMs - sinceMs <= this.#core.times.requestMs;
   }
 
-  /** What is still not answered when something sent much later is, has been lost. */
+  /** Fails old unanswered requests. They must be lost, because a much later request has been answered. */
   #giveUpBefore(id: number): void {
     const beforeMs = this.#core.now.monotonicMs - this.#core.times.requestMs;
     for (const [earlier, { done, sentMs }] of this.#inFlight) {
@@ -280,10 +280,10 @@ export class ServerLink {
 
   #payOwed(): void {
     if (this.#unsent.size === 0 || !this.isReachable || this.session === undefined) return;
-    // Not all over again for each vote that is asked for while there is no room.
+    // Return early, or every vote request would go through all pending releases again while there is no room.
     if (this.#inFlight.size >= MAX_IN_FLIGHT) return;
     const unpaid = [...this.#unsent];
-    // Not `clear`: the storage that a long-lived set leaves behind keeps them until a full garbage collection.
+    // Do not use `clear`: the discarded storage of a long-lived set would retain the entries until a full garbage collection.
     this.#unsent = new Set();
     for (let from = 0; from < unpaid.length; from += ITEMS_PER_REQUEST) {
       const batch = unpaid.slice(from, from + ITEMS_PER_REQUEST);
@@ -314,10 +314,10 @@ export class ServerLink {
   }
 
   /**
-   * What is on its way is not too much: a node that ends may give all its names back at once. Only what a server has left unanswered
-   * for long counts. And the session is kept as long as names depend on it: 1. two servers of three are slow; 2. both sessions are
-   * given up; 3. every name of the node is lost, also those that nobody wanted to give back. Until then nothing new is asked for
-   * there, so what is owed grows by no more than this node has; and either the server answers, or the session runs out.
+   * Limits the pending releases. Only overdue ones count, because a stopping node may release all its names at once. The session
+   * is kept while names depend on it. Otherwise: 1. two of three servers are slow; 2. both sessions are abandoned; 3. the node
+   * loses all its names, even those that it wanted to keep. Instead, no new votes are requested from the server, so the backlog
+   * grows by at most the names that this node has, until the server replies or the session expires.
    */
   #boundOwed(): void {
     if (this.#owed.size <= MAX_OWED) return;
@@ -336,14 +336,14 @@ export class ServerLink {
     this.ask(request, done);
   }
 
-  /** Opens the session, or renews it; and comes back in time to do so again. */
+  /** Opens or renews the session, and schedules the next renewal. */
   #tend(): void {
     const { now, times } = this.#core;
     if (!this.#isConnected) return;
     const sent = { atMs: now.monotonicMs, elapsedMs: this.#core.elapsedMs };
     if (this.#deadlineMs === undefined) {
-      // Each opening has an id of its own. With the old one a late copy of the request could make a session anew that had expired,
-      // votes and all, without this node's knowing that it was gone meanwhile.
+      // Use a new id for each `open`. With the old id, a delayed copy of the request could recreate an expired session with its
+      // votes, and this node would not know that the session had been gone in between.
       this.#sessions += 1;
       this.#session = makeSessionId(this.#core.owner, this.#sessions);
     }
@@ -370,8 +370,9 @@ export class ServerLink {
   }
 
   /**
-   * A server whose clock has gone ahead by more than is allowed for may have let sessions expire that this node still counts on.
-   * It is seen too late to be sure, but what it does from here on can be known: so votes there are given up and made anew.
+   * Detects a server clock that jumped ahead by more than is allowed, which may have expired sessions that this node still relies
+   * on. Detection comes too late to guarantee safety, but the caller returns to a known state by abandoning the votes and
+   * requesting them again.
    */
   #hasStepped(sent: Sent, serverMs: number): boolean {
     const last = this.#lastKept;
@@ -386,9 +387,9 @@ export class ServerLink {
     return true;
   }
 
-  /** Nothing in it counts any more, so it need not keep anyone out. */
+  /** Closes a session that this node no longer relies on, so that its votes do not block other nodes. */
   #abandon(): void {
-    // That what was owed is gone is known once the server has said so.
+    // Pending releases are complete only when the server has confirmed the close.
     const closing = this.#owed.values().flatMap(({ done }) => (done === undefined ? [] : [done]));
     this.#forgetAll();
     this.#closing = closing;
@@ -401,7 +402,7 @@ export class ServerLink {
   }
 
   #sessionLost(): void {
-    // For the session that has ended: not sent to the next one.
+    // These vote requests were meant for the lost session. Do not send them in the next one.
     const acquiring = this.#acquiring;
     this.#acquiring = [];
     const owed = this.#owed.values();
@@ -439,5 +440,5 @@ function failureIn(reply: LeaseReply): string | undefined {
   return reply.kind === "failed" ? reply.message : undefined;
 }
 
-/** Servers tell whole milliseconds. */
+/** Server clocks have millisecond resolution. */
 const CLOCK_GRAIN_MS = 1;

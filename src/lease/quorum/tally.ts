@@ -1,8 +1,8 @@
 import { ownerOf, type Vote } from "../requests.ts";
 
-/** What servers said about one name, counted. Votes of one holder have one claim and one token, in whatever sessions they were given. */
+/** The count of the servers' votes for one name. Votes for the same holder share a claim and a token, but may differ in session. */
 interface Tally {
-  /** The vote that most servers told of. */
+  /** The vote that the most servers reported. */
   readonly leading: Vote | undefined;
   readonly votes: number;
 }

@@ -1,12 +1,12 @@
 import type { LeaseReply, LeaseRequest, Vote } from "../requests.ts";
 
-/** What reaches the quorum machine. A `command` is a number that the caller chose; it is used once. */
+/** An input to the quorum machine. `command` is a unique number chosen by the caller. */
 export type LeaseInput =
-  /** There is a new connection to this server. */
+  /** A connection to this server has opened. */
   | { readonly kind: "connected"; readonly server: number }
   | { readonly kind: "disconnected"; readonly server: number }
   | { readonly kind: "reply"; readonly server: number; readonly id: number; readonly reply: LeaseReply }
-  /** Answered by `granted` or `refused`. `wait`: stands in line while somebody has it. */
+  /** Answered by `granted` or `refused`. With `wait`, the command queues while the name is held. */
   | {
       readonly kind: "acquire";
       readonly command: number;
@@ -17,25 +17,25 @@ export type LeaseInput =
     }
   /** Answered by `found` or `refused`. */
   | { readonly kind: "lookup"; readonly command: number; readonly name: string; readonly timeoutMs: number }
-  /** Nobody waits for this `acquire` or `lookup` any more: it is withdrawn, and not answered. */
+  /** Cancels an `acquire` or `lookup`. The command gets no answer. */
   | { readonly kind: "cancel"; readonly command: number }
-  /** Answered by `released`. The name is not held from here on, whatever the servers say. */
+  /** Answered by `released`. This node stops holding the name immediately, whatever the servers reply. */
   | { readonly kind: "release"; readonly command: number; readonly name: string; readonly claim: number }
-  /** Releases many, with few requests. Answered by one `released`, `confirmed` if all of them are. */
+  /** Releases many names in few requests. Answered by one `released`, which is `confirmed` if all releases are. */
   | {
       readonly kind: "releaseAll";
       readonly command: number;
       readonly claims: readonly { readonly name: string; readonly claim: number }[];
     }
-  /** To `ask`. */
+  /** The reply to an `ask` effect. */
   | { readonly kind: "answer"; readonly question: number; readonly holds: boolean }
-  /** Somebody who released this name says that it is this node's turn. */
+  /** The node that released this name reports that this node is next. */
   | { readonly kind: "yourTurn"; readonly name: string }
-  /** In this order and in one step, so that they share their requests to the servers. */
+  /** Several inputs, processed in order in one step so that their server requests are batched. */
   | { readonly kind: "together"; readonly inputs: readonly LeaseInput[] }
-  /** Ends all sessions. Nothing else may follow. */
+  /** Ends all sessions. No other input may follow. */
   | { readonly kind: "close" }
-  /** It is `deadlineMs`. */
+  /** `deadlineMs` has been reached. */
   | { readonly kind: "tick" };
 
 export type LeaseEffect =
@@ -49,15 +49,15 @@ export type LeaseEffect =
     }
   | { readonly kind: "refused"; readonly command: number; readonly refusal: Refusal }
   | { readonly kind: "found"; readonly command: number; readonly holder: Vote | undefined }
-  /** The name is not held any more. It comes before anybody else can be granted it, if clocks keep within their bound. */
+  /** The name is no longer held. Emitted before any other node can be granted it, provided that clocks stay within their bound. */
   | { readonly kind: "lost"; readonly name: string; readonly claim: number; readonly token: number }
-  /** `confirmed`: a majority has taken note, so no `lookup` shows it any more. Else it does, until the session has expired. */
+  /** If `confirmed`, a majority has released the name and no `lookup` shows it. Otherwise it may show until the session expires. */
   | { readonly kind: "released"; readonly command: number; readonly confirmed: boolean }
-  /** Does that node hold the name, at this moment (`QuorumMachine.holds`)? To be answered by `answer`, or not at all. */
+  /** Ask `owner` whether it holds the name now (`QuorumMachine.holds`). Its reply, if any, comes back as an `answer` input. */
   | ({ readonly kind: "ask"; readonly question: number; readonly owner: string } & HoldingQuestion)
-  /** That node is to be told `yourTurn`. Losing it costs time only. */
+  /** Send `yourTurn` to `owner`. Losing this message only causes a delay. */
   | { readonly kind: "passOn"; readonly owner: string; readonly name: string }
-  /** For an operator. */
+  /** A warning for the operator. */
   | { readonly kind: "warning"; readonly server: number; readonly message: string };
 
 export interface HoldingQuestion {
@@ -71,25 +71,25 @@ export interface Refusing {
   readonly reason: string;
 }
 
-/** How many servers take part, of how many that are needed. */
+/** How many servers are usable, and how many are needed. */
 export interface Quorum {
   readonly reached: number;
   readonly needed: number;
-  /** Those that answer, and keep out for now. */
+  /** Number of reachable servers that are in a guard period. */
   readonly keptOut: number;
-  /** For how long the last of these does so at least; 0: that is not known. */
+  /** Minimum time until the last of these guard periods ends, or 0 if unknown. */
   readonly keptOutMs: number;
-  /** Those of the others that answer that they cannot, and what one of them says. */
+  /** How many of the other servers reply with errors, and one of their messages. */
   readonly refusing?: Refusing | undefined;
 }
 
-/** Why an `acquire` or a `lookup` came to nothing. */
+/** Why an `acquire` or a `lookup` failed. */
 export type Refusal =
-  /** Somebody holds it, or is about to. */
+  /** Another registration holds the name, or is about to. */
   | { readonly kind: "taken"; readonly vote: Vote }
   | ({ readonly kind: "noQuorum" } & Quorum)
-  /** The votes did not tell whether somebody holds it, and who may hold it did not answer. */
+  /** The votes were inconclusive, and the possible holder did not reply. */
   | { readonly kind: "indeterminate" }
   | { readonly kind: "timeout" }
-  /** There are no higher tokens. */
+  /** The highest possible token has been used. */
   | { readonly kind: "exhausted" };

@@ -1,29 +1,29 @@
 import { BALLOTS_AT_ONCE } from "../limits.ts";
 
-/** A place among those who hold a ballot, or wait for one. */
+/** A command's slot in the `BallotWindow`, either running or queued. */
 export interface Turn {
-  /** Ahead of those who have time. */
+  /** Moves the ballot to the urgent queue. */
   hurry(): void;
-  /** It is done, or not wanted any more. Idempotent. */
+  /** Frees the slot when the ballot has finished or is cancelled. Idempotent. */
   end(): void;
 }
 
 interface Waiting {
-  /** Undefined: it is running. The storage that a set leaves behind would keep the whole command alive through this. */
+  /** Undefined once running. Cleared so that a set's discarded storage does not keep the whole command alive through it. */
   run: (() => void) | undefined;
 }
 
 /**
- * How many ballots one node holds at once. When a node dies that held thousands of names, whoever waits for them begins at the
- * same moment; and ballots that outlast the time that servers are given come to nothing, all of them. So they take turns, and what
- * begins at the same moment shares requests.
+ * Limits how many ballots one node runs at once. When a node with thousands of names dies, all their waiters start at the same
+ * moment, and without a limit all those ballots would time out. So ballots are queued, and those that start together share
+ * requests.
  */
 export class BallotWindow {
   readonly #urgent = new Set<Waiting>();
   readonly #patient = new Set<Waiting>();
   #running = 0;
 
-  /** @param run called by `admit`: never at once */
+  /** @param run called later by `admit`, never synchronously */
   enter(run: () => void, isUrgent: boolean): Turn {
     const waiting: Waiting = { run };
     (isUrgent ? this.#urgent : this.#patient).add(waiting);
@@ -42,7 +42,7 @@ export class BallotWindow {
     };
   }
 
-  /** Lets as many begin as there is room for. */
+  /** Starts as many queued ballots as the limit allows. */
   admit(): void {
     for (const queue of [this.#urgent, this.#patient]) {
       for (const waiting of queue) {

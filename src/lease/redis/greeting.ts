@@ -3,12 +3,12 @@ import { outcome, type RedisConnection } from "../../clients/redis/connection.ts
 import { logIn } from "../../clients/redis/login.ts";
 import { SCRIPT } from "./script/script.ts";
 
-/** What is found of a server when a connection to it begins. */
+/** The result of checking a server on a new connection. */
 type Greeting =
-  /** It can be used. `process` tells it from all others. */
+  /** The server is usable. `process` uniquely identifies the server process. */
   { readonly kind: "ready"; readonly process: string; readonly warnings: readonly string[] } | Refused;
 
-/** Not now. Mostly an operator has to do something: the message says what. */
+/** The server is not usable now. Usually an operator must act, and the message says how. */
 interface Refused {
   readonly kind: "refused";
   readonly message: string;
@@ -19,27 +19,30 @@ const LOADING: Refused = {
   message: "The server is still loading its data. The node tries again until it is ready.",
 };
 
-/** Above so much of its `maxmemory` a server is warned of. */
+/** A warning is logged when a server uses more than this fraction of its `maxmemory`. */
 const MUCH_MEMORY = 0.8;
 
-/** The lease script asks `INFO` each time. Connections may end at a proxy, so what they tell of the server says nothing about that. */
+/**
+ * Checks that scripts can call `INFO`, as the lease script does on every request. A proxy may answer `INFO` on the connection
+ * itself, so that proves nothing about scripts.
+ */
 const MAY_ASK = `
 local info = redis.pcall('INFO', 'server')
 return type(info) == 'string' and string.find(info, 'run_id:', 1, true) and 1 or 0
 `;
 
-/** `SET … KEEPTTL` came with it. */
+/** The version that introduced `SET … KEEPTTL`. */
 const OLDEST_VERSION = [6, 0] as const;
 
-/** Logs in, looks whether the server keeps what it is given, and brings it the script. */
+/** Logs in, checks that the server is safe for leases, and loads the lease script. */
 export async function greet(
   connection: RedisConnection,
   address: RedisAddress,
   clientName: string,
 ): Promise<Greeting> {
-  // All at once: the server answers in order.
+  // The commands are pipelined. The server replies in order.
   const loggingIn = logIn(connection, address);
-  // Only for people who look at the server. Managed ones may forbid it.
+  // The client name is only for operators. Managed servers may forbid this command.
   const named = outcome(connection.command("CLIENT", "SETNAME", clientName));
   const told = look(connection);
   const asked = outcome(connection.command("EVAL", MAY_ASK, 0));
@@ -48,7 +51,7 @@ export async function greet(
   if (login.userError !== undefined) return { kind: "refused", message: login.userError };
   if (seen.kind === "refused") return seen;
   if (login.databaseError !== undefined) return { kind: "refused", message: login.databaseError };
-  // Not before: Redis hangs up on whoever sends more than 16 KiB without being logged in, and the reason would be lost.
+  // Load the script only after login: Redis disconnects a client that sends over 16 KiB before logging in, hiding the real error.
   const loaded = await outcome(connection.command("SCRIPT", "LOAD", SCRIPT));
   const scriptError = loaded.error ?? mayAsk.error;
   if (scriptError !== undefined) return refusedFor(scriptError);
@@ -61,7 +64,7 @@ export async function greet(
   return login.warning === undefined ? seen : { ...seen, warnings: [login.warning, ...seen.warnings] };
 }
 
-/** Looks whether the server is fit. Also later on: settings change, and memory fills up. */
+/** Checks that the server is suitable. Also called periodically, because settings change and memory fills up. */
 export async function look(connection: RedisConnection): Promise<Greeting> {
   const asked = ["save", "stop-writes-on-bgsave-error"].map((setting) =>
     outcome(connection.command("CONFIG", "GET", setting)),
@@ -75,8 +78,8 @@ export async function look(connection: RedisConnection): Promise<Greeting> {
 }
 
 /**
- * By what `INFO` says.
- * @param dependsOnDisk it saves its data, and takes no writes when that has failed. `CONFIG GET` tells, where it is allowed.
+ * Decides from the output of `INFO` whether the server is suitable.
+ * @param dependsOnDisk true if the server saves to disk and refuses writes when saving fails. From `CONFIG GET`, if allowed.
  */
 export function judge(info: string, dependsOnDisk = false): Greeting {
   const fields = new Map(
@@ -143,7 +146,7 @@ export function judge(info: string, dependsOnDisk = false): Greeting {
   return { kind: "ready", process, warnings };
 }
 
-/** What it means that it answers with an error. */
+/** Translates a Redis error reply into advice for the operator. */
 export function refusedFor(error: string): Refused {
   if (error.startsWith("LOADING")) return LOADING;
   if (error.startsWith("MISCONF")) {

@@ -8,36 +8,38 @@ import { greet, look, refusedFor } from "./greeting.ts";
 import { SCRIPT, SCRIPT_SHA } from "./script/script.ts";
 import { argumentsOf, decodeReply } from "./wire.ts";
 
-/** Between two dials, in milliseconds: drawn from up to the first, doubled up to the last. For ever. */
+/** Reconnect backoff, in milliseconds. Random, with a cap that doubles from `first` to `last`. Retries never stop. */
 const REDIAL_MS = { first: 100, last: 3_000 } as const;
 
-/** Between two looks whether a server is still fit, in milliseconds: its memory fills up, and its settings can be changed. */
+/** Interval between checks that a server is still suitable, in milliseconds. Its memory can fill up and its settings can change. */
 const LOOK_EVERY_MS = 60_000;
 
-/** What the script is given with every request, and the rest that a link needs to know of the store. */
+/** The store's settings that a link needs, including the arguments passed to the script with every request. */
 interface LinkSettings extends ConnectionSettings {
-  /** Of the state of this store on the server. */
+  /** The Redis key of this store's state. */
   readonly stateKey: string;
   readonly ttlMs: number;
   /** Rounded up. */
   readonly guardMs: number;
-  /** Servers, settings and place of this one among them: in full, and as what is sent along each time. */
+  /** The server list, the settings and this server's index. Each request carries only the `digest` of this string. */
   readonly configuration: string;
   readonly digest: string;
-  /** A text that nobody else will ever use. */
+  /** A globally unique string. */
   readonly nonce: string;
 }
 
 interface RedisLinkHandlers extends LinkHandlers {
-  /** @returns the server that is the same process, if any; else it is remembered as this one */
+  /**
+   * @returns the address of another configured server that is the same process. If there is none, records `process` for this one.
+   */
   sameAs(process: string): string | undefined;
 }
 
 interface Open {
   readonly connection: RedisConnection;
-  /** Sent, and not answered. */
+  /** Number of requests sent and not yet answered. */
   inFlight: number;
-  /** The server has lost the script, and was sent it anew. */
+  /** True while the script is being reloaded because the server lost it. */
   isLoading: boolean;
 }
 
@@ -47,19 +49,19 @@ interface Sent {
   readonly args: readonly Argument[];
 }
 
-/** One server: a connection, and another one when it ends. */
+/** The connection to one Redis server. Reconnects when it is lost. */
 export class RedisLink {
   readonly #needs: LinkNeeds;
   readonly #settings: LinkSettings;
   readonly #handlers: RedisLinkHandlers;
-  /** Dialled, and perhaps open. */
+  /** The current connection, which may still be connecting. */
   #connection: RedisConnection | undefined;
   #open: Open | undefined;
   readonly #redial: Redial;
   #requests = 0;
-  /** The same trouble at each dial is told once. */
+  /** Prevents the same warning from being repeated at each reconnect attempt. */
   #lastWarning = "";
-  /** What a server that is used was warned of when it was looked at last: told once, for as long as it stays so. */
+  /** Warnings from the last check of a usable server. Each is reported once for as long as its cause persists. */
   #knownWarnings: readonly string[] = [];
   #cancelLook: Cancel = () => undefined;
   #isClosed = false;
@@ -130,7 +132,7 @@ export class RedisLink {
     const seen = await look(connection);
     if (this.#isClosed || this.#connection !== connection) return;
     if (seen.kind === "ready") {
-      // What went wrong with a request is told again if it still does.
+      // Allow a request error to be reported again if it persists.
       this.#lastWarning = "";
       this.#warnOfChanges(seen.warnings);
       this.#lookLater(connection);
@@ -156,7 +158,7 @@ export class RedisLink {
     open.inFlight += 1;
     void outcome(open.connection.command(command, script, ...args)).then(({ answer, error, isAnswer }) => {
       open.inFlight -= 1;
-      // The connection has ended, or is about to: what comes of the request is not known, and not told.
+      // The connection is closed or closing. The outcome of the request is unknown, so no reply is reported.
       if (this.#open !== open || isAnswer === false) return;
       if (error?.startsWith("NOSCRIPT") === true) this.#bringScript(open, sent);
       else if (error !== undefined) this.#fail(open, id, error);
@@ -165,9 +167,9 @@ export class RedisLink {
   }
 
   /**
-   * Somebody has deleted the script (`SCRIPT FLUSH`), so this request was not carried out, and may be sent again. But requests are
-   * carried out in the order in which they were sent, and others may be on their way already that find the script there, because
-   * somebody else has brought it: then this one is given up.
+   * Reloads the script after it was deleted (`SCRIPT FLUSH`). This request was not executed, so it can be resent. But requests
+   * must execute in order, and later ones that are in flight may succeed because another node reloaded the script. In that case,
+   * this request fails instead.
    */
   #bringScript(open: Open, sent: Sent): void {
     if (open.inFlight === 0) {
@@ -187,7 +189,7 @@ export class RedisLink {
   }
 
   #fail(open: Open, id: number, error: string): void {
-    // "script: …, on @user_script:62." says nothing to users.
+    // Strip the suffix "script: …, on @user_script:62.", which means nothing to users.
     const message = error.replace(/ script: \w{40}, on @.*$/, "");
     this.#warn(
       message.startsWith("MISCONF")
@@ -195,7 +197,7 @@ export class RedisLink {
         : `The server answered with an error: ${message}`,
     );
     this.#handlers.onReply(id, { kind: "failed", message });
-    // It has become a replica: the next greeting says so.
+    // The server has become a replica. Reconnect, so that the connection check reports it.
     if (error.includes("READONLY")) void open.connection.close();
   }
 

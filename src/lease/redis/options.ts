@@ -8,23 +8,26 @@ import { isRecord } from "../../kernel/unknown-fields.ts";
 import { MAX_SERVERS } from "../limits.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../settings.ts";
 
-/** All nodes that share the servers must give the same, but for `tls`: whoever differs is refused. */
+/**
+ * Options of `redisLeases`. All nodes that share the servers must use the same values, except for `tls`. A node that differs is
+ * refused.
+ */
 export interface RedisLeasesOptions {
   /** How long a server keeps a session that is not renewed: a whole number of milliseconds, 50 to 600,000. Default 10,000. */
   readonly ttlMs?: number | undefined;
-  /** By how much the rates of two machines' clocks may differ: 0.01 is one percent. 0 to 0.2. Default 0.01. */
+  /** Maximum difference between the clock rates of two machines: 0.01 is one percent. 0 to 0.2. Default 0.01. */
   readonly clockRateBound?: number | undefined;
   /**
-   * How far the calendar of a server may step ahead unnoticed during a `ttlMs`: a whole number of milliseconds, less than about
-   * half of it. Redis ends sessions by its calendar. Default 250.
+   * How far a server's wall clock may jump ahead unnoticed during one `ttlMs`: a whole number of milliseconds, less than about
+   * half of `ttlMs`. Redis expires sessions by its wall clock. Default 250.
    */
   readonly serverStepMs?: number | undefined;
   /**
-   * The keys are `rollcall:{<namespace>}:…`. Clusters that share servers need one each. 1 to 64 letters, digits, dots, dashes
-   * and underscores. Default `default`.
+   * Part of every key: `rollcall:{<namespace>}:…`. Clusters that share servers each need their own namespace. 1 to 64 letters,
+   * digits, dots, dashes and underscores. Default `default`.
    */
   readonly namespace?: string | undefined;
-  /** Passed to `tls.connect`, for servers given as `rediss://`: a certificate authority of your own, a client certificate. */
+  /** Passed to `tls.connect` for `rediss://` servers. Use it for a private certificate authority or a client certificate. */
   readonly tls?: ConnectionOptions | undefined;
 }
 
@@ -56,7 +59,7 @@ const schema: z.ZodType<RedisLeasesOptions> = z.strictObject({
   tls: z.custom<ConnectionOptions>(isRecord).optional(),
 });
 
-/** @throws InvalidArgumentError for the first server or option that is wrong */
+/** @throws InvalidArgumentError for the first invalid server or option */
 export function checkRedisLeases(servers: unknown, input: unknown): RedisLeasesSettings {
   const addresses = checkServers(servers);
   const { tls, namespace = DEFAULT_NAMESPACE, ...given } = checkBusOptions(OWNER, schema, input, TAKES);
@@ -80,7 +83,7 @@ function checkServers(input: unknown): readonly RedisAddress[] {
   const addresses = texts.map((text: unknown, index) => {
     const address = typeof text === "string" ? readRedisAddress(text) : { wrong: "It must be a string." };
     if (!("wrong" in address)) return address;
-    // What is wrong with it may be a character in the password, or the place of that.
+    // Hide a URL that may contain a password. The error could be in the password, or the password in the wrong position.
     const shown = typeof text === "string" && !/[@?]/.test(text) ? text : "(hidden)";
     const place = `${path}[${index}]`;
     const found = shown === "(hidden)" ? "is" : `is ${quote(shown)}, which is`;

@@ -7,10 +7,13 @@ import { type LeaseSettings, leaseTimes } from "../settings.ts";
 import { RedisLink } from "./link.ts";
 import type { RedisLeasesSettings } from "./options.ts";
 
-/** A server that answers nothing for so long is dialled anew, in milliseconds: its sessions are lost by then, or nearly. */
+/**
+ * Bounds of the silence timeout, in milliseconds. After it, the link reconnects: the server's sessions are lost by then, or
+ * nearly.
+ */
 const SILENT_MS = { least: 1_000, most: 10_000 } as const;
 
-/** What the state of a store on a server looks like. Changes when older nodes could not work with it. */
+/** Version of the data layout on the servers. Changes when older nodes could not work with the new layout. */
 const LAYOUT = 1;
 
 const ONE_SERVER =
@@ -36,7 +39,7 @@ export class RedisLeaseStore implements LeaseStore {
 /** The connections of one node to the servers. */
 class RedisLinks implements LeaseLinks {
   readonly #links: readonly RedisLink[];
-  /** By server, the process that answered there last. */
+  /** By server index, the id of the Redis process that last answered at that address. */
   readonly #processes = new Map<number, string>();
   #hasWarned = false;
   #closing: Promise<void> | undefined;
@@ -83,7 +86,7 @@ class RedisLinks implements LeaseLinks {
     options.onWarning(0, ONE_SERVER);
   }
 
-  /** Two addresses of one server, or two databases of it, are one server. */
+  /** Detects two addresses that lead to the same Redis process, including two databases of one server. */
   #sameAs(server: number, process: string, { addresses }: RedisLeasesSettings): string | undefined {
     for (const [other, known] of this.#processes) {
       if (other !== server && known === process) return addresses[other]?.text;
@@ -93,7 +96,7 @@ class RedisLinks implements LeaseLinks {
   }
 }
 
-/** What all nodes must agree on. The place of the server is part of it: one that is meant to be another is refused. */
+/** Returns the configuration that all nodes must share. It includes the server's index, so that mixed-up servers are refused. */
 function describe({ addresses, lease }: RedisLeasesSettings, server: number): string {
   const { clockRateBound, serverStepMs, ttlMs } = lease;
   const servers = addresses.map(({ text }) => text);

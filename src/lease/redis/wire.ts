@@ -16,9 +16,9 @@ import type {
 } from "../requests.ts";
 
 /**
- * What the script is given from `ARGV[6]` on.
+ * Returns the script's arguments from `ARGV[6]` on.
  *
- * @param configuration in full, for the first `recover` to store
+ * @param configuration the full configuration, which the first `recover` stores
  */
 export function argumentsOf(request: LeaseRequest, configuration: string): readonly Argument[] {
   switch (request.kind) {
@@ -39,13 +39,13 @@ export function argumentsOf(request: LeaseRequest, configuration: string): reado
 
 type Item = AcquireItem | ConfirmItem | ReleaseItem;
 
-/** What an item takes beside its name and value, at most: three lengths, the digits of a claim, and two numbers. */
+/** Maximum size of an item apart from its name and value: three lengths, the digits of a claim, and two numbers. */
 const AROUND_BYTES = 9 + 16 + 16;
 
 /**
- * All in one argument, as `each` of the script reads them: the client takes longer over each argument than the server over a name.
- * Little-endian: name (4 bytes of length), claim (1 byte of length, digits), and then either a byte for `leave`, or token or
- * proposal (a double), value (4 bytes of length) and, with a proposal, the ticket (a double, -1 for none).
+ * Packs all items into one argument for the script's `each` function, because the client spends more time per argument than the
+ * server per name. Little-endian: name (4-byte length), claim (1-byte length, digits), then either one byte for `leave`, or the
+ * token or proposal (a double), the value (4-byte length) and, with a proposal, the ticket (a double, -1 for none).
  */
 function packItems(items: readonly Item[]): Buffer {
   let most = 0;
@@ -72,8 +72,8 @@ function packItems(items: readonly Item[]): Buffer {
 }
 
 /**
- * What the script answered. Texts come as bytes, because values are bytes.
- * @throws MalformedError when it is nothing that the script answers
+ * Decodes the script's reply. Strings arrive as byte arrays, because values are binary.
+ * @throws MalformedError if the script cannot have produced this reply
  */
 export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
   const [kind, ...rest] = list(reply);
@@ -117,7 +117,7 @@ export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
   }
 }
 
-/** A list, or the number of items if each got the usual answer. */
+/** Returns the per-item results. The script sends a list, or just the item count if every result was `usual`. */
 function answers(value: unknown, request: LeaseRequest, usual: number): readonly unknown[] {
   return "items" in request && value === request.items.length ? request.items.map(() => usual) : list(value);
 }
@@ -162,7 +162,7 @@ function readVote(item: unknown): ReadResult {
 
 function vote([session, claim, token, value]: readonly unknown[]): Vote {
   if (!(value instanceof Uint8Array)) throw new MalformedError("a vote whose value is no bytes");
-  // A copy: what the client gives is a part of all that came from the socket with it.
+  // Copy the value, because the client returns a view into a larger socket buffer.
   return {
     session: text(session) as SessionId,
     claim: whole(claim),
@@ -187,7 +187,7 @@ function text(value: unknown): string {
   throw new MalformedError(`an answer of the lease script that is ${typeof value} where it has a text`);
 }
 
-/** Tokens come as texts: the client's parser gets numbers of 16 digits wrong by one. */
+/** Parses an integer. Tokens arrive as strings, because the client's parser can be off by one for 16-digit numbers. */
 function whole(value: unknown): number {
   const number = typeof value === "number" ? value : Number(text(value));
   if (Number.isSafeInteger(number)) return number;

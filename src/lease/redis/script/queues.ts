@@ -1,20 +1,20 @@
 import { RESERVATION_MS, WAITERS_PER_NAME } from "../../limits.ts";
 
-/** Waiters of ended sessions that one request takes out of queues, at most. What is left is taken out by the next ones. */
+/** Maximum number of dead waiters that one request removes from queues. Later requests remove the rest. */
 const DEAD_WAITERS_PER_REQUEST = 512;
 
-/** Votes and places of ended sessions that one request clears away, at most: it makes that request some 0.2 ms slower. */
+/** Maximum number of votes and tickets of ended sessions that one request cleans up. This adds about 0.2 ms to the request. */
 const CLEARED_PER_REQUEST = 64;
 
 /**
- * Third part: queues, and clearing away what ended sessions have left.
+ * Third part of the script: queues, and cleanup after ended sessions.
  *
- * - `queue:<name>`: a sorted set of waiters by ticket. A waiter is its session, a zero byte, and its claim in 16 digits: among
- *   equal tickets Redis orders by that text, so by session and then claim.
- * - `turn:<name>`: a hash of the waiter for whom the name is kept, and until when.
+ * - `queue:<name>`: a sorted set of waiters, scored by ticket. A waiter is its session, a zero byte, and its claim in 16 digits.
+ *   Redis orders equal tickets by that string, so by session and then claim.
+ * - `turn:<name>`: a hash with the waiter that the name is reserved for, and the end of the reservation.
  *
- * Waiters that have died are taken out when they are first in line, or when what their session left is cleared away. So
- * `ahead` may count some that died a moment ago; it only says when to look again.
+ * A dead waiter is removed when it reaches the front of the queue, or when its session is cleaned up. So `ahead` may include
+ * recently dead waiters. It only affects the polling interval.
  */
 export const QUEUES = String.raw`
 local deadWaiters = ${DEAD_WAITERS_PER_REQUEST}

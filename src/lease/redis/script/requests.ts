@@ -1,10 +1,12 @@
 import { MAX_TOKEN } from "../../limits.ts";
 
 /**
- * Last part: the requests. From `ARGV[6]` on: `recover` takes guard, floor, whether it is the first, and the configuration in
- * full; those of a session take it and the connection, then all items in one argument; `read` takes names. The usual answers
- * are numbers, which are cheapest to read: 1 for a vote with the token that was proposed, 0 for a name that is kept for nobody.
- * If all of a request's answers are these, only their count is sent.
+ * Last part of the script: the request handlers. From `ARGV[6]` on, `recover` takes the guard, the floor, the `first` flag and
+ * the full configuration. Session requests take the session, the connection number, and all items in one argument. `read` takes
+ * names.
+ *
+ * The common results are numbers, which are cheapest to parse: 1 for a vote with the proposed token, 0 for a released name
+ * without waiters. If all results of a request are the common one, only their count is sent.
  */
 export const REQUESTS = `
 local function recover()

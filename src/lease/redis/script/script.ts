@@ -4,8 +4,8 @@ import { REQUESTS } from "./requests.ts";
 import { STATE } from "./state.ts";
 import { VOTES } from "./votes.ts";
 
-/** The one script: the rules of `LeaseStore` as Redis carries them out. `memory/` has the same ones, to be read beside it. */
+/** The Lua script that implements the rules of `LeaseStore` on Redis. `memory/` has the same rules in TypeScript, for comparison. */
 export const SCRIPT = [STATE, VOTES, QUEUES, REQUESTS].join("");
 
-/** What Redis knows the script by. */
+/** The hash by which Redis identifies the script. */
 export const SCRIPT_SHA = createHash("sha1").update(SCRIPT).digest("hex");

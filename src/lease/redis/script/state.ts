@@ -1,9 +1,9 @@
 /**
- * First part of the script: what every request begins with. `KEYS[1]` is the key of the server's state, all others are made
- * from it. `ARGV` begins with the kind of request, the digest of the configuration, `ttlMs`, `guardMs` (both whole), and a text
- * that was never used before, to name a guard with.
+ * First part of the script: the setup that runs for every request. `KEYS[1]` is the key of the server's state, and all other keys
+ * are derived from it. `ARGV` starts with the request kind, the configuration digest, `ttlMs` and `guardMs` (both integers), and
+ * a unique string for naming a new guard.
  *
- * Numbers become texts by `whole`: Lua's own `tostring` would round a token of 16 digits.
+ * Numbers are converted to strings with the Lua function `whole`, because Lua's `tostring` would round a 16-digit token.
  */
 export const STATE = `
 local stateKey = KEYS[1]

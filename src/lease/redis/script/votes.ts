@@ -1,10 +1,10 @@
 /**
- * Second part: sessions and votes.
+ * Second part of the script: sessions and votes.
  *
- * - `session:<id>`: the connection that it was used on last; expires with the session.
- * - `sessions`: a sorted set of all sessions by when they end, and of those that have ended, until nothing hangs on them.
- * - `names:<id>`: what hangs on a session: `v<name>` for a vote, `q<claim><name>` for a place in a queue.
- * - `vote:<name>`: a hash of session, claim, token and value. It does not expire: it is dead when its session is.
+ * - `session:<id>`: the number of the session's latest connection. The key expires with the session.
+ * - `sessions`: a sorted set of all sessions by expiry time. An ended session stays until its votes and tickets are cleaned up.
+ * - `names:<id>`: what is attached to a session: `v<name>` for a vote, `q<claim><name>` for a ticket in a queue.
+ * - `vote:<name>`: a hash of session, claim, token and value. It does not expire, but is dead once its session has ended.
  */
 export const VOTES = `
 local leftOf = {}

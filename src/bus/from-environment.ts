@@ -3,14 +3,15 @@ import { embeddedBus } from "./embedded/bus.ts";
 import { natsBus } from "./nats.ts";
 import type { Bus } from "./port.ts";
 
-/** Those made of nothing but defaults. Whoever starts a node warns of them where a cluster may have several machines. */
+/** Buses created by default, without any configuration. `startNode` warns about them if the cluster may span several machines. */
 const unchosen = new WeakSet<Bus>();
 
 /**
- * The bus that the environment names, as the command line has it: `NATS_URL` (servers, separated by commas) and `NATS_CREDS` (the
- * path of a .creds file). Without `NATS_URL` it is the embedded bus, for nodes on one machine, on `ROLLCALL_BUS_PORT`.
+ * Creates a bus from the same environment variables as the command line: `NATS_URL` (servers, separated by commas) and
+ * `NATS_CREDS` (the path of a .creds file). Without `NATS_URL`, it returns the embedded bus, for nodes on one machine, on
+ * `ROLLCALL_BUS_PORT`.
  *
- * @throws InvalidArgumentError for an address or port that is none, or a file that cannot be read
+ * @throws InvalidArgumentError for an invalid address or port, or an unreadable file
  */
 export function busFromEnvironment(environment: Variables = process.env): Bus {
   const servers = listOf(readVariable(environment, "NATS_URL"));
@@ -20,14 +21,14 @@ export function busFromEnvironment(environment: Variables = process.env): Bus {
   return natsBus({ servers, credentialsFile });
 }
 
-/** What a node takes that is given no bus. */
+/** Returns the bus for a node that was given none. */
 export function defaultBus(): Bus {
   const bus = embeddedBus();
   unchosen.add(bus);
   return bus;
 }
 
-/** Whether nobody has said which bus it is to be. */
+/** True if this bus is the default, not one that the user chose. */
 export function isUnchosen(bus: Bus): boolean {
   return unchosen.has(bus);
 }

@@ -1,10 +1,11 @@
 /**
- * Answers remembered by subject, so that a message costs one look-up however many wildcards there are. Every change of interest
- * forgets them all: changes are rare next to messages. Reply subjects never repeat, hence the bound.
+ * Maximum number of subjects in the match cache, which makes a message cost one lookup however many wildcards there are. Every
+ * subscription change clears the cache, since changes are rare compared to messages. The limit is needed because reply subjects
+ * never repeat.
  */
 const REMEMBERED_SUBJECTS = 4_096;
 
-/** Subscribers in all these answers together: 8 MiB, enough for 1,000 nodes of which each says something to all others. */
+/** Maximum total number of subscribers in the match cache: 8 MiB, enough for 1,000 nodes that each broadcast to all others. */
 const REMEMBERED_MATCHES = 1_048_576;
 
 interface Wildcard<S> {
@@ -12,7 +13,7 @@ interface Wildcard<S> {
   readonly subscribers: Set<S>;
 }
 
-/** Who wants which subjects. `*` stands for one token, a final `>` for one or more. */
+/** Maps subjects to their subscribers. `*` matches one token, and a final `>` matches one or more. */
 export class Interest<S> {
   readonly #exact = new Map<string, Set<S>>();
   readonly #wildcards = new Map<string, Wildcard<S>>();
@@ -51,7 +52,7 @@ export class Interest<S> {
     return count;
   }
 
-  /** Every subscriber of the subject, once for each pattern of it that matches. */
+  /** Returns every subscriber of the subject, once for each of its patterns that matches. */
   match(subject: string): readonly S[] {
     const remembered = this.#remembered.get(subject);
     if (remembered !== undefined) return remembered;
@@ -60,7 +61,7 @@ export class Interest<S> {
       const tokens = subject.split(".");
       for (const wildcard of this.#wildcards.values()) {
         if (!matches(wildcard.tokens, tokens)) continue;
-        // Not spread into one push: the arguments of a call have to fit on the stack.
+        // Do not spread into one push: the arguments of a call must fit on the stack.
         for (const subscriber of wildcard.subscribers) found.push(subscriber);
       }
     }

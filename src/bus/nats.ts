@@ -3,10 +3,10 @@ import { adopt, dial } from "./nats/dial.ts";
 import type { Bus } from "./port.ts";
 
 /**
- * A bus over NATS, with core NATS only: no JetStream is needed. Made with servers and credentials, or over a connection that
- * you made. It reconnects for ever; only credentials that are refused for a minute, or your closing your own connection, end it.
+ * Creates a bus that uses core NATS. JetStream is not needed. Pass servers and credentials, or your own connection. The bus
+ * reconnects forever. It closes only if its credentials are rejected for a minute, or if you close your own connection.
  *
- * @throws InvalidArgumentError naming the option that is wrong
+ * @throws InvalidArgumentError if an option is invalid. The message names the option.
  */
 export function natsBus(options: NatsBusOptions = {}): Bus {
   const settings = checkNatsOptions(options);

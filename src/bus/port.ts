@@ -2,86 +2,86 @@ import type { Clock } from "../kernel/clock.ts";
 import type { Random } from "../kernel/random.ts";
 
 /**
- * What carries frames between nodes. It promises what core NATS promises and no more: at most once; in order from one
- * connection to another; nothing kept for those who are away; silent loss when a connection or a route breaks.
+ * Carries frames between nodes, with only the guarantees of core NATS: at-most-once delivery, in order between any two
+ * connections, no storage for disconnected nodes, and silent loss when a connection or a route breaks.
  */
 export interface Bus {
   readonly kind: "nats" | "embedded" | "memory";
   /**
-   * Resolves when connected for the first time. Rejects with `UnauthorizedError` when the bus refuses the credentials, with
-   * `BusClosedError` when it cannot be reached, and with the signal's reason when it aborts first.
+   * Resolves when first connected. Rejects with `UnauthorizedError` if the bus refuses the credentials, with `BusClosedError` if
+   * it is unreachable, and with the signal's reason if the signal aborts first.
    */
   connect(options: BusConnectOptions): Promise<BusConnection>;
 }
 
 export interface BusConnectOptions {
-  /** Shown in the server's own tools and in its disconnect advisories: the node id. */
+  /** The node id. Shown in the server's admin tools and in its disconnect advisories. */
   readonly clientName: string;
   readonly signal?: AbortSignal;
   readonly clock: Clock;
   readonly random: Random;
   /**
-   * Every message of every subscription, in the order of arrival; once for each subscription that it matches. The bytes may be
-   * a view: copy what is kept. Must not throw. An empty message is somebody's probe, and is not told. A connection that the user
-   * made may echo, so that this node's own messages come back: they are told like any other, and the node must know its own.
+   * Called for every message in arrival order, once per matching subscription. Must not throw. `data` may be a view, so copy it
+   * to keep it. Empty messages are probes, and are not delivered. A connection that the user created may echo this node's own
+   * messages. They are delivered like any other, and the node must recognize them.
    */
   onMessage(subject: string, data: Uint8Array): void;
-  /** A probe reached the server and nobody else is subscribed to its subject. */
+  /** Called when a probe has reached the server and no other client subscribes to its subject. */
   onNoResponders(subject: string): void;
   onStatus(status: BusStatus): void;
 }
 
 export type BusStatus =
-  /** Connected again after a drop. `epoch` has gone up: anything sent since the drop may be lost, in both directions. */
+  /** Reconnected, with a higher `epoch`. Anything sent since the disconnect may be lost, in both directions. */
   | { readonly kind: "connected"; readonly epoch: number; readonly serverId: string }
   | { readonly kind: "disconnected" }
-  /** For good: the user's connection was closed, or the credentials were revoked. Not after our own close(). */
+  /** Closed permanently: the user's connection was closed, or the credentials were revoked. Not reported after close(). */
   | { readonly kind: "closed"; readonly error?: Error; readonly unauthorized: boolean }
   /**
-   * The bus says that a connection of this client (the node id it gave as clientName) has ended. It may have made another by
-   * now: on NATS every reconnect is told this way.
+   * The bus reports that a connection of this client (identified by the node id that it gave as `clientName`) has ended. The
+   * client may have reconnected since: NATS reports every reconnect this way.
    */
   | { readonly kind: "advisory"; readonly clientName: string }
-  /** Something the user should see: a permission that is missing, a server about to stop. */
+  /** A problem to show to the user, such as a missing permission or a server that is about to stop. */
   | { readonly kind: "warning"; readonly message: string };
 
 export interface BusConnection {
-  /** Which server of the bus this connection is on now. Equal on two nodes: they share a server. */
+  /** The id of the server that this connection currently uses. Two nodes with the same id share a server. */
   readonly serverId: string;
-  /** 1 at first, one more at each reconnect. */
+  /** Starts at 1 and increases with each reconnect. */
   readonly epoch: number;
   readonly connected: boolean;
-  /** The largest message the bus takes, in bytes. */
+  /** The largest message that the bus accepts, in bytes. */
   readonly maxPayload: number;
   /**
-   * `*` stands for one token. Kept through reconnects. Subjects are made by this library out of plain tokens: no adapter checks
-   * them. Subscribing to a subject twice is the same as once.
+   * Subscribes to a subject, in which `*` matches one token. Idempotent, and survives reconnects. Adapters do not validate
+   * subjects, because this library builds them from plain tokens.
    */
   subscribe(subject: string): void;
   unsubscribe(subject: string): void;
   /**
-   * False, and nothing taken, while disconnected (what NATS clients accept then is lost), for more than `maxPayload` bytes, and
-   * after close(). The bytes are not copied: they must not change afterwards.
+   * Returns false and sends nothing while disconnected (NATS clients would accept and then lose the message), if the message
+   * exceeds `maxPayload`, or after close(). `data` is not copied, and must not be changed afterwards.
    */
   publish(subject: string, data: Uint8Array): boolean;
   /**
-   * Sends an empty message that asks to be told when nobody is subscribed. Several may be under way at once. False when it was
-   * not sent: while disconnected, or on a server too old to answer.
+   * Sends an empty message that triggers `onNoResponders` if the subject has no subscriber. Several probes may be in flight.
+   * Returns false if it was not sent: while disconnected, or if the server is too old to reply.
    */
   probe(subject: string): boolean;
-  /** Resolves when the server has taken everything published before. Rejects when the connection drops meanwhile. */
+  /** Resolves when the server has accepted everything published so far. Rejects if the connection drops first. */
   flush(): Promise<void>;
   /**
-   * Resolves when the bus has taken the subscriptions made since this was called last, and takes what this client publishes on these
-   * subjects, which it finds out with an empty message on each. Rejects with the words of the server when it refuses something, and when the
-   * connection is closed meanwhile; while it is down, waits. Missing where a bus refuses nothing.
+   * Checks permissions. Resolves when the bus has accepted the subscriptions made since the last call, and an empty test message
+   * on each of these subjects. Waits while disconnected. Rejects with the server's message if it refuses something, and also
+   * rejects if the connection is closed. Absent on a bus that never refuses anything.
    */
   confirm?(...subjects: readonly string[]): Promise<void>;
   /**
-   * Reads no more from its socket in this turn of the event loop: what has come was a lot of work. What was read already is still
-   * told. Missing, or without effect, where the socket is not its own.
+   * Stops reading from the socket for the rest of this event-loop turn, because the received data was a lot of work. Data that
+   * was already read is still delivered. Absent or without effect if the bus does not own the socket.
    */
   readLater?(): void;
-  /** Sends what is pending, then closes. Idempotent. Nothing is called back afterwards. */
+  /** Flushes pending messages, then closes. Idempotent. No callback is called afterwards. */
   close(): Promise<void>;
 }

@@ -1,14 +1,14 @@
-/** Many small writes share one buffer of this size: to allocate one takes longer than to fill it. */
+/** Many small writes share one buffer of this size, because allocating a buffer takes longer than filling it. */
 const LEAST_BYTES = 16_384;
-/** A buffer that grew beyond this in a burst is not kept. */
+/** A buffer that has grown beyond this size in a burst is discarded. */
 const KEPT_BYTES = 262_144;
 const CR = 13;
 const LF = 10;
 
-/** Gathers what goes into one socket in a turn, so that it leaves in one write. */
+/** Collects one turn's output for a socket, so that it can be sent in one write. */
 export class WriteBuffer {
   #buffer = Buffer.alloc(0);
-  /** What stands before this was taken, and is never written over: the socket may keep it for a while. */
+  /** Bytes before this offset were returned by `take` and are never overwritten, because the socket may still hold them. */
   #start = 0;
   #end = 0;
 
@@ -16,7 +16,7 @@ export class WriteBuffer {
     return this.#end - this.#start;
   }
 
-  /** @param line latin1 */
+  /** @param line written as latin1 */
   line(line: string): void {
     this.#reserve(line.length);
     this.#end += this.#buffer.write(line, this.#end, "latin1");
@@ -28,7 +28,7 @@ export class WriteBuffer {
     this.#end += this.#buffer.write(line, this.#end);
   }
 
-  /** A payload, and the line end that follows it. */
+  /** Appends a payload followed by CRLF. */
   body(bytes: Uint8Array): void {
     this.#reserve(bytes.length + 2);
     this.#buffer.set(bytes, this.#end);
@@ -38,7 +38,7 @@ export class WriteBuffer {
     this.#end += 2;
   }
 
-  /** What was gathered. */
+  /** Removes and returns the buffered bytes. */
   take(): Buffer {
     const taken = this.#buffer.subarray(this.#start, this.#end);
     this.#start = this.#end;

@@ -1,16 +1,16 @@
 import type { Pid } from "../kernel/ids.ts";
 import { type Field, flag, list, nat, optional, pid, tuple } from "./schema.ts";
 
-/** Longer circles are not seen: the calls in them time out. */
+/** Maximum length of a call chain. Longer call cycles are not detected, and their calls time out. */
 const MAX_CALLERS = 16;
 
-/** Processes whose handlers may wait for a call, directly or for one that led to it: the first one began it all. */
+/** The processes whose handlers may be waiting for a call, directly or indirectly, starting with the original caller. */
 export interface CallChain {
-  /** `message`: the how-many-eth message of that process led to the next call. */
+  /** `message` is the sequence number, within that process, of the message whose handler made the next call. */
   readonly callers: readonly { readonly pid: Pid; readonly message: number }[];
   /**
-   * Each call was made while its handler had the event loop. Of one that is made later it is not known whether the handler makes
-   * it, or some other code that speaks for the process.
+   * True if every call was made synchronously by its handler. A call made later may come from the handler, or from other code
+   * that acts for the process.
    */
   readonly isCertain: boolean;
 }
@@ -19,10 +19,10 @@ export const callChain: Field<CallChain | undefined> = optional(
   tuple({ callers: list(tuple({ pid, message: nat }), MAX_CALLERS), isCertain: flag }),
 );
 
-/** The pids of a circle, its first one once more at its end. */
+/** The pids in a call cycle, with the first one repeated at the end. */
 export const circleField = optional(list(pid, MAX_CALLERS + 1));
 
-/** @param before of the call that the caller is handling, if it is one and has a chain */
+/** @param before the chain of the call that the caller is handling, if any */
 export function chainOf(
   before: CallChain | undefined,
   caller: CallChain["callers"][number],
@@ -32,7 +32,7 @@ export function chainOf(
   return { callers, isCertain: isCertain && before?.isCertain !== false };
 }
 
-/** What a call closes that a process gets while it is busy with that message; undefined: no circle. */
+/** Returns the cycle that this call would close at `pid`, which is busy with `message`. Undefined if there is no cycle. */
 export function circleOf({ callers }: CallChain, pid: Pid, message: number): readonly Pid[] | undefined {
   const start = callers.findIndex((caller) => caller.pid === pid && caller.message === message);
   return start === -1 ? undefined : [...callers.slice(start).map((caller) => caller.pid), pid];

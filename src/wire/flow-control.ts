@@ -6,38 +6,41 @@ import { PeerQueue, type QueuedFrame } from "./peer-queue.ts";
 import { defineMessages, nat } from "./schema.ts";
 import { SilentNodes } from "./silent-nodes.ts";
 
-/** The segments of family `FLOW_FAMILY`. They go only to nodes whose frames say that they acknowledge. */
+/** The messages in `FLOW_FAMILY` segments. They are sent only to nodes whose frames advertise support for acknowledgements. */
 const flowMessages = defineMessages({
   ackRequest: [110, { position: nat }],
-  /** The sender has read everything in front of the request with this position. */
+  /** The sender has read everything that was sent before the `ackRequest` with this position. */
   ack: [111, { position: nat }],
 });
 
-/** What all peers together may leave in the server for one node. NATS slows senders down from half of `max_pending`: 32 MiB. */
+/**
+ * Maximum bytes that all peers together may queue in the server for one node. NATS throttles senders at half of `max_pending`: 32
+ * MiB.
+ */
 const SERVER_BYTES = 16 * 1024 * 1024;
 const MAX_WINDOW_BYTES = 4 * 1024 * 1024;
 
-/** What a queued frame counts besides its content, so that small frames cannot fill the heap. */
+/** Overhead counted for each queued frame, so that many small frames cannot fill the heap. */
 const QUEUED_FRAME_BYTES = 256;
 
-/** Packing copies a frame, which a short queue is not worth. */
+/** Queued frames are packed only above this queue size, because packing copies the frame. */
 const PACK_FROM_BYTES = 1024 * 1024;
 
-/** A large broadcast waits for a peer that is only so far behind: that is cheaper than a copy for each peer. */
+/** A large broadcast waits for a peer that is at most this far behind, which is cheaper than sending a copy to each peer. */
 const CATCH_UP_BYTES = 512 * 1024;
 const LARGE_BYTES = 16 * 1024;
 
-/** Waiting is measured in ticks of a timer, so that a stall of this node is not blamed on a peer. */
+/** Waiting time is measured in timer ticks, so that a stall of this node is not blamed on a peer. */
 const TICK_MS = 100;
-/** A confirmation between two busy nodes takes about this many turns of their event loops. */
+/** A confirmation between two busy nodes takes about this many event-loop turns. */
 const TURNS_PER_ROUND_TRIP = 6;
 const MAX_EXCUSED_MS = 1_000;
-/** A request or its acknowledgement may be lost. */
+/** An acknowledgement request is repeated after this many ticks, because it or its reply may be lost. */
 const ASK_AGAIN_TICKS = 5;
-/** A peer is slow, and not merely behind a burst, when it has been silent so long, or a frame has waited so long for it. */
+/** A peer counts as slow, not just behind a burst, after this many ticks of silence, or of a frame waiting in its queue. */
 const SLOW_SILENT_TICKS = 2;
 const SLOW_QUEUED_TICKS = 5;
-/** Calls to a peer are refused for so long after its queue has overflowed. */
+/** Calls to a peer are refused for this many ticks after its queue has overflowed. */
 const OVERFLOW_TICKS = 10;
 
 export interface FlowOptions {
@@ -46,17 +49,17 @@ export interface FlowOptions {
   readonly stalledAfterMs: number;
   isUp(node: NodeId): boolean;
   acknowledges(node: NodeId): boolean;
-  /** The peers that have a scope open; without a scope, all peers. */
+  /** Returns the peers that have the scope open, or all peers if `scope` is undefined. */
   peersOf(scope: string | undefined): readonly NodeId[];
-  /** `drain` has something to do. */
+  /** Called when `drain` has work to do. */
   onPending(): void;
 }
 
-/** How frames reach the bus. */
+/** The operations that flow control uses to send frames to the bus. */
 interface FlowPort {
   readonly bus: FlushWindow;
   isFlowing(): boolean;
-  /** @param to send a copy of a broadcast to this node alone */
+  /** @param to if set, sends a copy of a broadcast frame to this node only */
   transmit(frame: OutgoingFrame, to?: NodeId): void;
   /** Removes the calls that were cancelled while the frame waited. */
   trim(frame: OutgoingFrame): void;
@@ -65,9 +68,9 @@ interface FlowPort {
 }
 
 /**
- * Decides when a frame goes to the bus: when the window of the connection and the windows of its receivers have room. Until
- * then it waits here, where heartbeats and frames for other peers can pass it, and not in a socket or in the server, where
- * they cannot. Peers take turns. A broadcast for which only some peers are ready is sent to each of them separately.
+ * Decides when a frame goes to the bus: when the connection's send window and the windows of its receivers have room. Until then
+ * the frame is queued here, where heartbeats and frames for other peers can overtake it, unlike in a socket or in the server.
+ * Peers are served round-robin. A broadcast for which only some peers are ready is sent to each peer separately.
  */
 export class FlowControl {
   readonly silentNodes: SilentNodes;
@@ -75,7 +78,7 @@ export class FlowControl {
   readonly #port: FlowPort;
   readonly #peers = new Map<NodeId, PeerQueue>();
   readonly #audiences = new Map<string | undefined, readonly PeerQueue[]>();
-  /** Peers with queued frames, in the order of their next turn. */
+  /** Peers with queued frames, in round-robin order. */
   readonly #backlogged = new Set<PeerQueue>();
   /** Peers that have acknowledged something since the last `drain`. */
   readonly #progressed = new Set<PeerQueue>();
@@ -88,7 +91,10 @@ export class FlowControl {
   #tick = 0;
   #timer: Cancel | undefined;
   #tickDueMs = 0;
-  /** Delay of confirmations that the long turns of this node explain. Without it, a busy node would shrink its windows to nothing. */
+  /**
+   * Confirmation delay caused by this node's own long event-loop turns. Without this allowance, a busy node would collapse its
+   * windows.
+   */
   #excusedMs = 0;
 
   constructor(options: FlowOptions, port: FlowPort) {
@@ -97,7 +103,7 @@ export class FlowControl {
     this.silentNodes = new SilentNodes(options.clock, port.probe);
   }
 
-  /** Of all queued frames. A broadcast counts once. */
+  /** Total size of all queued frames. A broadcast counts once. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -141,7 +147,10 @@ export class FlowControl {
     this.#wakeWaiters();
   }
 
-  /** Takes a segment of family `FLOW_FAMILY`. @throws MalformedError */
+  /**
+   * Handles a `FLOW_FAMILY` segment.
+   * @throws MalformedError
+   */
   receive(from: NodeId, content: Uint8Array): void {
     for (const { kind, position } of flowMessages.decodeAll(content)) {
       const peer = this.#peers.get(from);
@@ -156,7 +165,9 @@ export class FlowControl {
     this.#options.onPending();
   }
 
-  /** Resolves when all frames queued so far are transmitted, except those for stalled peers. False: the connection dropped. */
+  /**
+   * Resolves to true when all frames queued so far are sent, except those for stalled peers, or to false if the connection drops.
+   */
   untilSent(): Promise<boolean> {
     return new Promise((resolve) => {
       this.#waiters.push({ number: this.#lastNumber, resolve });
@@ -164,7 +175,7 @@ export class FlowControl {
     });
   }
 
-  /** The peers with the largest queues, if these hold at least so many bytes together. */
+  /** Returns the peers with the largest queues if these total at least `leastBytes`, and otherwise none. */
   largest(leastBytes: number): readonly PeerQueue[] {
     let mostBytes = 0;
     for (const { bytes } of this.#backlogged) mostBytes = Math.max(mostBytes, bytes);
@@ -172,21 +183,21 @@ export class FlowControl {
     return largest.reduce((sum, { bytes }) => sum + bytes, 0) >= leastBytes ? largest : [];
   }
 
-  /** Its queue is due to the peer itself, and not to a burst or to the bus. */
+  /** True if the peer's backlog is caused by the peer itself, not by a burst or by the bus. */
   isSlow(peer: PeerQueue): boolean {
     const queuedTicks = this.#tick - (peer.first?.queuedAtTick ?? this.#tick);
-    // After each acknowledgement its window has room for a moment, while it waits for its turn on the bus.
+    // Allow a few ticks: after each acknowledgement, the peer's window briefly has room while it waits for its turn on the bus.
     const isBlocked = this.#tick - peer.blockedAtTick <= SLOW_QUEUED_TICKS;
     return isBlocked && (peer.silentTicks >= SLOW_SILENT_TICKS || queuedTicks >= SLOW_QUEUED_TICKS);
   }
 
-  /** A message for it was refused or dropped. */
+  /** Records that a message for this peer was refused or dropped. */
   overflowed(peer: PeerQueue): void {
     peer.overflowedAtTick = this.#tick;
     if (peer.first !== undefined && this.isSlow(peer)) this.overflowing.add(peer);
   }
 
-  /** The queue of a peer that is stalled, or so slow that it loses messages. */
+  /** Returns the node's queue if the node is stalled, or so slow that it loses messages. */
   congested(node: NodeId): PeerQueue | undefined {
     const peer = this.isEmpty ? undefined : this.#peers.get(node);
     if (peer === undefined) return undefined;
@@ -194,12 +205,15 @@ export class FlowControl {
     return isOverflowing || this.#isStalled(peer) ? peer : undefined;
   }
 
-  /** Nodes came, went, or opened a scope. */
+  /** Called when a node has joined, left or opened a scope. */
   membershipChanged(): void {
     this.#audiences.clear();
   }
 
-  /** Drops the queue of a node that is down. @returns how many messages of users were in it */
+  /**
+   * Drops the queue of a node that is down.
+   * @returns the number of user messages dropped
+   */
   forget(node: NodeId): number {
     const peer = this.#peers.get(node);
     this.#peers.delete(node);
@@ -214,7 +228,10 @@ export class FlowControl {
     return messages;
   }
 
-  /** The connection is gone. Queued messages of users stay. @returns how many messages of state were dropped */
+  /**
+   * Called when the connection is lost. Queued user messages are kept.
+   * @returns the number of state messages dropped
+   */
   suspend(): number {
     let dropped = 0;
     for (const peer of this.#peers.values()) {
@@ -230,7 +247,10 @@ export class FlowControl {
     return dropped;
   }
 
-  /** The node stops: the bus gets everything at once. Frames for stalled peers go last, since the server may choke on them. */
+  /**
+   * Sends all queued frames at once because the node is stopping. Frames for stalled peers go last, since they may block the
+   * server.
+   */
   close(): void {
     this.#takeTurns((peer) => !this.#isStalled(peer));
     this.#takeTurns(() => true);
@@ -250,7 +270,8 @@ export class FlowControl {
     } else if (audience.length > 0) {
       this.#enqueue(frame, audience);
     } else if (scope === undefined || frame.userMessages > 0) {
-      // A greeting is for nodes that are not up yet. Log entries are not: a new node starts from a snapshot.
+      // Send even without known peers: a hello is meant for nodes that are not up yet. Log entries are not, because a new node
+      // starts from a snapshot.
       this.#port.transmit(frame);
     }
   }
@@ -285,7 +306,7 @@ export class FlowControl {
     this.overflowing.delete(peer);
   }
 
-  /** One frame for each peer in turn, until none can go. */
+  /** Sends one frame per peer in round-robin order, until no more can be sent. */
   #takeTurns(mayGo: (peer: PeerQueue) => boolean): void {
     for (let hasSent = true; hasSent; ) {
       hasSent = false;
@@ -299,7 +320,7 @@ export class FlowControl {
     }
   }
 
-  /** False: it waits until other peers have caught up. */
+  /** Sends the peer's first queued frame. Returns false if the frame waits for other peers to catch up. */
   #sendFirst(peer: PeerQueue, entry: QueuedFrame, mayGo: (peer: PeerQueue) => boolean): boolean {
     const { frame } = entry;
     const { isBroadcast, scope } = frame.route;
@@ -376,7 +397,7 @@ export class FlowControl {
     this.#timer = undefined;
     if (!this.isEmpty) this.#tickLater();
     this.#tick += 1;
-    // While the bus itself confirms nothing, silence says nothing about a peer.
+    // While the bus itself confirms nothing, a peer is not to blame for its silence.
     if (!this.#port.isFlowing() || this.lagMs > ASK_AGAIN_TICKS * TICK_MS) return;
     for (const peer of this.#backlogged) {
       if (peer.hasRoom) continue;
@@ -395,11 +416,11 @@ export class FlowControl {
     return audience;
   }
 
-  /** Undefined: the node is not up. */
+  /** Returns the node's queue, or undefined if the node is not up. */
   #peerOf(node: NodeId): PeerQueue | undefined {
     const known = this.#peers.get(node);
     if (known !== undefined || !this.#options.isUp(node)) return known;
-    // The window starts beyond all positions of an earlier window for this node, whose acknowledgements may still arrive.
+    // Start the window beyond all positions of any earlier window for this node, whose acknowledgements may still arrive.
     const peer = new PeerQueue(node, this.#options.acknowledges(node) ? this.#port.bus.position : undefined);
     this.#peers.set(node, peer);
     return peer;

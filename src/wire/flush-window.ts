@@ -6,12 +6,14 @@ import { SendWindow, type WindowSettings } from "./send-window.ts";
 const BUS_WINDOW: WindowSettings = { minBytes: 64 * 1024, startBytes: 128 * 1024, delayMs: 100 };
 const MAX_WINDOW_BYTES = 4 * 1024 * 1024;
 
-/** Far from any limit, the bus is asked this much later: a node that says little does not double its traffic by asking. */
+/**
+ * Delay before requesting a confirmation when far below any limit, so that a quiet node does not double its traffic with flushes.
+ */
 const ASK_AFTER_MS = 100;
 
 /**
- * What was published and not yet confirmed. NATS clients take whatever they are given, without end; asking the server now and
- * then how far it has got is what makes a limit possible.
+ * Tracks data that was published but not yet confirmed by the server. NATS clients buffer without limit, so periodic flushes are
+ * needed to enforce one.
  */
 export class FlushWindow {
   readonly #connection: BusConnection;
@@ -20,7 +22,7 @@ export class FlushWindow {
   readonly #onConfirmed: () => void;
   readonly #window = new SendWindow(BUS_WINDOW);
   #frames: OutgoingFrame[] = [];
-  /** Goes up when the connection drops: answers about the earlier one are void. */
+  /** Increases when the connection drops, which invalidates confirmations for the previous connection. */
   #generation = 0;
   #timer: Cancel | undefined;
 
@@ -35,17 +37,17 @@ export class FlushWindow {
     return this.#window.bytes;
   }
 
-  /** Bytes ever published. */
+  /** Total bytes published so far. */
   get position(): number {
     return this.#window.position;
   }
 
-  /** False: more data would only wait in the socket, in front of the next heartbeat. */
+  /** False if more data would only queue in the socket and delay the next heartbeat. */
   get hasRoom(): boolean {
     return this.#window.hasRoom;
   }
 
-  /** How long the oldest unanswered request to the bus has waited. */
+  /** How long the oldest unanswered flush has been pending. */
   get waitedMs(): number {
     const { askedAtMs } = this.#window;
     return askedAtMs === undefined ? 0 : monotonicNow(this.#clock) - askedAtMs;
@@ -71,7 +73,7 @@ export class FlushWindow {
     if (!(await this.#ask())) throw new Error("The connection to the bus was lost.");
   }
 
-  /** The frames with users' messages that may not have arrived, in the order of sending. The window is empty then. */
+  /** Empties the window and returns its frames with user messages, which may not have arrived, in sending order. */
   takeUnconfirmed(): OutgoingFrame[] {
     const frames = this.#frames;
     this.#frames = [];
@@ -86,14 +88,14 @@ export class FlushWindow {
     this.#timer = undefined;
   }
 
-  /** True: confirmed. */
+  /** Flushes the connection. Resolves to true if the server has confirmed. */
   async #ask(): Promise<boolean> {
     const generation = this.#generation;
     const upTo = this.#window.ask(monotonicNow(this.#clock));
     try {
       await this.#connection.flush();
     } catch {
-      // The drop is reported as a status too, which is what is acted on.
+      // The disconnect is also reported as a bus status, and is handled there.
       return false;
     }
     if (generation !== this.#generation) return false;

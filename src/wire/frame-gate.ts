@@ -11,29 +11,29 @@ import {
 } from "./frame.ts";
 import { type Destination, nameToken, type Subjects } from "./subjects.ts";
 
-/** Why a frame was not let in. */
+/** Why an incoming frame was dropped. */
 export type DropCause = (typeof DROP_CAUSES)[number];
 
 export const DROP_CAUSES = [
-  /** No frame, or one whose lengths do not add up. */
+  /** Not a frame, or a frame with inconsistent lengths. */
   "malformed",
   "oversized",
-  /** A layout of another version. */
+  /** A different version of the frame format. */
   "version",
   "cluster",
-  /** Signed with another secret, or with none, or signed where we have none. */
+  /** Signed with a different secret, unsigned although this node has a secret, or signed although it has none. */
   "mac",
-  /** The subject says that somebody else sent it. */
+  /** The sender in the frame differs from the sender in the subject. */
   "forged",
-  /** Not for this node. */
+  /** Not addressed to this node. */
   "misdirected",
-  /** Of an earlier connection of the sender than one already seen. */
+  /** Sent on an earlier connection than a frame already received from this sender. */
   "stale",
-  /** Seen before, or overtaken by a later one. */
+  /** A duplicate, or older than a frame already received. */
   "replayed",
 ] as const;
 
-/** A frame that passed: from a node of this cluster, for this node, and later than all before from this sender. */
+/** An accepted frame: from a node of this cluster, addressed to this node, and newer than all earlier frames from its sender. */
 export interface AdmittedFrame {
   readonly from: NodeId;
   readonly destination: Destination;
@@ -46,62 +46,61 @@ interface FrameGateOptions {
   readonly self: NodeId;
   readonly subjects: Subjects;
   readonly seal: Seal | undefined;
-  /** No frame of a sound node is larger. */
+  /** The largest frame that a correct node can send. */
   readonly maxFrameBytes: number;
-  /** How many senders are remembered; past that, those that are not up are forgotten, the longest unheard first. */
+  /** Maximum number of remembered senders. Beyond it, senders that are not up are evicted, least recently heard first. */
   readonly maxSenders: number;
-  /** Whether this node listens there. */
+  /** True if this node listens on that destination. */
   accepts(destination: Destination): boolean;
   isUp(node: NodeId): boolean;
   onDrop(cause: DropCause, subject: string): void;
 }
 
 interface Sender {
-  /** Always the same string, which tables find faster than an equal one, and need not keep once more. */
+  /** One shared string instance per sender. Maps find it faster than an equal copy, and no duplicates are stored. */
   readonly id: NodeId;
   readonly token: string;
   readonly takesPieces: boolean;
   readonly acknowledges: boolean;
   epoch: number;
-  /** The highest number so far of frames of state alone, and of frames with messages of users. */
+  /** The highest sequence numbers so far: of frames with only state messages, and of frames with user messages. */
   state: number;
   user: number;
 }
 
 /**
- * Looks at every frame before anything else does. It never throws, whatever comes.
+ * Validates every incoming frame before anything else sees it. Never throws, whatever the input.
  *
- * Frames of one sender arrive in the order of their sequence numbers, since a connection keeps its order; so one that does not
- * count up is a copy, or left over from an earlier connection. Frames of state alone are judged apart from the others: after a
- * drop of the connection they go ahead of the users' messages, which keep their old numbers. The numbers are remembered for
- * every node that is up, always. Of senders that are not up only the latest are remembered: at worst an old frame of one
- * passes, and the machine takes nothing from such a sender but a greeting.
+ * A connection preserves order, so one sender's frames arrive in sequence. A frame whose number does not increase is a duplicate,
+ * or left over from an earlier connection. Frames with only state messages are tracked separately, because after a reconnect they
+ * overtake resent user messages, which keep their old numbers. Sequence numbers are always remembered for nodes that are up. For
+ * other senders, only the most recent are: at worst an old frame passes, and the node machine accepts only a greeting from them.
  */
 export class FrameGate {
   readonly #options: FrameGateOptions;
-  /** In the order of use, as far as senders that are not up are concerned. */
+  /** Senders that are not up are in least recently used order. */
   readonly #senders = new Map<string, Sender>();
 
   constructor(options: FrameGateOptions) {
     this.#options = options;
   }
 
-  /** How many senders are remembered. */
+  /** Number of remembered senders. */
   get size(): number {
     return this.#senders.size;
   }
 
-  /** Whether this node, which was heard, can put together what comes in pieces. */
+  /** True if this node's frames say that it can reassemble messages sent in pieces. */
   takesPieces(node: NodeId): boolean {
     return this.#senders.get(node)?.takesPieces === true;
   }
 
-  /** Whether this node, which was heard, acknowledges what it has read. */
+  /** True if this node's frames say that it acknowledges what it has read. */
   acknowledges(node: NodeId): boolean {
     return this.#senders.get(node)?.acknowledges === true;
   }
 
-  /** Undefined: dropped, and counted, unless it was the node's own. */
+  /** Returns the validated frame, or undefined if it is dropped. Drops are reported, except for this node's own echoed frames. */
   admit(subject: string, data: Uint8Array): AdmittedFrame | undefined {
     const destination = this.#options.subjects.parse(subject);
     if (destination === undefined || !this.#options.accepts(destination))
@@ -152,7 +151,7 @@ export class FrameGate {
     this.#senders.delete(node);
     this.#senders.set(node, sender);
     if (this.#senders.size <= this.#options.maxSenders) return;
-    // Nodes that are up go to the back, so that the next search does not meet them first again.
+    // Move nodes that are up to the back, so that the next eviction does not scan them first again.
     for (let tries = this.#senders.size; tries > 0; tries -= 1) {
       const [oldest] = this.#senders;
       if (oldest === undefined) return;

@@ -3,40 +3,40 @@ import { spellingsOf } from "../kernel/file-marks.ts";
 import type { Stamp } from "../kernel/hlc.ts";
 import type { NodeId } from "../kernel/ids.ts";
 
-// A frame, in bytes:
+// The layout of a frame, by byte offset:
 //
-//    0  "RC"                     what it is
+//    0  "RC"                     magic bytes
 //    2  version                  of this layout
-//    3  flags                    bit 0: signed; bit 1: the sender can put a message together that comes in pieces;
-//                              bit 2: the sender acknowledges what it has read, when asked
-//    4  8 bytes                  the start of the cluster's hash
-//   12  u32                      the connection epoch of the sender
+//    3  flags                    bit 0: signed; bit 1: the sender can reassemble messages sent in pieces;
+//                                bit 2: the sender acknowledges what it has read, on request
+//    4  8 bytes                  the first bytes of the cluster's hash
+//   12  u32                      the sender's connection epoch
 //   16  u32, u32                 the sequence number, high half first
-//   24  13 bytes                 a hybrid logical clock's reading
-//   37  u8, then that many       the sender's node id
-//       body                     segments, one after another: family u8, length u32, content
-//       16 bytes, when signed    HMAC-SHA256 over the subject, a zero, and everything before
+//   24  13 bytes                 a hybrid logical clock timestamp
+//   37  u8 length, then bytes    the sender's node id
+//       body                     consecutive segments: family u8, length u32, content
+//       16 bytes, if signed      HMAC-SHA256 over the subject, a zero byte, and all preceding bytes
 //
-// The subject is signed too, so that a frame caught on one cannot be sent again on another.
+// The signature covers the subject, so that a captured frame cannot be replayed on another subject.
 
-/** What a segment of a body holds. A receiver skips families that it does not know. */
+/** The type of a segment's content. A receiver skips families that it does not know. */
 type Family = typeof STATE_FAMILY | typeof USER_FAMILY | typeof REPEATED_FAMILY | typeof FLOW_FAMILY;
-/** Messages between machines, one after another. */
+/** A sequence of messages between the nodes' state machines. */
 export const STATE_FAMILY = 0;
-/** Messages between processes, one after another. */
+/** A sequence of messages between processes. */
 export const USER_FAMILY = 1;
 /**
- * Messages between processes that differ only in their payloads: what they have in common, behind its length (u16), then each
- * payload, behind its length (u32).
+ * Messages between processes that differ only in their payloads: a shared header (u16 length prefix), then each payload (u32
+ * length prefix).
  */
 export const REPEATED_FAMILY = 2;
-/** Acknowledgements, and requests for them. Such a segment has a frame to itself. */
+/** Acknowledgements and acknowledgement requests. Such a segment is always alone in its frame. */
 export const FLOW_FAMILY = 3;
 
-/** Messages that can stand in one segment are those of one stream. */
+/** Identifies a class of messages that can share a segment. */
 export interface Stream {
   readonly family: Family;
-  /** What the messages of a repeated stream have in common; empty for the others. */
+  /** The header shared by the messages of a repeated stream. Empty for other streams. */
   readonly prelude: Uint8Array;
 }
 
@@ -44,12 +44,12 @@ export const STATE: Stream = { family: STATE_FAMILY, prelude: new Uint8Array(0) 
 export const USER: Stream = { family: USER_FAMILY, prelude: new Uint8Array(0) };
 export const FLOW: Stream = { family: FLOW_FAMILY, prelude: new Uint8Array(0) };
 
-/** Whether a segment of this family counts as state, which is numbered apart from users' messages and never sent again. */
+/** True if segments of this family count as state, which is sequenced separately from user messages and never resent. */
 export function isState(family: number): boolean {
   return family === STATE_FAMILY || family === FLOW_FAMILY;
 }
 
-/** What one message adds to a segment besides its own bytes. */
+/** The length prefix that each payload adds to a repeated segment. */
 export const PAYLOAD_LENGTH_BYTES = 4;
 export const PRELUDE_LENGTH_BYTES = 2;
 
@@ -57,9 +57,9 @@ const FORMAT_VERSION = 1;
 export const CLUSTER_BYTES = 8;
 const MAC_BYTES = 16;
 export const SEGMENT_BYTES = 5;
-/** Room for the frames of any sound sender, whatever the bus carries: NATS servers are advised not to take more in one message. */
+/** Fits any correct sender's frames on any bus, because NATS advises against a larger `max_payload`. */
 export const MAX_FRAME_BYTES = 8 * 1024 * 1024;
-/** What a frame takes besides its segments, at most. */
+/** Maximum size of a frame apart from its segments. */
 export const OVERHEAD_BYTES = 38 + 255 + MAC_BYTES;
 
 const SIGNED = 1;
@@ -77,35 +77,35 @@ const SENDER_LENGTH = 37;
 const SENDER = 38;
 const HALF = 0x1_0000_0000;
 
-/** What a node writes on every frame it sends. */
+/** The header fields that change from frame to frame. */
 interface Envelope {
   readonly epoch: number;
-  /** Rises by at least one from each frame of a sender to its next, for as long as the sender runs. */
+  /** Increases by at least one with each frame, for the lifetime of the sender. */
   readonly sequence: number;
   readonly stamp: Stamp;
 }
 
-/** Messages of one stream, each encoded already. */
+/** Encoded messages of one stream. */
 export interface Segment {
   readonly stream: Stream;
   messages: Uint8Array[];
-  /** Of its content, as it is on the wire. */
+  /** Size of the segment's content on the wire. */
   bytes: number;
 }
 
-/** Segments as they are on the wire, in one array. */
+/** Encodes segments into one byte array, in wire format. */
 export function packSegments(segments: readonly Segment[]): Uint8Array {
   const packed = Buffer.allocUnsafe(sizeOf(segments));
   writeSegments(packed, segments, 0);
   return packed;
 }
 
-/** Writes the frames of one node. */
+/** Encodes the frames of one node. */
 export class FrameWriter {
   readonly #header: Buffer;
   readonly #seal: Seal | undefined;
 
-  /** @param seal undefined: frames are not signed */
+  /** @param seal signs the frames, or undefined to leave them unsigned */
   constructor(clusterHash: Uint8Array, sender: NodeId, seal: Seal | undefined) {
     this.#seal = seal;
     this.#header = Buffer.alloc(SENDER + sender.length);
@@ -130,7 +130,7 @@ export class FrameWriter {
   }
 }
 
-/** @param segments an array of bytes is the result of `packSegments` */
+/** Returns the wire size of the segments. A byte array among them is a result of `packSegments`. */
 export function sizeOf(segments: readonly (Segment | Uint8Array)[]): number {
   let size = 0;
   for (const segment of segments)
@@ -170,23 +170,23 @@ function writeContent(frame: Buffer, segment: Segment, start: number): number {
   return position;
 }
 
-/** The parts of a frame whose layout holds. Nothing in it is proven yet; the byte arrays are views. */
+/** A frame with a valid layout whose content has not been verified yet. The byte arrays are views. */
 export interface RawFrame {
   readonly cluster: Uint8Array;
   readonly epoch: number;
   readonly sequence: number;
   readonly stamp: string;
   readonly sender: string;
-  /** The first version does not. */
+  /** False for nodes of the first version, which cannot reassemble pieces. */
   readonly takesPieces: boolean;
-  /** Earlier versions do not. */
+  /** False for nodes of earlier versions, which send no acknowledgements. */
   readonly acknowledges: boolean;
   readonly body: Uint8Array;
-  /** What the MAC is over; undefined when the frame is not signed. */
+  /** The MAC and the bytes that it covers. Undefined if the frame is unsigned. */
   readonly signed: { readonly content: Uint8Array; readonly mac: Uint8Array } | undefined;
 }
 
-/** The parts of a frame, or what is wrong with its layout. */
+/** Parses a frame, or returns why its layout is invalid. */
 export function readFrame(data: Uint8Array): RawFrame | "malformed" | "version" {
   if (data.length < SENDER || data[0] !== MAGIC_0 || data[1] !== MAGIC_1) return "malformed";
   if (data[2] !== FORMAT_VERSION) return "version";
@@ -208,13 +208,13 @@ export function readFrame(data: Uint8Array): RawFrame | "malformed" | "version" 
   };
 }
 
-/** A segment as it arrived: `content` is a view. */
+/** A received segment. `content` is a view into the frame. */
 export interface RawSegment {
   readonly family: number;
   readonly content: Uint8Array;
 }
 
-/** Undefined when the lengths do not add up. */
+/** Splits a frame body into segments. Returns undefined if the lengths are inconsistent. */
 export function readSegments(body: Uint8Array): readonly RawSegment[] | undefined {
   const segments: RawSegment[] = [];
   for (let position = 0; position < body.length; ) {
@@ -228,11 +228,11 @@ export function readSegments(body: Uint8Array): readonly RawSegment[] | undefine
   return segments;
 }
 
-/** Goes over a repeated segment. */
+/** Iterates over the payloads of a `REPEATED_FAMILY` segment. */
 export class RepeatedReader {
-  /** A view. */
+  /** The shared header, as a view into the segment. */
   readonly prelude: Uint8Array;
-  /** Where the present payload stands in the segment. */
+  /** The offsets of the current payload within the segment. */
   start = 0;
   end: number;
   readonly #content: Uint8Array;
@@ -243,7 +243,7 @@ export class RepeatedReader {
     this.end = preludeEnd;
   }
 
-  /** Undefined when the lengths do not add up. Nothing is read before that is known. */
+  /** Returns a reader, or undefined if the lengths are inconsistent. They are all checked before any payload is read. */
   static over(content: Uint8Array): RepeatedReader | undefined {
     const { length } = content;
     if (length < PRELUDE_LENGTH_BYTES) return undefined;
@@ -254,7 +254,7 @@ export class RepeatedReader {
     return position === length ? new RepeatedReader(content, preludeEnd) : undefined;
   }
 
-  /** False: that was the last one. */
+  /** Advances to the next payload. Returns false if there is none. */
   next(): boolean {
     if (this.end === this.#content.length) return false;
     this.start = this.end + PAYLOAD_LENGTH_BYTES;
@@ -270,11 +270,11 @@ function lengthAt(bytes: Uint8Array, position: number): number {
   return length;
 }
 
-/** What the nodes of a cluster that share a secret prove to each other with. */
+/** Signs and verifies frames with the cluster's shared secret. */
 export class Seal {
   readonly #keys: readonly KeyObject[];
 
-  /** @param secrets the first signs, and every one verifies: so a secret is changed without stopping the cluster */
+  /** @param secrets the first one signs and all of them verify, so a secret can be rotated without stopping the cluster */
   constructor(secrets: readonly string[]) {
     this.#keys = spellingsOf(secrets).map((secret) => createSecretKey(secret, "utf8"));
   }

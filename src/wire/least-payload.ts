@@ -1,12 +1,12 @@
 import { BusClosedError, LimitExceededError } from "../kernel/errors.ts";
 
-/** What a bus has to take in one message: a short one to a group, with the longest names of group, scope and nodes. */
+/** The smallest usable `max_payload`. It fits a short group message with the longest possible group, scope and node names. */
 const LEAST_PAYLOAD_BYTES = 2_048;
 
 export const RAISE_MAX_PAYLOAD =
   "Raise max_payload in the configuration of the NATS server, or in the limits of the account.";
 
-/** Undefined: a node can work there. */
+/** Returns an error if the bus's payload limit is too small for a node, and otherwise undefined. */
 export function flawOfPayload(maxPayload: number): BusClosedError | undefined {
   if (maxPayload >= LEAST_PAYLOAD_BYTES) return undefined;
   return new BusClosedError(
@@ -14,7 +14,7 @@ export function flawOfPayload(maxPayload: number): BusClosedError | undefined {
   );
 }
 
-/** For a message that is within `limits.messageBytes`, but not within what the bus accepts. */
+/** Returns the error for a message that is within `limits.messageBytes`, but exceeds the bus's payload limit. */
 export function tooLargeForBus(what: string, bytes: number, most: number): LimitExceededError {
   const size = `${what} is too large for the bus: ${bytes} bytes`;
   return new LimitExceededError("messageBytes", most, size, `the bus accepts ${most}`);

@@ -17,17 +17,17 @@ import {
 } from "./schema.ts";
 import { trace } from "./trace-wire.ts";
 
-/** Why a call was not answered, where it was not the caller that gave up. */
+/** Why a call failed on the receiving node. */
 export type FailureCause =
-  /** The process has ended, or ended before it answered. */
+  /** The process had already exited, or exited before it replied. */
   | "noSuchProcess"
-  /** It was refused at a limit, and has not begun. */
+  /** The call was refused because of a limit, and the handler did not run. */
   | "mailboxFull"
-  /** It does not hold the strict name that was called: the handler was not run. */
+  /** The process does not hold the strict name that was called, and the handler did not run. */
   | "notHolder"
-  /** The handler threw, or gave what cannot be sent. */
+  /** The handler threw, or returned a value that cannot be sent. */
   | "threw"
-  /** It is busy with what led to this very call. */
+  /** A call cycle: the process is busy with the message that led to this call. */
   | "circle";
 
 const CAUSES: readonly FailureCause[] = ["noSuchProcess", "mailboxFull", "threw", "notHolder", "circle"];
@@ -41,12 +41,12 @@ const failureCause: Field<FailureCause> = {
   write: (held) => CAUSES.indexOf(held),
 };
 
-/** Only for the holder of this strict name. */
+/** A strict name that the receiver must hold for the message to be delivered. */
 const scopedName = tuple({ scope: text, name: text });
 
-/** What processes say to each other, where each message is different: the segments of family `USER_FAMILY`. Payloads are encoded values. */
+/** The process-to-process messages in `USER_FAMILY` segments, which share no header. Payloads are encoded values. */
 export const userMessages = defineMessages({
-  /** To the process of that serial on the receiving node. */
+  /** A call to the process with serial number `to` on the receiving node. */
   call: [
     91,
     {
@@ -56,15 +56,16 @@ export const userMessages = defineMessages({
       payload: bytes,
       from: optional(pid),
       holding: optional(scopedName),
-      /** On the sender's monotonic clock, which the receiver knows from its heartbeats. */
+      /** The send time on the sender's monotonic clock, which the receiver tracks through heartbeats. */
       sentAtMs: optional(float),
       chain: callChain,
     },
   ],
   reply: [92, { call: nat, payload: bytes }],
   /**
-   * `limit` and `mailbox`: the name and value of the limit, for `mailboxFull`; nodes that do not know `limit` report every such
-   * refusal as a full mailbox. `reason` and `trace`: what the handler threw, for `threw`. `circle`: who waits for whom.
+   * For `mailboxFull`, `limit` and `mailbox` are the limit's name and value. Nodes that do not know `limit` report every such
+   * refusal as a full mailbox. For `threw`, `reason` and `trace` describe the thrown error. `circle` lists the pids in a call
+   * cycle.
    */
   failure: [
     93,
@@ -78,11 +79,11 @@ export const userMessages = defineMessages({
       limit: optional(text),
     },
   ],
-  /** Its caller has given up: not to be begun any more. */
+  /** The caller has given up, so the call must not be started any more. */
   takenBack: [95, { call: nat }],
-  /** It came so late that its caller seemed to have given up, and was not begun. */
+  /** The call was not started, because it arrived after its caller had apparently timed out. */
   tooLate: [96, { call: nat }],
-  /** In front of a call that is sent again, since its caller still waits: the sender's clock had stood still. */
+  /** Precedes a call that is resent because its caller is still waiting. It signals that the sender's clock had stalled. */
   clockStood: [97, {}],
   /** The call is about to time out behind this slow callback. Nodes that do not know the message count it as unknown. */
   blocked: [98, { call: nat, by: text }],
@@ -90,16 +91,16 @@ export const userMessages = defineMessages({
 
 export type UserMessage = MessageOf<typeof userMessages>;
 
-/** What the messages of a segment of family `REPEATED_FAMILY` have in common; each payload is an encoded value. */
+/** The headers that the messages of a `REPEATED_FAMILY` segment share. Each payload is an encoded value. */
 export const preludes = defineMessages({
   send: [90, { to: nat, from: optional(pid), holding: optional(scopedName) }],
-  /** To every member of the group on the receiving node. */
+  /** A message to every member of the group on the receiving node. */
   group: [94, { scope: text, group: text, from: optional(pid), except: optional(pid) }],
 });
 
 export type Prelude = MessageOf<typeof preludes>;
 
-/** A stream of messages that differ in their payloads only. */
+/** Returns a stream for messages that differ only in their payloads. */
 export function repeatedStream(prelude: Prelude): Stream {
   return { family: REPEATED_FAMILY, prelude: preludes.encode(prelude) };
 }

@@ -5,12 +5,14 @@ import type { FlowControl } from "./flow-control.ts";
 import type { PeerQueue } from "./peer-queue.ts";
 
 /**
- * What may wait for state to be taken still, in shares of `limits.outboundBytes`: the messages of users cannot crowd it out.
- * The size of the message itself does not count, or one that is larger than the limit would never leave.
+ * State messages are accepted until the queue reaches this multiple of `limits.outboundBytes`, so user messages cannot crowd them
+ * out. The message's own size is not counted, or one that is larger than the limit could never be sent.
  */
 const STATE_SHARE = 1.25;
 
-/** The share that is left to a slow peer once it loses messages anyway. A full queue would delay it long after the overload. */
+/**
+ * The fraction of the limit left to a slow peer that already loses messages. A full queue would delay it long after the overload.
+ */
 const OVERFLOW_SHARE = 1 / 8;
 
 interface Queues {
@@ -19,8 +21,8 @@ interface Queues {
 }
 
 /**
- * Applies `limits.outboundBytes`. When the queues of a few peers have used it up, only those peers go without: messages for the
- * others may take as much again.
+ * Enforces `limits.outboundBytes`. If the queues of a few peers have used it up, only those peers are affected, and messages for
+ * the others may use the same amount again.
  */
 export class OutboundLimit {
   readonly #bytes: number;
@@ -35,7 +37,7 @@ export class OutboundLimit {
     this.#connection = connection;
   }
 
-  /** For a message of a user. */
+  /** True if a user message of this size fits within the limit. */
   fits(bytes: number, to: NodeId | readonly NodeId[]): boolean {
     const { flow, queuedBytes } = this.#queues;
     if (queuedBytes + bytes > this.#bytes) return false;
@@ -43,14 +45,14 @@ export class OutboundLimit {
     return !this.#overShare().some(({ node }) => (typeof to === "string" ? node === to : to.includes(node)));
   }
 
-  /** For state, and for the few bytes that say how a call ended. */
+  /** Like `fits`, with the higher limit for state messages and for short notices of a call's outcome. */
   fitsEssential(bytes: number, to: NodeId | undefined): boolean {
     if (this.#queues.queuedBytes + bytes <= this.#bytes * STATE_SHARE) return true;
     const full = this.#fullQueues(bytes, STATE_SHARE);
     return full.length > 0 && !full.some(({ node }) => node === to);
   }
 
-  /** The nodes that a broadcast of state has no room for. Undefined: none. */
+  /** Returns the nodes that a state broadcast must skip because their queues are full, or undefined if there are none. */
   skippedByState(): readonly NodeId[] | "all" | undefined {
     if (this.#queues.queuedBytes <= this.#bytes * STATE_SHARE) return undefined;
     const full = this.#fullQueues(0, STATE_SHARE);
@@ -58,10 +60,10 @@ export class OutboundLimit {
   }
 
   /**
-   * For a message of a user that does not fit. It is refused, so that its sender can wait and lose nothing, unless that would
-   * let a slow receiver hold up the others.
+   * Handles a user message that does not fit. The message is refused, so that the sender can retry without loss, unless that
+   * would let a slow receiver block the others.
    *
-   * @returns the nodes that must not get it
+   * @returns the nodes to skip
    * @throws LimitExceededError
    */
   overflow(bytes: number, receivers: readonly NodeId[], hasLocalReceivers: boolean): readonly NodeId[] {
@@ -84,7 +86,7 @@ export class OutboundLimit {
     if (peer !== undefined) throw this.#tooSlow(peer);
   }
 
-  /** Empty: no peer in particular has used up the limit, or there is no room for the others either. */
+  /** Returns the peers whose queues use up the limit. Empty if no particular peer does, or if the others have no room either. */
   #fullQueues(bytes: number, share: number): readonly PeerQueue[] {
     const { flow, queuedBytes } = this.#queues;
     if (!this.#connection.connected || queuedBytes + bytes > this.#bytes * (share + 1)) return [];

@@ -19,15 +19,15 @@ import { framingBytes, OutgoingFrame, type Route } from "./outgoing-frame.ts";
 import { cutUp } from "./pieces.ts";
 import type { Subjects } from "./subjects.ts";
 
-/** A frame that has this much is sent at once: larger ones save nothing more, and hold up what stands behind them. */
+/** A frame of this size is sent immediately. Larger frames save nothing more, and delay the frames behind them. */
 const FRAME_BYTES = 64 * 1024;
 
-/** Destinations whose subjects are kept ready. */
+/** Maximum number of cached routes. */
 const ROUTES = 4_096;
 
 /**
- * Why something is not sent: no connection, too much that waits, or more than the bus carries in one message, even in pieces or
- * for a node of the first version, which cannot put these together.
+ * Why a message was dropped: no connection, a full queue, too large for the bus even in pieces, or too large for a node of the
+ * first version, which cannot reassemble pieces.
  */
 type WhyDropped = "away" | "full" | "large" | "largeForOld";
 
@@ -37,30 +37,30 @@ export interface OutboxOptions extends FlowOptions {
   readonly writer: FrameWriter;
   readonly outboundBytes: number;
   stamp(): Stamp;
-  /** Whether the node can put together what is sent in pieces. */
+  /** True if the node can reassemble messages sent in pieces. */
   takesPieces(node: NodeId): boolean;
-  /** Where the machines are asked to send what they have written. */
+  /** Used to make the state machines send their pending messages. */
   readonly pump: { feed(input: { readonly kind: "flush" }): void };
-  /** Messages of machines were not sent; the logs repair it. */
+  /** Called when state messages are dropped. Log replication repairs the loss. */
   onStateDropped(messages: number, why: WhyDropped): void;
-  /** Messages of users to a node that is gone, or that were taken when the bus carried more. */
+  /** Called when user messages are dropped because their node is down, or the bus's payload limit has shrunk. */
   onUserDropped(messages: number, why: "gone" | "large"): void;
-  /** A published message does not go to this node, because too much waits for it. */
+  /** Called when a published message skips this node because its queue is full. */
   onSkipped(node: NodeId): void;
-  /** What processes say of calls, when it is dropped because it is too large by now: somebody waits for what comes of it. */
+  /** Called when a call or reply is dropped because it is now too large, so that the waiting caller can be notified. */
   onCallDropped(to: NodeId, message: Uint8Array, error: LimitExceededError): void;
 }
 
 /**
- * What leaves this node: one frame for each destination and turn of the event loop.
+ * Batches this node's outgoing messages into one frame per destination and event-loop turn.
  *
- * A node gets what was sent to it alone and what was sent to all in the order of sending: so a frame is closed, and on its way,
- * before a message for an overlapping destination goes into another one.
+ * A node receives direct messages and broadcasts in sending order. To ensure this, a frame is closed and sent before a message
+ * for an overlapping destination goes into another frame.
  *
- * What the bus has not confirmed is kept. After a drop of the connection the users' messages of that time wait until the others
- * can be expected to listen again too; then they are sent once more, before anything newer, under their old sequence numbers, so
- * that who got them drops the copy: a drop loses none, and doubles none, but for what a server confirmed and had not passed on
- * when it died. State is not kept: the machines repair it, and old state would only confuse.
+ * Frames are kept until the bus confirms them. After a disconnect, unconfirmed user messages wait until the peers are likely to
+ * be listening again. They are then resent before anything newer, with their old sequence numbers, so that receivers drop
+ * duplicates. So a disconnect loses and duplicates nothing, except what a server had confirmed but not forwarded when it died.
+ * State messages are not kept: the state machines repair the loss, and stale state would only do harm.
  */
 export class Outbox {
   readonly flow: FlowControl;
@@ -69,12 +69,12 @@ export class Outbox {
   readonly #window: FlushWindow;
   readonly #routes = new Map<NodeId, Route>();
   readonly #scopeRoutes = new Map<string | undefined, Route>();
-  /** Frames to single nodes: while one is open, no wide one is. */
+  /** Open frames to single nodes. While any is open, no broadcast frame is. */
   #direct: OutgoingFrame[] = [];
   #wide: OutgoingFrame | undefined;
-  /** Not confirmed when the bus went away, or closed since, without the state that was in them. Those sent before come first. */
+  /** Frames that were unconfirmed at the disconnect, then those closed since. Their state messages are removed. */
   #waiting: OutgoingFrame[] = [];
-  /** Between a drop of the connection and the moment when the others can be expected to be there again. */
+  /** True from a disconnect until the peers are likely to be back. */
   #holding = false;
   #expectsState = false;
   #openBytes = 0;
@@ -102,7 +102,7 @@ export class Outbox {
     this.#limit = new OutboundLimit(outboundBytes, this, connection);
   }
 
-  /** Bytes that the bus has not confirmed. */
+  /** Total bytes that are queued, or sent but not yet confirmed by the bus. */
   get queuedBytes(): number {
     return this.#openBytes + this.#waitingBytes + this.flow.bytes + this.#window.bytes;
   }
@@ -115,13 +115,13 @@ export class Outbox {
     return this.#bytesSent;
   }
 
-  /** Whether frames to single nodes are open: a message to a few nodes had better join them than close them. */
+  /** True if frames to single nodes are open. A message to a few nodes should then join them, since a broadcast would close them. */
   get hasOpenDirect(): boolean {
     return this.#direct.length > 0;
   }
 
   /**
-   * Makes sure that a message of a user can be taken.
+   * Checks that there is room for a user message.
    *
    * @throws LimitExceededError
    */
@@ -131,11 +131,11 @@ export class Outbox {
   }
 
   /**
-   * Sends a message of a user to several nodes. Slow nodes for which too much waits are skipped, if anybody else gets it.
+   * Sends a user message to several nodes. Slow nodes with a full queue are skipped, provided that there are other receivers.
    *
-   * @param scope send it as one broadcast to this scope
-   * @param hasLocalReceivers processes of this node get it too
-   * @throws LimitExceededError, and then nobody gets it
+   * @param scope if set, the message is sent as one broadcast to this scope
+   * @param hasLocalReceivers true if processes on this node receive it too
+   * @throws LimitExceededError, in which case no node receives the message
    */
   publish(
     nodes: readonly NodeId[],
@@ -161,7 +161,7 @@ export class Outbox {
     this.#limit.checkCallable(node);
   }
 
-  /** The machines have written something, and send it when they are asked: at the next `flush`, and before a user's message. */
+  /** Notes that the state machines have pending messages. They are fetched at the next `flush`, or before the next user message. */
   expectState(): void {
     this.#expectsState = true;
     this.#options.onPending();
@@ -184,10 +184,10 @@ export class Outbox {
   }
 
   /**
-   * Sends a few bytes that say how a call ended. They may go beyond `limits.outboundBytes`, as state may: it is when that is
-   * reached that they are needed most.
+   * Sends a short notice of a call's outcome. Like state messages, it may exceed `limits.outboundBytes`, because such notices are
+   * needed most when that limit is reached.
    *
-   * @returns false when there is no room even so, or the bus does not carry as much
+   * @returns false if there is still no room, or the message is too large for the bus
    */
   sendBrief(node: NodeId, message: Uint8Array): boolean {
     const bytes = framingBytes(USER) + message.length;
@@ -196,12 +196,12 @@ export class Outbox {
     return true;
   }
 
-  /** A message that is not to leave any more, should it still wait for the bus. */
+  /** Cancels a message if it is still queued. */
   withdraw(message: Uint8Array): void {
     this.#withdrawn.add(message);
   }
 
-  /** To all who have the scope open; without one, to the whole cluster. */
+  /** Sends to all nodes that have the scope open, or to the whole cluster if `scope` is undefined. */
   broadcast(scope: string | undefined, stream: Stream, message: Uint8Array): void {
     const skipped = stream === STATE ? this.#limit.skippedByState() : undefined;
     if (stream === STATE && !this.#takesState(skipped !== "all")) return;
@@ -210,7 +210,7 @@ export class Outbox {
     this.#sendWide(this.#routeToScope(scope), stream, message, skipped);
   }
 
-  /** A small message that shows or asks whether a node lives. It passes all queued frames. Without `to`, it goes to all nodes. */
+  /** Sends a small liveness message ahead of all queued frames. Without `to`, it goes to all nodes. */
   sendUrgent(to: NodeId | undefined, message: Uint8Array): void {
     if (!this.flow.isEmpty || !this.#limit.fitsEssential(0, to))
       this.#transmitAlone(
@@ -222,7 +222,7 @@ export class Outbox {
     else this.sendTo(to, STATE, message);
   }
 
-  /** To whoever runs under this node name. */
+  /** Sends to whichever node currently runs under this name. */
   sendToNodeName(name: string, stream: Stream, message: Uint8Array): void {
     const subject = this.#options.subjects.name(name);
     const route = { subject, node: undefined, isBroadcast: false, scope: undefined, open: undefined };
@@ -238,7 +238,7 @@ export class Outbox {
     if (this.#routes.size > ROUTES) this.#routes.clear();
   }
 
-  /** The connection is gone: what was on its way may be lost. */
+  /** Called when the connection is lost. Keeps unconfirmed user messages for resending, since they may not have arrived. */
   suspend(): void {
     const unconfirmed = this.#window.takeUnconfirmed();
     for (const frame of unconfirmed) {
@@ -251,7 +251,7 @@ export class Outbox {
     if (dropped > 0) this.#options.onStateDropped(dropped, "away");
   }
 
-  /** Whoever is there can hear: what waited goes before anything newer. */
+  /** Called when the peers can receive again. Sends the held frames before anything newer. */
   release(): void {
     this.#holding = false;
     const waiting = this.#waiting;
@@ -264,7 +264,7 @@ export class Outbox {
     this.flow.drain();
   }
 
-  /** A node is down: what waits for it has nobody to go to. */
+  /** Drops all frames queued for a node that is down. */
   forget(node: NodeId): void {
     this.#waiting = this.#waiting.filter((frame) => {
       if (frame.route.node !== node) return true;
@@ -277,12 +277,12 @@ export class Outbox {
     if (this.#routes.get(node)?.open === undefined) this.#routes.delete(node);
   }
 
-  /** Nothing is held back. */
+  /** True if the bus is connected and frames are not being held back. */
   get isFlowing(): boolean {
     return this.#options.connection.connected && !this.#holding;
   }
 
-  /** Resolves when the bus has taken everything sent before; rejects when that cannot be now, or the bus goes away meanwhile. */
+  /** Resolves when the bus has confirmed everything sent so far. Rejects if the bus is not ready now, or disconnects first. */
   async confirm(): Promise<void> {
     this.flush();
     if (!this.isFlowing) throw new Error("The bus is not connected, or has only just reconnected.");
@@ -313,7 +313,7 @@ export class Outbox {
     this.#put(this.#wide, stream, message);
   }
 
-  /** For the segments of one frame, on the connection as it is now. */
+  /** Maximum size of one frame's segments on the current connection. */
   get #room(): number {
     return Math.min(this.#options.connection.maxPayload, MAX_FRAME_BYTES) - OVERHEAD_BYTES;
   }
@@ -322,7 +322,7 @@ export class Outbox {
     return tooLargeForBus("The message", bytes, this.#room);
   }
 
-  /** @throws LimitExceededError when no frame can hold it */
+  /** @throws LimitExceededError if the message does not fit in a frame */
   #sizeOf(stream: Stream, message: Uint8Array): number {
     const bytes = framingBytes(stream) + message.length;
     if (bytes > this.#room) throw this.#tooLarge(bytes);
@@ -342,7 +342,7 @@ export class Outbox {
     for (const piece of this.#cut(open.route, stream, message)) frame = this.#append(frame, stream, piece);
   }
 
-  /** What is too large for a frame, in pieces: state can be put together again. A message of a user was taken when there was room. */
+  /** Splits an oversized state message into pieces. An oversized user message, accepted under a higher limit, is dropped. */
   #cut({ node }: Route, stream: Stream, message: Uint8Array): readonly Uint8Array[] {
     if (stream !== STATE) {
       this.#options.onUserDropped(1, "large");
@@ -357,7 +357,7 @@ export class Outbox {
     return pieces;
   }
 
-  /** @returns the frame that it is in */
+  /** @returns the frame that the message was added to */
   #append(open: OutgoingFrame, stream: Stream, message: Uint8Array): OutgoingFrame {
     const most = Math.min(FRAME_BYTES, this.#room);
     const isFull = open.bytes > 0 && open.bytes + framingBytes(stream) + message.length > most;
@@ -367,7 +367,7 @@ export class Outbox {
     return frame;
   }
 
-  /** Sends a full frame, and puts an empty one in its place. */
+  /** Sends a full frame and replaces it with an empty one. */
   #renew(full: OutgoingFrame): OutgoingFrame {
     const fresh = new OutgoingFrame(full.route);
     fresh.skipped = full.skipped;
@@ -398,16 +398,16 @@ export class Outbox {
   }
 
   #send(frame: OutgoingFrame): void {
-    // What was to go into it is too large.
+    // The frame is empty because its only message was too large.
     if (frame.bytes === 0) return;
     if (!this.#options.connection.connected) {
       this.#park(frame);
     } else if (this.#holding || this.#waiting.length > 0) {
-      // Machines have to find each other again before anybody else can.
+      // Let state messages through, because the nodes must find each other again before user messages can flow.
       if (frame.stateMessages > 0) this.#transmit(frame.takeState());
       this.#park(frame);
     } else if (frame.sequence > 0) {
-      // It was under way when the connection dropped, so it is older than all queued frames.
+      // This frame was in flight when the connection dropped, so it is older than all queued frames.
       this.#transmit(frame);
     } else {
       this.flow.send(frame);
@@ -424,7 +424,7 @@ export class Outbox {
     const { connection, writer } = this.#options;
     if (frame.bytes === 0) return;
     if (frame.bytes > this.#room) {
-      // It was put together when the bus carried more.
+      // The frame was built when the bus had a higher payload limit.
       const cut = (stream: Stream, message: Uint8Array) => this.#cut(frame.route, stream, message);
       for (const part of frame.within(this.#room, cut)) this.#transmit(part);
       return;
@@ -452,7 +452,7 @@ export class Outbox {
     this.#waitingBytes += frame.bytes;
   }
 
-  /** Whoever gets a message finds in its tables what its sender wrote before. */
+  /** Sends pending state first, so that the receiver of a user message already sees the sender's earlier table changes. */
   #catchUp(): void {
     if (this.#expectsState) this.#fetchState();
   }

@@ -15,47 +15,47 @@ import {
   USER,
 } from "./frame.ts";
 
-/** What a message may add to a frame besides its own bytes, when it begins a segment. */
+/** Returns the maximum overhead that a message adds to a frame when it starts a new segment. */
 export function framingBytes(stream: Stream): number {
   return SEGMENT_BYTES + PRELUDE_LENGTH_BYTES + stream.prelude.length + PAYLOAD_LENGTH_BYTES;
 }
 
-/** A place that frames are sent to. */
+/** A destination for frames. */
 export interface Route {
   readonly subject: string;
-  /** Undefined: there may be several. */
+  /** The receiving node, or undefined if there may be several. */
   readonly node: NodeId | undefined;
-  /** To all nodes that have `scope` open; without a scope, to all nodes. */
+  /** True if frames go to all nodes that have `scope` open, or to all nodes if there is no scope. */
   readonly isBroadcast: boolean;
   readonly scope: string | undefined;
-  /** The frame that the next message for it goes into. */
+  /** The frame that collects the next messages for this destination. */
   open: OutgoingFrame | undefined;
 }
 
-/** Messages on their way to one destination, each encoded once, whatever number of frames it is in. */
+/** A batch of messages for one destination. Each message is encoded once, however many frames contain it. */
 export class OutgoingFrame {
   readonly route: Route;
-  /** An array of bytes stands for segments that were packed. */
+  /** A byte array in this list holds segments that were already packed. */
   segments: (Segment | Uint8Array)[] = [];
-  /** Of its segments, on the wire. */
+  /** Size of the segments on the wire. */
   bytes = 0;
   userMessages = 0;
   stateMessages = 0;
   /**
-   * Given when it is first sent, and kept when it is sent again; 0: not sent yet. Each message of a user in it takes a number, and
-   * this is the last of them: so there are enough when they have to be sent again in several frames.
+   * Assigned when the frame is first sent, and kept for resends. 0 if not sent yet. Each user message uses one number, and this
+   * is the last of them, so there are enough numbers if the frame must be split for a resend.
    */
   sequence = 0;
-  /** How many bytes the connection had been given after this frame. */
+  /** Total bytes published on the connection, up to and including this frame. */
   sentUpTo = 0;
-  /** Of a broadcast: peers that do not get it, because too much waits for them. */
+  /** For a broadcast, the peers that are skipped because their queues are full. */
   skipped: readonly NodeId[] | undefined;
 
   constructor(route: Route) {
     this.route = route;
   }
 
-  /** @returns how many bytes larger the frame is now */
+  /** @returns the number of bytes added to the frame */
   append(stream: Stream, message: Uint8Array): number {
     const before = this.bytes;
     const { family, prelude } = stream;
@@ -75,7 +75,7 @@ export class OutgoingFrame {
     return this.bytes - before;
   }
 
-  /** For a frame that has to wait: an array for each small message takes several times the memory that is counted for it. */
+  /** Packs a queued frame, because a separate byte array per small message takes several times the memory that is counted for it. */
   pack(): void {
     const segments: (Segment | Uint8Array)[] = [];
     let run: Segment[] = [];
@@ -92,7 +92,7 @@ export class OutgoingFrame {
     this.segments = segments;
   }
 
-  /** The same messages for another destination, not sent yet. */
+  /** Returns an unsent copy for another destination. */
   copyFor(route: Route): OutgoingFrame {
     const copy = new OutgoingFrame(route);
     copy.segments = this.segments;
@@ -103,9 +103,9 @@ export class OutgoingFrame {
   }
 
   /**
-   * The same, in frames whose segments take `most` bytes each at most.
+   * Splits this frame into frames whose segments take at most `most` bytes per frame.
    *
-   * @param cut what becomes of a message that is too large for any
+   * @param cut returns the replacements for a message that is too large for any frame
    */
   within(
     most: number,
@@ -131,7 +131,7 @@ export class OutgoingFrame {
     return frames;
   }
 
-  /** What is in it of state, as a frame of its own. */
+  /** Moves the state messages into a new frame and returns it. */
   takeState(): OutgoingFrame {
     const state = new OutgoingFrame(this.route);
     for (const { stream, messages } of this.segments.flatMap(unpack)) {
@@ -142,14 +142,14 @@ export class OutgoingFrame {
     return state;
   }
 
-  /** Takes out what the machines will repair anyway. */
+  /** Removes the state messages. The state machines repair the loss. */
   dropState(): void {
     if (this.stateMessages === 0) return;
     this.#keep((segment) => segment.stream.family !== STATE_FAMILY);
     this.stateMessages = 0;
   }
 
-  /** Takes out messages to processes that nobody wants to be sent any more. */
+  /** Removes user messages that were cancelled. */
   dropWithdrawn(withdrawn: WeakSet<Uint8Array>): void {
     for (const segment of this.segments) {
       if (!("stream" in segment) || segment.stream !== USER) continue;

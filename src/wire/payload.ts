@@ -2,18 +2,18 @@ import { Value } from "../kernel/value.ts";
 import { readText, viewBytes } from "../kernel/value-flat.ts";
 import { isBytes } from "../kernel/value-tree.ts";
 
-/** A message that is decoded as far as all its readers can share it. */
+/** A message, decoded as far as all its receivers can share it. */
 export interface Payload {
-  /** The message itself if `isShared`. Otherwise each reader gets `copyOf` it. */
+  /** The message itself if `isShared`. Otherwise each receiver gets its own copy from `copyOf`. */
   readonly content: unknown;
-  /** An estimate of its memory. */
+  /** Estimated size in memory. */
   readonly bytes: number;
 }
 
 /**
- * Decodes a value inside a larger array of bytes. A string or byte array is read in place.
+ * Decodes a value within a larger byte array. Strings and byte arrays are read in place.
  *
- * @throws MalformedError when the bytes are not a value
+ * @throws MalformedError if the bytes are not a valid value
  */
 export function readPayload(bytes: Uint8Array, start: number, end: number): Payload {
   const content = readText(bytes, start, end) ?? viewBytes(bytes, start, end);
@@ -22,9 +22,9 @@ export function readPayload(bytes: Uint8Array, start: number, end: number): Payl
 }
 
 /**
- * As `readPayload`, for a value that this node has just encoded.
+ * Like `readPayload`, for a value that this node has just encoded.
  *
- * @param source what was encoded, if the payload is delivered before users' code runs again. A byte array then needs no view
+ * @param source the original value, if the payload is delivered before user code runs again. A byte array is then used directly.
  */
 export function payloadOf(value: Value, source?: unknown): Payload {
   const { length } = value.bytes;
@@ -32,7 +32,7 @@ export function payloadOf(value: Value, source?: unknown): Payload {
   return content === undefined ? decoded(value) : { content, bytes: length };
 }
 
-/** The message for its only reader. */
+/** Returns the message for a payload that has only one receiver. */
 export function ownMessage({ content }: Payload): unknown {
   return isShared(content) ? content : copyOf(content);
 }
@@ -41,12 +41,15 @@ function decoded(value: Value): Payload {
   return { content: value.forMany(), bytes: value.decodedBytes };
 }
 
-/** Neither a value that is made anew for each reader, nor bytes: nobody is ever given a view of a frame. */
+/**
+ * True if receivers can share the message. A `Value` is decoded for each receiver, and bytes are copied so that no user sees a
+ * frame.
+ */
 export function isShared(message: unknown): boolean {
   return typeof message !== "object" || !(message instanceof Value || message instanceof Uint8Array);
 }
 
-/** One reader's own, of a message that is not shared. */
+/** Returns one receiver's own copy of a message that is not shared. */
 export function copyOf(message: unknown): unknown {
   return message instanceof Value ? message.get() : new Uint8Array(message as Uint8Array);
 }

@@ -2,18 +2,18 @@ import type { NodeId } from "../kernel/ids.ts";
 import type { OutgoingFrame } from "./outgoing-frame.ts";
 import { SendWindow, type WindowSettings } from "./send-window.ts";
 
-/** Larger than the window of the connection, so that a slow link to the bus does not make every peer look slow. */
+/** Larger than the connection's window, so that a slow link to the bus does not make every peer look slow. */
 const PEER_WINDOW: WindowSettings = { minBytes: 128 * 1024, startBytes: 256 * 1024, delayMs: 200 };
 
-/** A frame that waits for room in a window. A broadcast is one entry in the queues of all its receivers. */
+/** A frame that waits for room in a send window. A broadcast is one entry shared by the queues of all its receivers. */
 export interface QueuedFrame {
   readonly frame: OutgoingFrame;
-  /** Rises from each queued frame to the next. */
+  /** Increases with each queued frame. */
   readonly number: number;
-  /** What it counts against `limits.outboundBytes`. */
+  /** The size counted against `limits.outboundBytes`. */
   readonly bytes: number;
   readonly queuedAtTick: number;
-  /** How many queues still hold it. */
+  /** Number of queues that still contain this entry. */
   holders: number;
 }
 
@@ -22,22 +22,22 @@ interface Link {
   next: Link | undefined;
 }
 
-/** The frames that wait for one peer, in order, and the window of what it has not acknowledged. */
+/** The FIFO queue of frames for one peer, and its window of unacknowledged bytes. */
 export class PeerQueue {
   readonly node: NodeId;
-  /** Undefined: the peer runs an earlier version, which acknowledges nothing. */
+  /** Undefined if the peer runs an earlier version, which sends no acknowledgements. */
   readonly window: SendWindow | undefined;
   bytes = 0;
-  /** When its first frame last waited for this peer's window, and not only for the bus. */
+  /** The last tick at which the first frame waited for this peer's window, not just for the bus. */
   blockedAtTick = Number.NEGATIVE_INFINITY;
-  /** Ticks for which it has been blocked without an acknowledgement. */
+  /** Number of ticks for which the queue has been blocked without an acknowledgement. */
   silentTicks = 0;
-  /** When a message for it was last refused or dropped. */
+  /** The last tick at which a message for this peer was refused or dropped. */
   overflowedAtTick = Number.NEGATIVE_INFINITY;
   #first: Link | undefined;
   #last: Link | undefined;
 
-  /** @param position where its window starts. Undefined: it has none */
+  /** @param position the start position of the peer's window, or undefined for no window */
   constructor(node: NodeId, position: number | undefined) {
     this.node = node;
     this.window = position === undefined ? undefined : new SendWindow(PEER_WINDOW, position);

@@ -1,37 +1,37 @@
 import { bytes, defineMessages, nat, type UnionOf, type Variants } from "./schema.ts";
 
 /**
- * A message between machines that is larger than what the bus carries travels in pieces. So what a node has accepted reaches
- * everybody also after the bus takes less than it did then: one entry that had to be left out would keep all that its node writes
- * after it from the others, and newcomers out of the cluster.
+ * A state message that exceeds the bus's payload limit is sent in pieces. This way, entries that a node has accepted still reach
+ * all nodes after the limit has shrunk. Otherwise one oversized entry would block all later entries of its node, and keep new
+ * nodes from joining.
  */
 export const pieceMessages = {
-  /** Part `index` of `count` of the message that is number `message` of its sender's that went in pieces. They come in order. */
+  /** Part `index` of `count` of the sender's split message number `message`. Pieces arrive in order. */
   piece: [110, { message: nat, index: nat, count: nat, content: bytes }],
 } as const satisfies Variants;
 
 export type Piece = UnionOf<typeof pieceMessages>;
 
-/** What a piece takes besides its content, at most: codes and lengths, and three numbers. */
+/** Maximum size of a piece apart from its content: type codes, lengths and three numbers. */
 export const PIECE_OVERHEAD_BYTES = 40;
 
-/** Less in one piece is not worth the frame: a bus that carries only this has to be told of. */
+/** Minimum content per piece. Less is not worth a frame, and such a low payload limit must be reported instead. */
 const LEAST_CONTENT_BYTES = 64;
 
 /**
- * The largest message that travels in pieces. One entry takes little more than `limits.metadataBytes`, 1 MiB at most; what was
- * decided about a clash holds the metadata of all who took part.
+ * The largest message that can be sent in pieces. One entry takes little more than `limits.metadataBytes` (at most 1 MiB), but
+ * the verdict of a clash contains the metadata of all its holders.
  */
 export const MOST_IN_PIECES_BYTES = 32 * 1024 * 1024;
 
 const { encode } = defineMessages(pieceMessages);
 
 /**
- * Encoded pieces of an encoded message.
+ * Splits an encoded message into encoded pieces.
  *
- * @param number one that the sender has not used before
- * @param room how long each piece may be
- * @returns nothing when it cannot be done
+ * @param number an id that the sender has not used before
+ * @param room the maximum size of each piece
+ * @returns an empty list if the message is too large or `room` is too small
  */
 export function cutUp(message: Uint8Array, number: number, room: number): readonly Uint8Array[] {
   const length = room - PIECE_OVERHEAD_BYTES;

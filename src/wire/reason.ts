@@ -4,29 +4,29 @@ import { quote } from "../kernel/quote.ts";
 import { Value } from "../kernel/value.ts";
 import { bytes, type Field, nat, nodeId, oneOf, optional, pid, text, tuple } from "./schema.ts";
 
-/** How much of the message of an error travels, in UTF-16 code units: three bytes each at most. */
+/** Maximum length of a transmitted error message, in UTF-16 code units of up to three bytes each. */
 const ERROR_MESSAGE_UNITS = 2_000;
 
-/** How much of its name travels, and of its code. */
+/** Maximum length of a transmitted error name or code. */
 const ERROR_NAME_UNITS = 64;
 
 /**
- * How much of the stack of an error travels with the failure of a call, in UTF-16 code units, and how many causes behind it:
- * with the longest of all of them such a failure takes about 100 KiB, well under what a bus carries.
+ * Maximum stack length (in UTF-16 code units) and number of causes sent with a failed call. At these limits, the failure message
+ * takes about 100 KiB, well below the bus's payload limit.
  */
 export const ERROR_STACK_UNITS = 4_096;
 
 export const ERROR_CAUSES = 4;
 
-/** What is thrown without being an error travels as a value up to this size, else as a description. */
+/** A thrown value that is not an `Error` is sent as a value up to this size, and as a description otherwise. */
 const ERROR_VALUE_BYTES = 4_096;
 
-/** What a process threw, as far as it travels: an error by its name, message and code; anything else as a value. */
+/** The wire form of what a process threw: an error's name, message and code, or any other thrown value. */
 interface WireError {
   readonly errorName: string;
   readonly message: string;
   readonly code: string | undefined;
-  /** What was thrown, when that was no error. */
+  /** The encoded thrown value, if it was not an `Error`. */
   readonly thrown: Uint8Array | undefined;
 }
 
@@ -41,7 +41,7 @@ const cause: Field<NodeDownCause> = {
   write: (held) => CAUSES.indexOf(held),
 };
 
-/** A text that is cut where it is longer. Unlike `text` it may be empty. */
+/** A string field that is truncated to `maxUnits` when written. Unlike `text`, it may be empty. */
 export function brief(maxUnits: number): Field<string> {
   return {
     read(wire) {
@@ -60,7 +60,7 @@ const wireError = tuple({
   thrown: optional(bytes),
 });
 
-/** What was thrown may be of any kind, so this never throws on the way out. */
+/** A field for any thrown value. Writing never throws. */
 export const thrownError: Field<unknown> = {
   read: (wire) => fromWire(wireError.read(wire)),
   write: (held) => wireError.write(toWire(held)),
@@ -78,8 +78,8 @@ const wireReason = oneOf({
 });
 
 /**
- * Why a process ended, between nodes. An error arrives as an `Error` of the same name, message and `code`, cut short where it
- * is very long, without its stack and its cause, which only the caller of a failed call is told.
+ * The wire field for a process's exit reason. An error arrives as an `Error` with the same name, message and `code`, truncated if
+ * very long. Its stack and cause are omitted: only the caller of a failed call receives those.
  */
 export const exitReason: Field<ExitReason> = wireReason;
 
@@ -98,7 +98,7 @@ function toWire(thrown: unknown): WireError {
     const { bytes: encoded } = Value.encode(thrown, limit, "reason");
     return { errorName: "", message: "", code: undefined, thrown: encoded };
   } catch {
-    // A function, an instance of a class, a getter that throws, or too much of it: what it looks like has to do.
+    // The value cannot be encoded (a function, a class instance, a throwing getter, or too large), so send a description.
     return { errorName: "", message: describe(thrown), code: undefined, thrown: undefined };
   }
 }
@@ -108,7 +108,7 @@ function fromWire(wire: WireError): unknown {
   const error = new Error(wire.message);
   if (wire.errorName !== "" && wire.errorName !== "Error") define(error, "name", wire.errorName);
   if (wire.code !== undefined) define(error, "code", wire.code);
-  // The stack made here is that of the decoder, and would mislead.
+  // Replace the stack, which would misleadingly point at this decoder.
   define(error, "stack", `${error.name}: ${error.message}`);
   return error;
 }

@@ -8,9 +8,9 @@ import { Value } from "../kernel/value.ts";
 import { readTuples } from "./tuple-reader.ts";
 import { TupleWriter } from "./tuple-writer.ts";
 
-/** How one part of a message looks on the wire, both ways. */
+/** Converts one field of a message to and from its wire form. */
 export interface Field<T> {
-  /** @throws MalformedError when the value is not what it should be, and nothing else */
+  /** @throws MalformedError if the value is invalid. No other error is thrown. */
   read(value: unknown): T;
   write(value: T): unknown;
 }
@@ -18,19 +18,19 @@ export interface Field<T> {
 /** The type that a field, a tuple or a union reads and writes. */
 type TypeOf<F> = F extends Field<infer T> ? T : never;
 
-/** The parts of a tuple, in the order in which they stand on the wire. New parts go last, and are optional. */
+/** The fields of a tuple, in wire order. New fields must go last and be optional. */
 export type Shape = Readonly<Record<string, Field<unknown>>>;
 
 export type RecordOf<S extends Shape> = { readonly [K in keyof S]: TypeOf<S[K]> };
 
-/** Kind → the code that stands for it on the wire, never used for anything else, and what follows the code. */
+/** Maps each kind to its wire code, which must never be reused, and to the fields that follow the code. */
 export type Variants = Readonly<Record<string, readonly [code: number, shape: Shape]>>;
 
 export type UnionOf<V extends Variants> = {
   [K in keyof V & string]: { readonly kind: K } & RecordOf<V[K][1]>;
 }[keyof V & string];
 
-/** A safe whole number from 0. */
+/** A non-negative safe integer. */
 export const nat: Field<number> = {
   read(value) {
     if (typeof value === "number" && value >= 0 && Number.isSafeInteger(value)) return value;
@@ -65,7 +65,7 @@ export const text: Field<string> = {
   write: asIs,
 };
 
-/** Read as a view of the frame: copy what outlives it. */
+/** A byte array, read as a view into the frame. Copy it to keep it longer than the frame. */
 export const bytes: Field<Uint8Array> = {
   read(value) {
     if (value instanceof Uint8Array) return value;
@@ -98,7 +98,7 @@ function unexpected(value: unknown, expected: string): MalformedError {
   return new MalformedError(`${quote(value)} instead of ${expected}`);
 }
 
-/** Nil, or nothing at the end of a tuple, stands for undefined. */
+/** An optional field. Nil, or a missing value at the end of a tuple, is read as undefined. */
 export function optional<T>(inner: Field<T>): Field<T | undefined> {
   return {
     read: (value) => (value === null || value === undefined ? undefined : inner.read(value)),
@@ -106,7 +106,7 @@ export function optional<T>(inner: Field<T>): Field<T | undefined> {
   };
 }
 
-/** @param max the most that is read; the writer must not exceed it either, and splits what might */
+/** @param max the maximum length. It also applies to the writer, which must split longer lists. */
 export function list<T>(inner: Field<T>, max: number): Field<readonly T[]> {
   return {
     read(value) {
@@ -128,8 +128,8 @@ export function list<T>(inner: Field<T>, max: number): Field<readonly T[]> {
 }
 
 /**
- * A record, as an array of its parts in the order declared. Parts that a newer version put behind them are ignored; optional
- * parts that an older one lacks read as undefined.
+ * A record, encoded as an array of its fields in declaration order. Extra fields from a newer version are ignored. Optional
+ * fields that an older version omits are read as undefined.
  */
 export function tuple<const S extends Shape>(shape: S): Field<RecordOf<S>> {
   const layout = layOut(shape, 0);
@@ -142,7 +142,7 @@ export function tuple<const S extends Shape>(shape: S): Field<RecordOf<S>> {
   };
 }
 
-/** One of several tuples, told apart by a code in front. */
+/** A tagged union: one of several tuples, identified by a leading code. */
 export function oneOf<const V extends Variants>(variants: V): Field<UnionOf<V>> {
   const { byCode, byKind } = indexVariants(variants);
   return {
@@ -155,18 +155,18 @@ export function oneOf<const V extends Variants>(variants: V): Field<UnionOf<V>> 
   };
 }
 
-/** A message table: what a frame body, messages one after another, can hold. */
+/** The encoder and decoder for one table of message types. */
 export interface Messages<M> {
   encode(message: M): Uint8Array;
   /**
-   * Reads a frame body. A message of an unknown code, from a newer version, is left out and reported.
+   * Decodes consecutive messages. A message with an unknown code, from a newer version, is skipped and reported.
    *
-   * @throws MalformedError and nothing else, whatever the bytes
+   * @throws MalformedError for any invalid input. No other error is thrown.
    */
   decodeAll(body: Uint8Array, onUnknown?: (code: number) => void): M[];
 }
 
-/** Reads and writes some messages of a table as their shapes would, but faster. Undefined: it is another one. */
+/** A fast path for some messages of a table, with the same results as their shapes. Returns undefined for other messages. */
 export interface Shortcut<M> {
   read(wire: readonly unknown[]): M | undefined;
   write(message: M): readonly unknown[] | undefined;
@@ -196,16 +196,16 @@ export function defineMessages<const V extends Variants>(
   };
 }
 
-/** What a message table reads and writes. */
+/** The message type of a message table. */
 export type MessageOf<T> = T extends Messages<infer M> ? M : never;
 
 type Tagged = { readonly kind: string } & Readonly<Record<string, unknown>>;
 
-/** A tuple, taken apart once so that reading and writing need no look at the shape. */
+/** A precomputed form of a tuple's shape, so that reading and writing need not inspect the shape. */
 interface Layout {
   readonly keys: readonly string[];
   readonly fields: readonly Field<unknown>[];
-  /** 1 behind a code, else 0. */
+  /** The index of the first field: 1 if the tuple starts with a code, otherwise 0. */
   readonly offset: number;
   readonly kind: string | undefined;
   readonly code: number;
@@ -230,8 +230,8 @@ function layOut(shape: Shape, offset: number, kind?: string, code = 0): Layout {
 }
 
 /**
- * A constructor of plain objects, one for each layout: the engine then learns how much room the records of that layout need,
- * which makes filling them a fifth faster than filling `{}`.
+ * Returns a new constructor of plain objects. With one per layout, the engine learns the size of that layout's records, which
+ * makes filling them a fifth faster than filling `{}`.
  */
 function plainObjects(): new () => Record<string, unknown> {
   function PlainObject(): void {}
@@ -271,7 +271,7 @@ function writeParts(
 
 function writeVariant(byKind: ReadonlyMap<string, Layout>, record: Tagged): unknown[] {
   const layout = byKind.get(record.kind);
-  // Behind a condition, so that the text is not made for every message.
+  // Check first, so that the error string is not built for every message.
   if (layout === undefined) invariant(false, `${quote(record.kind)} is a kind of the message table`);
   return writeParts(layout, record, [layout.code]);
 }
@@ -297,13 +297,13 @@ function indexVariants(variants: Variants): {
   return { byCode, byKind };
 }
 
-/** A user's value. Copied on the way in: it is kept for longer than the frame it came in. */
+/** A user's value. Copied when read, because it outlives its frame. */
 export const value: Field<Value> = {
   read: (wire) => Value.copyOf(bytes.read(wire)),
   write: (held) => held.bytes,
 };
 
-/** A reading of a hybrid logical clock. */
+/** A hybrid logical clock timestamp. */
 export const stamp: Field<Stamp> = {
   read(wire) {
     if (isStamp(wire)) return wire;

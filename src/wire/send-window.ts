@@ -1,17 +1,17 @@
 export interface WindowSettings {
   readonly minBytes: number;
   readonly startBytes: number;
-  /** How long bytes may queue along the path, on top of its shortest round trip, before the window shrinks. */
+  /** The queueing delay, on top of the shortest round trip, above which the window shrinks. */
   readonly delayMs: number;
 }
 
-/** After this long without being needed, a large window starts small again: the path may have become slower. */
+/** A large window that goes unused for this long returns to its initial size, because the path may have become slower. */
 const UNUSED_MS = 2_000;
 
 /**
- * Bounds the bytes that were sent and not yet confirmed, like the congestion window of TCP. It grows while confirmations keep
- * up and halves when they lag. So a fast path is used fully, and a heartbeat on a slow path waits only briefly behind data.
- * A position is the number of bytes sent so far.
+ * Limits the bytes that are sent but not yet confirmed, like TCP's congestion window. It grows while confirmations keep up, and
+ * halves when they lag. So a fast path is fully used, and on a slow path a heartbeat waits only briefly behind data. A position
+ * is the total number of bytes sent so far.
  */
 export class SendWindow {
   readonly #settings: WindowSettings;
@@ -23,7 +23,7 @@ export class SendWindow {
   #requests: { readonly position: number; readonly atMs: number }[] = [];
   /** Bytes confirmed since the last `resize`. */
   #progress = 0;
-  /** Half of the window has been in use since the last `resize`. */
+  /** True if at least half of the window has been in use since the last `resize`. */
   #isUsed = false;
   #usedAtMs = 0;
   #roundTripMs = Number.POSITIVE_INFINITY;
@@ -40,12 +40,12 @@ export class SendWindow {
     return this.#sent;
   }
 
-  /** Sent and not confirmed. */
+  /** Bytes sent but not yet confirmed. */
   get bytes(): number {
     return this.#sent - this.#confirmed;
   }
 
-  /** One more frame may be sent, of any size. */
+  /** True if another frame may be sent, whatever its size. */
   get hasRoom(): boolean {
     return this.bytes < this.#size;
   }
@@ -59,7 +59,7 @@ export class SendWindow {
     return this.unaskedBytes >= (this.hasRoom ? this.#size / 4 : 1);
   }
 
-  /** Something was confirmed since the last `resize`. */
+  /** True if any bytes were confirmed since the last `resize`. */
   get hasProgress(): boolean {
     return this.#progress > 0;
   }
@@ -74,14 +74,17 @@ export class SendWindow {
     if (2 * this.bytes >= this.#size) this.#isUsed = true;
   }
 
-  /** Notes a request for confirmation of everything sent so far. @returns the position to be confirmed */
+  /**
+   * Records a request to confirm everything sent so far.
+   * @returns the position to be confirmed
+   */
   ask(nowMs: number): number {
     if (this.#sent > this.#asked) this.#requests.push({ position: this.#sent, atMs: nowMs });
     this.#asked = this.#sent;
     return this.#sent;
   }
 
-  /** A confirmation covers all earlier ones, so these may be lost. */
+  /** Records a confirmation. Confirmations are cumulative, so losing an earlier one is harmless. */
   confirm(position: number, nowMs: number): void {
     if (position <= this.#confirmed || position > this.#sent) return;
     this.#progress += position - this.#confirmed;
@@ -93,10 +96,10 @@ export class SendWindow {
   }
 
   /**
-   * To be called after all confirmations of a turn. Only what is still unconfirmed then counts as late: a long turn of either
-   * event loop delays all confirmations together, and says nothing about the path.
+   * Adjusts the window size. Call it after all confirmations of an event-loop turn. Only data that is still unconfirmed then
+   * counts as late, because a long turn on either side delays all confirmations together and says nothing about the path.
    *
-   * @param excusedMs delay that is due to this node being busy
+   * @param excusedMs delay to ignore because this node was busy
    */
   resize(nowMs: number, maxBytes: number, excusedMs = 0): void {
     const { delayMs, minBytes, startBytes } = this.#settings;
@@ -104,7 +107,7 @@ export class SendWindow {
     if (queuedMs > delayMs) {
       this.#size = Math.max(minBytes, this.#size / 2);
     } else if (this.#isUsed) {
-      // It can double within one round trip, so it stops growing well before the delay is reached.
+      // The window can double within one round trip, so stop growing well before the delay limit.
       const growth = queuedMs < delayMs / 4 ? this.#progress : 0;
       this.#size = Math.max(minBytes, Math.min(maxBytes, this.#size + growth));
       this.#usedAtMs = nowMs;
@@ -115,7 +118,7 @@ export class SendWindow {
     this.#isUsed = 2 * this.bytes >= this.#size;
   }
 
-  /** The connection is gone: nothing is under way, and the next path may differ. */
+  /** Resets the window after a disconnect: nothing is in flight, and the next path may differ. */
   reset(): void {
     this.#confirmed = this.#sent;
     this.#asked = this.#sent;

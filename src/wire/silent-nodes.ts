@@ -8,16 +8,17 @@ const PROBE_EVERY_MS = 1_000;
 const MAX_NODES = 64;
 
 interface SilentNode {
-  /** Broadcast since it went down, or since the last pause. */
+  /** Bytes broadcast since the node went down, or since the last pause. */
   bytes: number;
   pausedAtMs: number | undefined;
   probedAtMs: number;
 }
 
 /**
- * Nodes that were declared down for their silence. A stopped process is still subscribed, so broadcasts pile up for it in the
- * server, which then slows their senders down. Each such node gets a portion of broadcasts: enough to fill its socket, so that
- * the server closes the connection. Then broadcasts pause, and are sent to each peer, until a probe finds it gone.
+ * Throttles broadcasts while nodes that were declared down for silence may still be connected. A suspended process is still
+ * subscribed, so broadcasts pile up for it in the server, which then slows down the senders. Each such node gets a quota of
+ * broadcasts: enough to fill its socket, so that the server closes the connection. Then broadcasts are replaced by a copy to each
+ * peer, until a probe shows that the node is gone.
  */
 export class SilentNodes {
   readonly #clock: Clock;
@@ -34,12 +35,12 @@ export class SilentNodes {
     forgetOldest(this.#nodes, MAX_NODES);
   }
 
-  /** It is up again, or has no connection. */
+  /** Called when the node is up again, or has no connection any more. */
   delete(node: NodeId): void {
     this.#nodes.delete(node);
   }
 
-  /** Whether so many bytes may be broadcast now. If so, they are counted. */
+  /** Returns true, and counts the bytes, if they may be broadcast now. */
   admit(bytes: number, portionBytes: number): boolean {
     if (this.#nodes.size === 0) return true;
     let isAdmitted = true;

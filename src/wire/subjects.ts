@@ -1,34 +1,35 @@
 import { createHash } from "node:crypto";
 import { incarnationOf, isNodeId, makeNodeId, type NodeId, nameOfNode } from "../kernel/ids.ts";
 
-/** Where a frame was sent, as its subject says, and who may have sent it. */
+/** A parsed subject: the frame's destination, and the token of the node name that sent it. */
 export type Destination = (
   | { readonly kind: "all" }
   | { readonly kind: "scope"; readonly scopeHash: string }
   | { readonly kind: "node"; readonly node: NodeId }
-  /** Whoever runs under this node name. */
+  /** Whichever node currently runs under this name. */
   | { readonly kind: "name"; readonly name: string }
 ) & { readonly senderToken: string };
 
-/** 16 bytes: nobody finds two clusters or scopes of one hash. */
+/** 16 bytes make hash collisions between clusters or scopes infeasible. */
 const HASH_BYTES = 16;
 
-/** Subjects taken apart that are remembered: a cluster of this size has as many senders. */
+/** Maximum number of cached parsed subjects: enough for a cluster with this many senders. */
 const REMEMBERED = 8_192;
 
 /**
- * The subjects of one cluster, as one node sees them. Each ends with a token for its sender's name, so that the permissions
- * of a NATS user can hold a node to its own; what users name is hashed, for a subject breaks on dots, blanks and length.
+ * Builds and parses one node's subjects in a cluster. Each subject ends with a token for the sender's name, so that NATS
+ * permissions can restrict a node to its own name. Cluster and scope names are hashed, because subjects cannot contain arbitrary
+ * dots or spaces, and are limited in length.
  */
 export class Subjects {
-  /** What stands for this node's name, in its own subjects and in a NATS permission. */
+  /** This node's name as a subject token, as used in its subjects and in NATS permissions. */
   readonly token: string;
-  /** The first bytes of the cluster's hash, carried in frames too. */
+  /** The first bytes of the cluster's hash. Frames carry them too. */
   readonly clusterHash: Uint8Array;
   readonly all: string;
   readonly #prefix: string;
   readonly #cluster: string;
-  /** Of the scopes that this node has open. */
+  /** Cached subjects of the scopes that this node has open. */
   readonly #scopes = new Map<string, string>();
   readonly #parsed = new Map<string, Destination>();
 
@@ -52,22 +53,22 @@ export class Subjects {
     return subject;
   }
 
-  /** The private subject of a node: no subscriber there means that the node has no connection. */
+  /** Returns a node's private subject. If it has no subscriber, the node has no connection. */
   node(node: NodeId): string {
     return `${this.#prefix}node.${nameToken(nameOfNode(node))}.${incarnationOf(node)}.${this.token}`;
   }
 
-  /** Where whoever runs under a node name listens. */
+  /** Returns the subject of whichever node runs under this name. */
   name(name: string): string {
     return `${this.#prefix}name.${nameToken(name)}.${this.token}`;
   }
 
-  /** @param own a subject that this node would send on; what comes back takes the same from every sender */
+  /** Turns a subject that this node would publish to into a pattern that matches it for every sender. */
   static fromAnyone(own: string): string {
     return `${own.slice(0, own.lastIndexOf(".") + 1)}*`;
   }
 
-  /** Undefined for a subject that is none of this cluster's. */
+  /** Returns undefined if the subject does not belong to this cluster. */
   parse(subject: string): Destination | undefined {
     const known = this.#parsed.get(subject);
     if (known !== undefined) return known;
@@ -103,7 +104,7 @@ export function nameToken(name: string): string {
   );
 }
 
-/** Undefined for a token that `nameToken` does not make: so each name has one token. */
+/** The inverse of `nameToken`. Returns undefined for a token that it would not produce, so that each name has only one token. */
 function nameOfToken(token: string): string | undefined {
   const name = token.replace(/=([0-9A-F]{2})/g, (_match, hex: string) =>
     String.fromCharCode(Number.parseInt(hex, 16)),

@@ -1,27 +1,27 @@
 import { brief, ERROR_CAUSES, ERROR_STACK_UNITS, thrownError } from "./reason.ts";
 import { type Field, list, optional, tuple } from "./schema.ts";
 
-/** What lies behind an error that a call failed with: where it was thrown, and its causes, the nearest first. */
+/** The stack of the error that a call failed with, and its chain of causes, nearest first. */
 export interface Trace {
   readonly stack: string | undefined;
   readonly causes: readonly Cause[];
 }
 
 interface Cause {
-  /** Anything, for anything can be thrown. */
+  /** May be any value, since any value can be thrown. */
   readonly error: unknown;
   readonly stack: string | undefined;
 }
 
 const stack = optional(brief(ERROR_STACK_UNITS));
 
-/** It travels with the failure of a call only: the reasons why processes ended go to every node, and stay in tables. */
+/** Sent only with a failed call. Exit reasons omit it, because they go to every node and stay in tables. */
 export const trace: Field<Trace> = tuple({
   stack,
   causes: list(tuple({ error: thrownError, stack }), ERROR_CAUSES),
 });
 
-/** Undefined: what was thrown is no error. Never throws, whatever getters the error has. */
+/** Extracts the trace, or returns undefined if `thrown` is not an `Error`. Never throws, even if the error's getters do. */
 export function traceOf(thrown: unknown): Trace | undefined {
   if (!(thrown instanceof Error)) return undefined;
   const causes: Cause[] = [];
@@ -33,7 +33,7 @@ export function traceOf(thrown: unknown): Trace | undefined {
   return { stack: stackOf(thrown), causes };
 }
 
-/** An error as it came, with what lies behind it. */
+/** Attaches the stack and the causes to a received error, and returns it. */
 export function traced(received: unknown, behind: Trace | undefined): unknown {
   if (behind === undefined) return received;
   let error = addStack(received, behind.stack);
@@ -49,7 +49,7 @@ function addStack(error: unknown, text: string | undefined): unknown {
   return error;
 }
 
-/** As the language has it: not among the keys. */
+/** Defines a non-enumerable property, as on native errors. */
 function addHidden(error: Error, key: "stack" | "cause", value: unknown): void {
   Object.defineProperty(error, key, { value, writable: true, configurable: true, enumerable: false });
 }

@@ -1,17 +1,18 @@
 import { MalformedError } from "../kernel/malformed.ts";
 import { cutShort, readLength, skipOne, unpack } from "../kernel/msgpack.ts";
 
-/** Deeper than any message is nested. Values of users are bytes here. */
+/** Deeper than any valid message is nested. User values are opaque byte arrays at this level. */
 const MAX_DEPTH = 256;
 
-/** For each length of a short text, room for its characters. */
+/** A reusable array of character codes for each length of a short string. */
 const UNITS = Array.from({ length: 32 }, (_, length) => Array.from({ length }, () => 0));
 
 /**
- * Decodes trees that stand one after another and fill `bytes`, each as `unpack` does. That has to check all bytes before the
- * library may read them: so the few types that messages are made of are read here, in one pass, and the rest is left to it.
+ * Decodes the consecutive MessagePack values that fill `bytes`, with the same results as `unpack`. That function must validate
+ * all bytes before the library may read them. So the few types that messages use are decoded here in one pass, and the rest by
+ * `unpack`.
  *
- * @throws MalformedError and nothing else, whatever the bytes; memory and time stay in proportion to their number.
+ * @throws MalformedError for any invalid input. No other error is thrown, and memory and time are linear in the input size.
  */
 export function readTuples(bytes: Uint8Array): unknown[] {
   const reader = new TupleReader(bytes);
@@ -25,7 +26,7 @@ class TupleReader {
   readonly #buffer: ArrayBufferLike;
   readonly #offset: number;
   #at = 0;
-  /** Items that arrays may still have. Each takes a byte, so no headers can make it allocate more. */
+  /** How many more array items may be allocated. Each item takes at least a byte, so forged lengths cannot allocate more. */
   #room: number;
 
   constructor({ buffer, byteOffset, length }: Uint8Array) {
@@ -79,7 +80,7 @@ class TupleReader {
     return String.fromCharCode(...units);
   }
 
-  /** Of what was taken last. */
+  /** Decodes the most recently consumed bytes, from `start`, as UTF-8. */
   #text(start: number): string {
     return this.#bytes.toString(undefined, start, this.#at);
   }
@@ -92,7 +93,7 @@ class TupleReader {
     return new Uint8Array(this.#buffer, this.#offset + this.#take(length), length);
   }
 
-  /** @returns where they begin */
+  /** Consumes this many bytes and returns their start offset. */
   #take(bytes: number): number {
     const start = this.#at;
     if (bytes > this.#bytes.length - start) throw cutShort();

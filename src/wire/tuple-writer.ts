@@ -1,20 +1,20 @@
 import { pack } from "../kernel/msgpack.ts";
 
-/** Messages are written one behind the other into so many bytes, which live for as long as any of them. */
+/** Consecutive messages share a buffer of this size, which stays in memory as long as any of them does. */
 const SLAB_BYTES = 16 * 1024;
-/** The longest head of anything that is written here. */
+/** The longest MessagePack header that is written here. */
 const HEAD_BYTES = 5;
-/** Up to so many bytes a loop is faster than a call into the engine. */
+/** Up to this many bytes, a loop is faster than a native call. */
 const SHORT = 31;
 
 /**
- * Writes the very bytes that `pack` does. The library finds out that something is an array of bytes by trying class after class,
- * and each operation has one: so the few types that messages are made of are written here, and the rest is left to it.
+ * Encodes exactly the same bytes as `pack`, but faster. The library detects a byte array by testing one class after another, and
+ * every operation contains one. So the few types that messages use are encoded here, and the rest by `pack`.
  */
 export class TupleWriter {
   #bytes = Buffer.alloc(0);
   #buffer = this.#bytes.buffer;
-  /** Where the present message begins, and how far it has got. */
+  /** The start offset of the current message, and the write position. */
   #start = 0;
   #at = 0;
 
@@ -57,7 +57,7 @@ export class TupleWriter {
       units |= unit;
       bytes[at] = unit;
     }
-    // Long, or not all ASCII.
+    // The string is long, or not all ASCII.
     if (units >= 0x80) this.#copy(pack(text));
     else {
       bytes[this.#at] = 0xa0 | length;
@@ -75,7 +75,7 @@ export class TupleWriter {
     this.#at = at + length;
   }
 
-  /** @param token for a number of one byte: those for two and four follow it */
+  /** @param token the type code for a one-byte number. The codes for two and four bytes are the next two. */
   #sized(token: number, number: number): void {
     if (number < 0x100) this.#head(token, number, 1);
     else if (number < 0x1_0000) this.#head(token + 1, number, 2);
@@ -96,7 +96,7 @@ export class TupleWriter {
     if (this.#at + more > this.#bytes.length) this.#move(more);
   }
 
-  /** Earlier messages stay where they are: others have views of them. */
+  /** Moves the current message to a new buffer. Earlier messages stay in place, because callers hold views of them. */
   #move(more: number): void {
     const written = this.#bytes.subarray(this.#start, this.#at);
     this.#bytes = Buffer.allocUnsafeSlow(SLAB_BYTES + 2 * written.length + more);

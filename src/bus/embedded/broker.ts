@@ -6,26 +6,32 @@ import type { BrokerLimits } from "./limits.ts";
 import { Session, type Subscription } from "./session.ts";
 import { HEIRS, QUESTION, SUCCESSION, writeWill } from "./succession.ts";
 
-/** Where the broker tells that the last connection of a client name has ended, in the form of NATS's `$SYS` advisories. */
+/**
+ * The subject on which the broker reports that a client name's last connection has ended, in the format of NATS `$SYS`
+ * advisories.
+ */
 export const DISCONNECTS = "$ROLLCALL.DISCONNECT";
 
-/** In INFO: how one of our brokers is known, and which version of this understanding it speaks. */
+/** The INFO field that identifies a Rollcall broker. Its value is the version of the embedded bus protocol. */
 export const BROKER_MARK = "rollcall_broker";
 export const BROKER_VERSION = 1;
 
-/** How long clients may take to read what was pending when the broker hangs up. */
+/** How long clients have to read pending output after the broker closes their connection. */
 const GOODBYE_MS = 500;
 
-/** How long a host that leaves waits for a node that takes over. One that does nothing else answers at once. */
+/** How long a stopping host waits for a successor to volunteer. An idle node replies immediately. */
 const HEIR_MS = 500;
 
-/** What the host of the broker answers by itself, in the process that hosts it. */
+/** A request handler that runs in the process that hosts the broker. */
 export interface HostService {
-  /** Whatever is published here is for the host, and reaches no client. */
+  /** Messages on this subject go to the service, and to no client. */
   readonly subject: string;
-  /** @returns undefined: no answer */
+  /** @returns the reply, or undefined for none */
   answer(request: Uint8Array): { readonly subject: string; readonly data: Uint8Array } | undefined;
-  /** Answers nothing from now on. @returns what the next host can go on from, if there is something */
+  /**
+   * Stops answering requests.
+   * @returns the state to hand over to the next host, if any
+   */
   end(): Uint8Array | undefined;
 }
 
@@ -34,7 +40,7 @@ interface BrokerOptions {
   readonly port: number;
   /** Unique for each start of a broker. */
   readonly id: string;
-  /** The client name of the node that hosts it. */
+  /** The client name of the hosting node. */
   readonly name: string;
   readonly limits: BrokerLimits;
   readonly clock: Clock;
@@ -43,14 +49,14 @@ interface BrokerOptions {
 }
 
 /**
- * A message broker that speaks core NATS, as far as one machine's nodes need it: publish and subscribe with wildcards, queue
- * groups, headers and "no responders". No accounts, no clustering, no persistence.
+ * A message broker for the subset of core NATS that the nodes of one machine need: publish and subscribe with wildcards, queue
+ * groups, headers and "no responders". It has no accounts, clustering or persistence.
  */
 export class Broker {
   readonly #options: BrokerOptions;
   readonly #interest = new Interest<Subscription>();
   readonly #sessions = new Map<Session, Socket>();
-  /** How many connections each client name has. An advisory is due when the last one ends. */
+  /** Number of connections per client name. A disconnect advisory is sent when the last one ends. */
   readonly #names = new Map<string, number>();
   #touched: Session[] = [];
   readonly #isTouched = new Set<Session>();
@@ -114,14 +120,14 @@ export class Broker {
     this.#names.set(name, (this.#names.get(name) ?? 0) + 1);
   }
 
-  /** Something waits to be sent to this client when the turn ends. */
+  /** Marks the client as having output to flush at the end of the turn. */
   touch(session: Session): void {
     if (this.#isTouched.has(session)) return;
     this.#isTouched.add(session);
     this.#touched.push(session);
   }
 
-  /** The broker's own word is not for clients to say. */
+  /** True if only the broker may publish to this subject. */
   isReserved(subject: string): boolean {
     return subject === DISCONNECTS;
   }
@@ -136,7 +142,7 @@ export class Broker {
     if (this.#unname(session.name) && !this.#closing) this.#advise(session.name);
   }
 
-  /** Before `close`: the node that will host next gets what the service knows. */
+  /** Hands the service's state over to the next host. Call this before `close`. */
   async handOver(): Promise<void> {
     const { clock, service } = this.#options;
     if (service === undefined || this.#interest.match(SUCCESSION).length === 0) return;
@@ -158,7 +164,7 @@ export class Broker {
     this.#onHeir = () => undefined;
   }
 
-  /** Stops listening, sends what is pending, then ends every connection. */
+  /** Stops listening, flushes pending output, then closes every connection. */
   async close(): Promise<void> {
     this.#closing = true;
     const closed = new Promise<void>((resolve) => this.#options.server.close(() => resolve()));
@@ -166,7 +172,7 @@ export class Broker {
     await closed;
   }
 
-  /** A client that was said goodbye to may take its time to read it, but not for ever. */
+  /** Destroys a closing socket if the client does not read the remaining output in time. */
   endWithin(socket: Socket): void {
     socket.once(
       "close",
@@ -178,7 +184,7 @@ export class Broker {
     const { limits } = this.#options;
     const session = new Session(this, socket, limits);
     socket.setNoDelay(true);
-    // The close that follows says all there is to say.
+    // Ignore errors. The `close` event that follows does the cleanup.
     socket.on("error", () => undefined);
     socket.on("close", () => {
       this.forget(session);
@@ -223,14 +229,14 @@ export class Broker {
     };
   }
 
-  /** What one chunk caused leaves in one write for each client concerned. */
+  /** Sends the output caused by one incoming chunk, in one write per affected client. */
   #flush(): void {
     const touched = this.#touched;
     if (touched.length === 0) return;
     this.#touched = [];
     this.#isTouched.clear();
     for (const session of touched) session.flush();
-    // Cutting a slow client off may have caused an advisory.
+    // Disconnecting a slow client may have produced an advisory.
     this.#flush();
   }
 
@@ -252,7 +258,7 @@ export class Broker {
     }
   }
 
-  /** @returns true when this was the last connection of the name */
+  /** @returns true if this was the last connection with that client name */
   #unname(name: string): boolean {
     const count = this.#names.get(name);
     if (count === undefined) return false;

@@ -14,56 +14,60 @@ import type { Legacy } from "./succession.ts";
 import { Takeover } from "./takeover.ts";
 
 export interface EmbeddedBusOptions {
-  /** The TCP port on 127.0.0.1 where the nodes of this machine meet. Default 4229. */
+  /** The TCP port on 127.0.0.1 that the nodes of this machine share. Default 4229. */
   readonly port?: number | undefined;
 }
 
 export interface EmbeddedBus extends Bus {
   readonly kind: "embedded";
   readonly port: number;
-  /** The same bus, for nodes that offer this service when they host it. @param begin called when one begins to host */
+  /**
+   * Returns the same bus with a service that runs on whichever node hosts the broker.
+   * @param begin called when a node becomes the host
+   */
   serving(begin: BeginService): EmbeddedBus;
   connect(options: BusConnectOptions): Promise<EmbeddedConnection>;
 }
 
-/** @param legacy what the service of the former host has left to this one */
+/** @param legacy the state handed over by the previous host's service, if any */
 type BeginService = (legacy: Legacy | undefined) => HostService;
 
 const DEFAULT_PORT = 4229;
 const TAKES = { port: "a TCP port from 1 to 65535" };
 const schema: z.ZodType<EmbeddedBusOptions> = z.strictObject({ port: z.int().min(1).max(65_535).optional() });
 
-/** How long a listener on the port may take to show that it is one of our brokers. */
+/** How long the program that listens on the port has to identify itself as a Rollcall broker. */
 const GREETING_MS = 2_000;
 /**
- * How often to try when hosts come and go while we connect: each time somebody else must have won and ended. Without a wait in
- * between, because the clock's timers keep no OS process alive, and a program that awaits its first connect may have nothing else.
+ * Maximum number of connection attempts. Each failure means that another process became the host and then exited. There is no
+ * delay between attempts, because the clock's timers do not keep the OS process alive, and a program that awaits its first
+ * connection may have nothing else that does.
  */
 const ATTEMPTS = 100;
 
 /**
- * A bus for the nodes of one machine, without any server to install. The first node hosts a small broker on a loopback port,
- * the others connect to it; when the host ends, however it ends, another node takes over within milliseconds and the bus tells
- * of the loss like of any reconnect.
+ * Creates a bus for the nodes of one machine, with no server to install. The first node hosts a small broker on a loopback port,
+ * and the others connect to it. If the host exits for any reason, another node takes over within milliseconds, and the bus
+ * reports an ordinary reconnect.
  *
- * Any process of this machine can connect, whoever's it is: give the cluster a `secret` where that matters. Should the hosting
- * process hang without ending (SIGSTOP, an endless loop), the bus hangs with it.
+ * Any process on this machine can connect, regardless of its user. Give the cluster a `secret` if that matters. If the hosting
+ * process hangs (SIGSTOP, an endless loop), the bus hangs with it.
  *
- * @throws InvalidArgumentError naming the option that is wrong
+ * @throws InvalidArgumentError if an option is invalid. The message names the option.
  */
 export function embeddedBus(options: EmbeddedBusOptions = {}): EmbeddedBus {
   const { port = DEFAULT_PORT } = checkBusOptions("embeddedBus", schema, options, TAKES);
   return embeddedBusWithLimits(port, {});
 }
 
-/** For tests, which cannot wait for 64 MiB to pile up. */
-/** Those that were made here, and not by somebody who has wrapped one. */
+/** The buses created by this module. A user's wrapper around one is not included. */
 const made = new WeakSet<Bus>();
 
 export function isEmbeddedBus(bus: Bus): bus is EmbeddedBus {
   return made.has(bus);
 }
 
+/** Like `embeddedBus`, with other broker limits for tests, which cannot wait for 64 MiB to pile up. */
 export function embeddedBusWithLimits(
   port: number,
   limits: Partial<BrokerLimits>,
@@ -107,7 +111,7 @@ async function connectEmbedded(
   }
 }
 
-/** Hosts, or finds who does, and connects. Between the two a host may end: then once more. */
+/** Becomes the host or finds the current one, then connects. Retries if the host exits in between. */
 async function findBroker(host: Host, port: number, takeover: Takeover): Promise<NatsBusConnection> {
   const { signal } = takeover.options;
   for (let attempt = 0; attempt < ATTEMPTS; attempt += 1) {
@@ -119,7 +123,7 @@ async function findBroker(host: Host, port: number, takeover: Takeover): Promise
   throw stranger(port, "Whatever listens there closes every connection at once.");
 }
 
-/** @returns undefined when the broker has ended since it was seen */
+/** @returns undefined if the broker has stopped since it was found */
 async function connectOnce(
   host: Host,
   port: number,
@@ -140,7 +144,7 @@ async function connectOnce(
   }
 }
 
-/** @returns false when nobody listens any more. Throws when it is somebody else. */
+/** @returns false if nothing listens on the port any more. Throws if the listener is not a usable Rollcall broker. */
 async function isBrokerThere(port: number, options: BusConnectOptions): Promise<boolean> {
   const { clock, signal = new AbortController().signal } = options;
   const greeting = await readGreeting({ host: "127.0.0.1", port, timeoutMs: GREETING_MS, clock, signal });

@@ -1,16 +1,16 @@
 import type { BrokerLimits } from "./limits.ts";
 
-/** A client's commands, as they are read. Texts are latin1: one character a byte, so any bytes come back out unchanged. */
+/** Receives a client's parsed commands. Strings are latin1, one character per byte, so any bytes round-trip unchanged. */
 export interface CommandSink {
   onConnect(json: Buffer): void;
   onPing(): void;
   onSubscribe(subject: string, queue: string | undefined, sid: string): void;
   onUnsubscribe(sid: string, max: number | undefined): void;
-  /** `body` holds the headers first, `headerBytes` of them. It is a view, valid during the call. */
+  /** `body` starts with `headerBytes` bytes of headers. It is a view that is valid only during the call. */
   onPublish(subject: string, reply: string | undefined, headerBytes: number, body: Buffer): void;
 }
 
-/** What a client did wrong, in the words of NATS. The connection cannot go on: nobody knows where the next command starts. */
+/** A protocol error, worded as in NATS. It ends the connection, because the start of the next command is unknown. */
 type Violation =
   | "Unknown Protocol Operation"
   | "Parser Error"
@@ -26,19 +26,19 @@ const MAX_FIELDS = 5;
 const MAX_DIGITS = 9;
 
 /**
- * Reads the client's side of the NATS protocol from chunks split anywhere. Payloads are passed on as views, never decoded.
- * After a violation, or its close, it takes nothing more.
+ * Parses the client side of the NATS protocol from arbitrarily split chunks. Payloads are passed on as views, never decoded.
+ * After a protocol error or `close`, further input is ignored.
  */
 export class CommandParser {
   readonly #sink: CommandSink;
   readonly #limits: BrokerLimits;
-  /** Chunks of a command that is not complete yet, joined only when enough has come, so that a large payload is copied once. */
+  /** Chunks of an incomplete command. They are joined only when enough bytes have arrived, so a large payload is copied once. */
   #held: Buffer[] = [];
   #heldBytes = 0;
   #neededBytes = 0;
   #violation: Violation | undefined;
   #closed = false;
-  /** Starts and ends of the fields of the present line. */
+  /** Start and end offsets of the fields in the current line. */
   readonly #fields = new Int32Array(MAX_FIELDS * 2);
 
   constructor(sink: CommandSink, limits: BrokerLimits) {
@@ -46,7 +46,7 @@ export class CommandParser {
     this.#limits = limits;
   }
 
-  /** @returns what was wrong, if anything was */
+  /** @returns the protocol error, if any */
   push(chunk: Buffer): Violation | undefined {
     if (this.#isOver) return this.#violation;
     let buffer = chunk;
@@ -62,7 +62,7 @@ export class CommandParser {
     return this.#violation;
   }
 
-  /** The sink has hung up: it is not to hear of what else stands in the present chunk either. */
+  /** Stops parsing because the sink has disconnected. The rest of the current chunk is discarded too. */
   close(): void {
     this.#closed = true;
     this.#held = [];
@@ -73,7 +73,7 @@ export class CommandParser {
     return this.#closed || this.#violation !== undefined;
   }
 
-  /** @returns how many bytes are done with */
+  /** @returns the number of bytes consumed */
   #parse(buffer: Buffer): number {
     let at = 0;
     while (at < buffer.length && !this.#isOver) {
@@ -92,7 +92,7 @@ export class CommandParser {
     return at;
   }
 
-  /** @returns where the next command starts, or -1 when this one is not complete (`neededBytes` says by how much) */
+  /** @returns the offset of the next command, or -1 if this one is incomplete (`neededBytes` is then its full size) */
   #command(buffer: Buffer, start: number, lineEnd: number): number {
     const end = buffer[lineEnd - 1] === CR && lineEnd > start ? lineEnd - 1 : lineEnd;
     const nameEnd = fieldEnd(buffer, start, end);
@@ -101,7 +101,7 @@ export class CommandParser {
       case 3:
         if (isWord(buffer, start, "PUB")) return this.#publish(buffer, start, nameEnd, end, after, false);
         if (isWord(buffer, start, "SUB")) return this.#subscribe(buffer, nameEnd, end, after);
-        // Acknowledgements, which a client may send and nobody needs.
+        // A client may send acknowledgements. They are ignored.
         return isWord(buffer, start, "+OK") ? after : this.#refuse("Unknown Protocol Operation", after);
       case 4:
         if (isWord(buffer, start, "HPUB")) return this.#publish(buffer, start, nameEnd, end, after, true);
@@ -162,7 +162,7 @@ export class CommandParser {
     return bodyEnd + 2;
   }
 
-  /** @returns how many fields there are; one more than fit means too many */
+  /** @returns the number of fields, or `MAX_FIELDS + 1` if there are too many */
   #split(buffer: Buffer, from: number, end: number): number {
     let count = 0;
     let at = from;
@@ -182,7 +182,7 @@ export class CommandParser {
     return buffer.toString("latin1", this.#fields[field * 2], this.#fields[field * 2 + 1]);
   }
 
-  /** @returns -1 for what is no whole number, or one that is too long to be meant */
+  /** @returns the field as an integer, or -1 if it is not one or has too many digits */
   #number(buffer: Buffer, field: number): number {
     const start = this.#fields[field * 2] ?? 0;
     const end = this.#fields[field * 2 + 1] ?? 0;
@@ -212,7 +212,7 @@ function fieldEnd(buffer: Buffer, from: number, end: number): number {
   return at;
 }
 
-/** Whether an upper-case word stands here, in either case: letters differ by one bit, and the other bytes must not. */
+/** True if the bytes at `start` match the upper-case `word`, ignoring case. Only letters may differ in the case bit. */
 function isWord(buffer: Buffer, start: number, word: string): boolean {
   for (let index = 0; index < word.length; index += 1) {
     const wanted = word.charCodeAt(index);

@@ -3,7 +3,7 @@ import type { BusConnection } from "../port.ts";
 import type { Host } from "./host.ts";
 import type { Takeover } from "./takeover.ts";
 
-/** A connection to the embedded broker, and, on one node, the broker with it. */
+/** A connection to the embedded broker. On the hosting node, it also owns the broker. */
 export class EmbeddedConnection implements BusConnection {
   readonly #inner: NatsBusConnection;
   readonly #host: Host;
@@ -32,7 +32,7 @@ export class EmbeddedConnection implements BusConnection {
     return this.#inner.maxPayload;
   }
 
-  /** Whether the broker runs in this process, on behalf of this connection. */
+  /** True if this connection hosts the broker in this process. */
   get isHosting(): boolean {
     return this.#host.isHosting;
   }
@@ -70,7 +70,10 @@ export class EmbeddedConnection implements BusConnection {
     return this.#closing;
   }
 
-  /** The own client first, while the broker still takes what is pending; then the broker, for another node to take over. */
+  /**
+   * Closes the client first, while the broker can still take its pending messages. Then closes the broker for another node to
+   * take over.
+   */
   async #shut(): Promise<void> {
     this.#takeover.stop();
     await this.#inner.close();

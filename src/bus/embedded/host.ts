@@ -5,22 +5,22 @@ import type { Random } from "../../kernel/random.ts";
 import { Broker, type HostService } from "./broker.ts";
 import { BROKER_LIMITS, type BrokerLimits } from "./limits.ts";
 
-/** Never anything else: the broker has no passwords. */
+/** Never listen on any other address: the broker has no authentication. */
 const LOOPBACK = "127.0.0.1";
 
 interface HostOptions {
   readonly port: number;
-  /** The client name of the node that would host. */
+  /** The client name of this node. */
   readonly name: string;
   readonly clock: Clock;
   readonly random: Random;
   readonly limits?: Partial<BrokerLimits> | undefined;
-  /** Called when this node begins to host. */
+  /** Called when this node becomes the host. */
   readonly beginService: (() => HostService) | undefined;
   onWarning(message: string): void;
 }
 
-/** One node's standing offer to host the broker. Whoever gets the port hosts; the system lets one have it. */
+/** Hosts the broker on this node if it can bind the port. The operating system lets only one process bind it. */
 export class Host {
   readonly #options: HostOptions;
   #broker: Broker | undefined;
@@ -35,14 +35,14 @@ export class Host {
     return this.#broker !== undefined;
   }
 
-  /** What a former host has left would be lost with one that does not. */
+  /** True if this node runs a service when it hosts. A node without one would lose the previous host's handover. */
   get hasService(): boolean {
     return this.#options.beginService !== undefined;
   }
 
   /**
-   * True when this node hosts now, or did already; false when somebody else has the port.
-   * @throws BusClosedError when the port cannot be had for another reason
+   * Resolves to true if this node is the host, or to false if another process has the port.
+   * @throws BusClosedError if the port cannot be bound for another reason
    */
   tryToHost(): Promise<boolean> {
     this.#attempt ??= this.#try().finally(() => {
@@ -68,7 +68,7 @@ export class Host {
     this.#broker = new Broker({
       server,
       port,
-      // With the time in it, so that it is new at each start even where chance is seeded.
+      // Include the time, so that the id differs at each start even with a seeded random generator.
       id: `rollcall-${Math.floor(clock.now().wallMs).toString(36)}-${random.u32().toString(36)}${random.u32().toString(36)}`,
       name,
       limits: { ...BROKER_LIMITS, ...limits },
@@ -95,7 +95,7 @@ function listen(server: Server, port: number): Promise<boolean> {
           }),
         );
     });
-    // `exclusive`: in a worker of node:cluster the port would otherwise be shared, and every worker would think it hosts.
+    // Without `exclusive`, node:cluster workers would share the port, and every worker would think that it is the host.
     server.listen({ host: LOOPBACK, port, exclusive: true }, () => {
       server.removeAllListeners("error");
       server.on("error", () => undefined);

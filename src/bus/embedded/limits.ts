@@ -1,19 +1,19 @@
-/** What bounds one embedded broker. It serves one machine, so these are about mistakes rather than load. */
+/** Limits of the embedded broker. It serves one machine, so they guard against mistakes rather than load. */
 export interface BrokerLimits {
-  /** The largest message, headers included: as NATS has it. */
+  /** Maximum message size, including headers. Same as in NATS. */
   readonly maxPayload: number;
-  /** The longest line of the protocol, without the payload: as NATS has it. */
+  /** Maximum length of a protocol line, without the payload. Same as in NATS. */
   readonly controlLineBytes: number;
   /**
-   * What may wait for one client that does not read, before it is cut off: as NATS has it. It bounds this process's memory; lower,
-   * and a client that stalls for a second under load loses its connection.
+   * Maximum bytes buffered for a client that does not read, before it is disconnected. Same as in NATS. This bounds the host's
+   * memory. With a lower value, a client that stalls for a second under load would lose its connection.
    */
   readonly pendingBytes: number;
-  /** Connections at once, whether they have said CONNECT or not: more than the nodes that one machine runs. */
+  /** Maximum number of connections, including those that have not sent CONNECT. More than the nodes that one machine runs. */
   readonly clients: number;
   /**
-   * How long a client may be connected without having said CONNECT, in milliseconds: longer than any dials for, so that it is only
-   * who never will. Otherwise idle connections would take up the room of `clients`.
+   * How long a client may take to send CONNECT, in milliseconds. Longer than any client's connect timeout, so it affects only
+   * clients that never will. Without it, idle connections would use up the `clients` limit.
    */
   readonly connectMs: number;
   readonly subscriptionsPerClient: number;

@@ -11,18 +11,18 @@ export interface Subscription {
   readonly queue: string | undefined;
   readonly sid: string;
   delivered: number;
-  /** How many deliveries end it, when the client said so. */
+  /** The number of deliveries after which the subscription ends, if the client set one. */
   max: number | undefined;
 }
 
-/** A subject that a client may subscribe: no empty token, one that is `>` only last. Bytes beyond ASCII are the client's business. */
+/** A valid subscription subject: no empty token, and `>` only as the last token. Non-ASCII bytes are not checked. */
 const SUBSCRIBABLE = /^(?:(?!>\.)[^.]+\.)*[^.]+$/;
 const PUBLISHABLE = /^[^.]+(?:\.[^.]+)*$/;
-/** What a message may be published to all the same, and a pedantic client is warned of. */
+/** Publishing to a subject with wildcards is allowed, but a pedantic client gets a warning. */
 const HAS_WILDCARD = /(?:^|\.)[*>](?:\.|$)/;
 const NO_RESPONDERS = "NATS/1.0 503\r\n\r\n";
 
-/** One client of the broker: its options, its subscriptions, and what waits to be sent to it. */
+/** One client of the broker: its options, subscriptions and output buffer. */
 export class Session implements CommandSink {
   readonly #broker: Broker;
   readonly #socket: Socket;
@@ -50,7 +50,7 @@ export class Session implements CommandSink {
     return this.#name;
   }
 
-  /** It has said CONNECT: who it is, and how it wants to be spoken to. */
+  /** True once the client has sent CONNECT with its name and options. */
   get hasConnected(): boolean {
     return this.#hasConnected;
   }
@@ -74,14 +74,14 @@ export class Session implements CommandSink {
     if (violation !== undefined) this.refuse(violation);
   }
 
-  /** Says why, then hangs up. */
+  /** Sends the reason as an error, then disconnects. */
   refuse(reason: string): void {
     if (this.#ended) return;
     this.#say(`-ERR '${reason}'`);
     this.hangUp();
   }
 
-  /** Sends what is pending, then ends the connection. */
+  /** Flushes pending output, then closes the connection. */
   hangUp(): void {
     this.flush();
     this.#end();
@@ -90,21 +90,21 @@ export class Session implements CommandSink {
     this.#broker.forget(this);
   }
 
-  /** Whatever waits for it is dropped. */
+  /** Destroys the connection and drops pending output. */
   cut(): void {
     this.#end();
     this.#socket.destroy();
     this.#broker.forget(this);
   }
 
-  /** One write for everything gathered in this turn. A client that does not read is cut off rather than remembered. */
+  /** Sends all output of this event-loop turn in one write. Disconnects a client that does not read, instead of buffering more. */
   flush(): void {
     if (this.#outbox.length === 0 || this.#ended) return;
     this.#socket.write(this.#outbox.take());
     if (this.#socket.writableLength > this.#limits.pendingBytes) this.#cutOff(this.#socket.writableLength);
   }
 
-  /** @returns the subscriptions it leaves */
+  /** @returns the removed subscriptions */
   dropSubscriptions(): readonly Subscription[] {
     const left = [...this.#subscriptions.values()];
     this.#subscriptions.clear();
@@ -131,11 +131,11 @@ export class Session implements CommandSink {
     this.#broker.touch(this);
     subscription.delivered += 1;
     if (subscription.delivered === subscription.max) this.#remove(subscription);
-    // One turn's messages alone can be too many, where a client has many subscriptions to one subject.
+    // The messages of a single turn can exceed the limit if a client has many subscriptions to one subject.
     if (this.#outbox.length > this.#limits.pendingBytes) this.#cutOff(this.#outbox.length);
   }
 
-  /** Answers a request that nobody will, on the subscription that waits for it. */
+  /** Sends a "no responders" status to the subscription that waits for the reply. */
   sayNoResponders(sid: string, reply: string): void {
     this.#outbox.line(
       `HMSG ${reply} ${sid} ${NO_RESPONDERS.length} ${NO_RESPONDERS.length}\r\n${NO_RESPONDERS}\r\n`,
@@ -176,7 +176,7 @@ export class Session implements CommandSink {
       this.#say("-ERR 'Invalid Subject'");
       return;
     }
-    // A client that reconnects may send a subscription twice: once from its list, once from its queue.
+    // A reconnecting client may send a subscription twice: once from its subscription list, once from its output queue.
     if (this.#subscriptions.has(sid)) {
       this.#acknowledge();
       return;

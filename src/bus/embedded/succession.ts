@@ -2,51 +2,52 @@ import type { Clock } from "../../kernel/clock.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
 import { pack, unpack } from "../../kernel/msgpack.ts";
 
-// When a host ends in good order, what its service knows is not lost:
-// 1. It asks all nodes who takes over. Each answers with the time by its own clock.
-// 2. Whoever answers first is the heir. The service ends, and the heir alone gets what it knew.
-// 3. All are told who that is, and the host closes. The others leave the port to the heir for a while.
-// Somebody else may host all the same, and end, before the heir begins: so the heir knows how old the legacy is at most.
+// When a host shuts down gracefully, it hands over its service's state:
+// 1. The host asks all nodes for a successor. Each replies with the time on its own clock.
+// 2. The first node to reply is the successor. The service stops, and only the successor receives its state.
+// 3. The host announces the successor and closes. The other nodes leave the port to the successor for a while.
+// Another process may still become the host and exit before the successor starts, so the successor tracks the state's maximum
+// age.
 
-/** Where the host asks and tells, and every node on the embedded bus listens. */
+/** The subject on which the host asks for and announces its successor. Every node on the embedded bus subscribes to it. */
 export const SUCCESSION = "$ROLLCALL.SUCCESSION";
 
-/** Where the answers go: they are for the host, and reach no client. */
+/** The subject on which nodes volunteer as successor. Messages go to the host, and to no client. */
 export const HEIRS = "$ROLLCALL.HEIRS";
 
-/** Said there: who takes over? */
+/** The message on `SUCCESSION` that asks for a successor. */
 export const QUESTION = pack([]);
 
-/** How long the others leave the port to the heir. Only if it dies just then do they wait for nothing. */
+/** How long the other nodes leave the port to the successor. The wait is wasted only if the successor dies during it. */
 const PRECEDENCE_MS = 500;
 
-/** What the service of the former host knew. */
+/** The service state received from the previous host. */
 export interface Legacy {
   readonly estate: Uint8Array;
-  /** So long ago, at most, it was still at work. */
+  /** An upper bound on the time since the previous host's service stopped. */
   readonly ageMs: number;
 }
 
 export interface Will {
   readonly subject: string;
   readonly data: Uint8Array;
-  /** For `SUCCESSION`. */
+  /** The announcement of the successor, to publish on `SUCCESSION`. */
   readonly heir: Uint8Array;
 }
 
-/** Every node on the embedded bus listens here, and only to be found there, or to inherit. */
+/** Returns a node's own subject on the embedded bus. It is used only for liveness probes and to receive a handover. */
 export function presenceOf(clientName: string): string {
   return `$ROLLCALL.CLIENT.${Buffer.from(clientName).toString("base64url")}`;
 }
 
-/** @returns undefined when the answer is none */
+/** @returns the handover messages for the node that sent `answer`, or undefined if the answer is malformed */
 export function writeWill(answer: Uint8Array, estate: Uint8Array): Will | undefined {
   const [name, answeredAtMs] = fieldsOf(answer);
   if (typeof name !== "string" || typeof answeredAtMs !== "number") return undefined;
   return { subject: presenceOf(name), data: pack([answeredAtMs, estate]), heir: pack([name]) };
 }
 
-/** One node's part in it. */
+/** One node's side of the host handover. */
 export class Heir {
   readonly #name: string;
   readonly #presence: string;
@@ -62,12 +63,12 @@ export class Heir {
     this.#answer = answer;
   }
 
-  /** Another one goes first. */
+  /** True while the port is left to another node that was chosen as successor. */
   get hasToWait(): boolean {
     return this.#nowMs < this.#waitsUntilMs;
   }
 
-  /** @returns false when the message is about something else */
+  /** @returns false if the message is not part of the handover protocol */
   take(subject: string, data: Uint8Array): boolean {
     if (subject === SUCCESSION) {
       const [heir] = fieldsOf(data);
@@ -82,7 +83,7 @@ export class Heir {
     return true;
   }
 
-  /** Once: whoever hosts after this node must not find what it knew before. */
+  /** Returns the received state only once, so that it cannot be reused after it has become stale. */
   inherit(): Legacy | undefined {
     const will = this.#will;
     this.#will = undefined;
@@ -94,7 +95,7 @@ export class Heir {
   }
 }
 
-/** Any program of this machine can publish here. */
+/** Returns no fields for malformed data, because any program on this machine can publish to these subjects. */
 function fieldsOf(data: Uint8Array): readonly unknown[] {
   try {
     const fields = unpack(data);

@@ -8,32 +8,31 @@ import { BROKER_MARK } from "./broker.ts";
 import type { Host } from "./host.ts";
 import { HEIRS, Heir, type Legacy, presenceOf, SUCCESSION } from "./succession.ts";
 
-/** Reconnects start quickly, because a new host is there within milliseconds, and slow down when nobody can be one. */
+/** Reconnect backoff. It starts short, because a new host is usually up within milliseconds, and grows if no node can host. */
 const REDIAL_MS = { first: 4, last: 250 } as const;
 
 /**
- * How long the former host has to show up at its successor before it is taken for gone. A live one would redial like everybody
- * else, so a few times the redial delay; it adds to what a killed host's peers wait.
+ * How long the previous host has to connect to the new broker before it is considered dead. A live one reconnects like any other
+ * node, so this is a few times the reconnect delay. It adds to the time that peers need to detect a killed host.
  */
 const FORMER_HOST_MS = 100;
 
-/** So many failed dials are about five seconds. Somebody should know. */
+/** Warn after this many failed connection attempts, which take about five seconds. */
 const DIALS_BEFORE_WARNING = 25;
 
 /**
- * What a node does when the broker is gone: it offers to host, at every dial, until it is connected again; and once connected
- * to another broker it finds out whether the former host is gone too, and says so, because that node's own end could not be
- * announced by the broker that ended with it.
+ * Handles the loss of the broker. The node tries to become the host at every reconnect attempt. Once connected to a new broker,
+ * it checks whether the previous host is gone and reports that, because a broker that died with its host could not announce it.
  */
 export class Takeover {
-  /** The caller's options, except that answers about former hosts are kept here. */
+  /** The caller's options, wrapped to intercept handover messages and probe replies about previous hosts. */
   readonly options: BusConnectOptions;
   readonly #host: Host;
   readonly #port: number;
   readonly #outer: BusConnectOptions;
   readonly #random: Random;
   readonly #heir: Heir;
-  /** Former hosts that may be gone: client name by presence subject. */
+  /** Previous hosts that may be dead: client names by presence subject. */
   readonly #formerHosts = new Map<string, string>();
   #connection: NatsBusConnection | undefined;
   #broker: NatsServerInfo | undefined;
@@ -70,7 +69,7 @@ export class Takeover {
     connection.subscribe(SUCCESSION);
   }
 
-  /** What the former host has left to this node. */
+  /** Returns the state that the previous host handed over to this node, if any. */
   inherit(): Legacy | undefined {
     return this.#heir.inherit();
   }
@@ -80,7 +79,7 @@ export class Takeover {
     this.#cancel?.();
   }
 
-  /** For the NATS client: how long after a failed dial the next may be. */
+  /** Returns how long the NATS client should wait before its next connection attempt. */
   redialDelayMs(): number {
     return doubled(REDIAL_MS, this.#dials) * (0.5 + fraction(this.#random) / 2);
   }
@@ -95,7 +94,7 @@ export class Takeover {
     }
     if (this.#heir.hasToWait) return;
     this.#host.tryToHost().catch((error: unknown) => {
-      // Tried again at each dial: once in an outage is enough to say.
+      // This is retried at each connection attempt, so warn only once per outage.
       if (!this.#hasWarned) this.#warn(String(error));
       this.#hasWarned = true;
     });
@@ -122,12 +121,12 @@ export class Takeover {
 
   #ask(): void {
     const connection = this.#connection;
-    // While it is down there is nobody to ask; the next onUp() asks again.
+    // Probing needs a connection. The next onUp() tries again.
     if (this.#stopped || connection === undefined || !connection.connected) return;
     const asked = [...this.#formerHosts.keys()];
     for (const subject of asked) connection.probe(subject);
     connection.flush().then(
-      // An answer would have come before the flush's own, so those that are left have connected.
+      // A "no responders" reply would have arrived before the flush completed, so the remaining hosts are connected.
       () => {
         for (const subject of asked) this.#formerHosts.delete(subject);
       },

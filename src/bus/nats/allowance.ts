@@ -1,36 +1,36 @@
 import { type NatsClient, type Permission, readPermission } from "../../clients/nats/client.ts";
 import { SubscriptionSet } from "./subscription-set.ts";
 
-/** What a node is about to count on, while the server is asked. */
+/** A permission check in progress, for subjects that the node is about to rely on. */
 interface Check {
-  /** Where it publishes. */
+  /** The subjects that the node will publish to. */
   readonly subjects: readonly string[];
   readonly subscriptions: ReadonlySet<string>;
-  /** The first thing that the server said against it. */
+  /** The first server error that concerns this check. */
   refusal: string | undefined;
 }
 
 const SUBSCRIPTION_LIMIT = /subscriptions? exceeded|too many subscriptions/i;
 
-/** What the server lets one client hear and say, as far as somebody counts on it. */
+/** Tracks whether the server allows the subscriptions and publishes that this client relies on. */
 export class Allowance {
   readonly subscriptions: SubscriptionSet;
   readonly #checks = new Set<Check>();
-  /** Subjects on which the server has let this client publish, when asked. */
+  /** Subjects that a check has confirmed this client may publish to. */
   readonly #voices = new Set<string>();
-  /** Those of them that it refuses now. */
+  /** Previously confirmed subjects that the server now refuses. */
   readonly #silenced = new Set<string>();
 
   constructor(client: Pick<NatsClient, "subscribe" | "isClosed">) {
     this.subscriptions = new SubscriptionSet(client);
   }
 
-  /** Deaf, or mute: connected, and as good as gone for the others. */
+  /** True if a required subscription or publish is refused. The node is then connected, but cannot talk to its peers. */
   get isCutOff(): boolean {
     return this.subscriptions.isDeaf || this.#silenced.size > 0;
   }
 
-  /** Of these subjects, and the subscriptions that no other check is about. */
+  /** Creates a check for these publish subjects and for the subscriptions that no other check covers. */
   prepare(subjects: readonly string[]): Check {
     return { subjects, subscriptions: this.subscriptions.takeNew(), refusal: undefined };
   }
@@ -39,14 +39,17 @@ export class Allowance {
     this.#checks.add(check);
   }
 
-  /** @param hasAnswered whether the server has answered to something that was said after what is checked */
+  /** @param hasAnswered true if the server completed a round trip that began after the checked operations */
   end(check: Check, hasAnswered: boolean): void {
     this.#checks.delete(check);
     if (!hasAnswered || check.refusal !== undefined) return;
     for (const subject of check.subjects) this.#voices.add(subject);
   }
 
-  /** The server does not like something. @returns what it forbids, if that is what it says */
+  /**
+   * Records an error from the server.
+   * @returns the denied permission, if it is a permission error
+   */
   refused(words: string): Permission | undefined {
     const forbidden = readPermission(words);
     if (forbidden?.operation === "subscription") this.subscriptions.forbidden(forbidden.subject);
@@ -59,13 +62,16 @@ export class Allowance {
     return forbidden;
   }
 
-  /** There is another connection, which may allow more, or less. */
+  /** Called after a reconnect, because the new connection may have different permissions. */
   renew(): void {
     this.#silenced.clear();
     this.subscriptions.renew();
   }
 
-  /** On the same connection. @returns where to publish something, to hear whether that is allowed again */
+  /**
+   * Retries on the same connection.
+   * @returns the subjects to publish to, in order to test whether that is allowed again
+   */
   askAgain(): Iterable<string> {
     this.#silenced.clear();
     this.subscriptions.askAgain();

@@ -1,9 +1,10 @@
 import { isRecord, loose } from "../../kernel/unknown-fields.ts";
 
 /**
- * Makes the client of a user dial again at once after the calendar was set back. Both packages dial a server only when its last
- * dial is some seconds ago by the calendar: one that was an hour fast would keep them from it for an hour. They have no public
- * way to say so; this reads their private fields, and does nothing where these are not as expected.
+ * Lets a user's NATS client reconnect immediately after the wall clock was set back. Both NATS client packages retry a server
+ * only if the last attempt was a few seconds ago on the wall clock, so correcting a clock that was an hour fast would block them
+ * for an hour. They have no public API for this, so this function changes private fields, and does nothing if those look
+ * unexpected.
  */
 export function forgetFutureDials(client: unknown, wallMs: number): void {
   const { servers } = loose<"servers">(loose<"servers">(loose<"protocol">(client).protocol).servers);

@@ -16,27 +16,30 @@ import { Allowance } from "./allowance.ts";
 import { ProbeTable } from "./probe-table.ts";
 import { WarningFilter } from "./warning-filter.ts";
 
-/** How long close() waits for the server to take what is pending. It answers in a round trip; a hung one must not hold stop(). */
+/**
+ * How long close() waits for the server to accept pending data. That takes one round trip, but a hung server must not block
+ * stop().
+ */
 const CLOSE_FLUSH_MS = 1_000;
 
-/** How often to look after a connection that is down, or deaf. */
+/** Interval between checks of a connection that is down or lacks permissions. */
 const NUDGE_MS = 500;
 
 const NO_RESPONDERS = 503;
 const NOTHING = new Uint8Array(0);
 
 export interface NatsLinkSettings {
-  /** We made the client: we close it. A client of the user's is left as it was. */
+  /** True if Rollcall created the client and must close it. A user's client is left as it was. */
   readonly ours: boolean;
-  /** Tells what happens to the client's connection, until what it returns is called. */
+  /** Reports the client's connection events until the returned function is called. */
   follow(take: (event: NatsEvent) => void): () => void;
-  /** The subject under which answers to probes come. */
+  /** The subject prefix for replies to probes. */
   readonly inbox: string;
-  /** Where disconnect advisories come, in the form of the server's `$SYS.ACCOUNT.*.DISCONNECT`. */
+  /** The subject of disconnect advisories, in the format of the server's `$SYS.ACCOUNT.*.DISCONNECT`. */
   readonly advisories?: string | undefined;
-  /** The client lost its connection, or dials again: the moment to see whether a server must be started. */
+  /** Called when the client loses its connection or retries, so that the embedded bus can start a broker if needed. */
   readonly onDown?: (() => void) | undefined;
-  /** Called now and then while there is no connection. */
+  /** Called periodically while there is no connection. */
   readonly onStillDown?: (() => void) | undefined;
   readonly onUp?: ((info: NatsServerInfo) => void) | undefined;
 }
@@ -44,13 +47,13 @@ export interface NatsLinkSettings {
 type BusClient = Omit<NatsClient, "status"> & { readLater?(): void };
 
 /**
- * One node's connection to NATS. What is delicate here is when the link counts as up:
+ * One node's connection to NATS. The subtle part is deciding when the connection counts as up.
  *
- * The client takes what is published while it has no connection, and drops it at the next dial, silently. Its `status()` tells
- * of a drop a few microtasks late, so the gate looks at the client's `info` too, which is exact: undefined from the first dial
- * on, then that of the new connection. An epoch is one such connection, known by the server's id and the client's number
- * there. It begins with the `reconnect` status, which the client gives after it has sent the subscriptions again; should a
- * message of the new connection be faster, with that message.
+ * The client accepts publishes while it is disconnected, and silently drops them at the next connection attempt. Its `status()`
+ * reports a disconnect a few microtasks late, so this class also checks the client's `info`, which is exact: undefined from the
+ * first attempt on, then that of the new connection. An epoch is one such connection, identified by the server id and the client
+ * id. It begins with the `reconnect` status, which the client emits after it has resubscribed, or with the first message on the
+ * new connection if that comes earlier.
  */
 export class NatsBusConnection implements BusConnection {
   readonly #client: BusClient;
@@ -61,7 +64,7 @@ export class NatsBusConnection implements BusConnection {
   readonly #probes = new ProbeTable();
   readonly #flushes = new Set<(error: Error) => void>();
   readonly #warnings = new WarningFilter();
-  /** Those who wait for a connection. */
+  /** Callbacks that wait for a reconnect. */
   #onUp: (() => void)[] = [];
   #cancelNudge: Cancel = () => undefined;
   #isAsking = false;
@@ -88,7 +91,7 @@ export class NatsBusConnection implements BusConnection {
     this.#stopFollowing = settings.follow((event) => this.#follow(event));
     void this.#followEnd();
     if (info.headers !== true) {
-      // At the end of the turn, so that whoever called connect() has the connection in hand.
+      // Warn at the end of the turn, so that the caller of connect() already has the connection.
       options.clock.endOfTurn(() =>
         this.#warn(
           `The NATS server ${info.server_id} does not support headers. Other nodes that stop are noticed later.`,
@@ -161,12 +164,12 @@ export class NatsBusConnection implements BusConnection {
     return this.#closing;
   }
 
-  /** What the server said of itself when the present epoch began, or since. */
+  /** The server's latest INFO in the current epoch. */
   get info(): NatsServerInfo {
     return this.#info;
   }
 
-  /** True while messages belong to the present epoch. Fast when nothing has changed, which is nearly always. */
+  /** True while the connection of the current epoch is up. Fast when nothing has changed, which is nearly always. */
   #isUp(): boolean {
     if (!this.#open || this.#ended) return false;
     const info = this.#client.info;
@@ -176,7 +179,7 @@ export class NatsBusConnection implements BusConnection {
     return true;
   }
 
-  /** Whether a message that has come belongs to an epoch we have told of; it may be the first sign of a new one. */
+  /** True if an incoming message belongs to a reported epoch. If it is the first sign of a reconnect, starts the new epoch first. */
   #admits(): boolean {
     if (this.#isUp()) return true;
     const info = this.#client.info;
@@ -186,7 +189,7 @@ export class NatsBusConnection implements BusConnection {
   }
 
   #delivery(subject: string): NatsCallback {
-    // Decoding the subject of each message costs more than the rest of this, and without a wildcard there is only one.
+    // Decoding each message's subject costs more than the rest of this function, and without a wildcard the subject is known.
     const known = subject.includes("*") || subject.includes(">") ? undefined : subject;
     return (error, message) => {
       if (error !== null || !this.#admits()) return;
@@ -195,7 +198,7 @@ export class NatsBusConnection implements BusConnection {
       try {
         this.#options.onMessage(known ?? message.subject, data);
       } catch (thrown) {
-        // Thrown on, it would end the client's reader, and with it the connection, without a word.
+        // Do not rethrow: that would silently end the client's read loop, and the connection with it.
         this.#warn(`A message handler threw an error: ${String(thrown)}`);
       }
     };
@@ -219,7 +222,7 @@ export class NatsBusConnection implements BusConnection {
 
   #advised(message: NatsMessage): void {
     const clientName = readClientName(message.data);
-    // After a reconnect the server tells of our own former connection.
+    // After a reconnect, the server reports this node's own previous connection.
     if (clientName === undefined || clientName === this.#options.clientName) return;
     this.#options.onStatus({ kind: "advisory", clientName });
   }
@@ -229,7 +232,7 @@ export class NatsBusConnection implements BusConnection {
       this.#client.publish(subject, data, options);
       return true;
     } catch {
-      // Closed or draining by the user's hand: the status tells.
+      // The user has closed or is draining the connection. A status event reports that.
       return false;
     }
   }
@@ -284,7 +287,7 @@ export class NatsBusConnection implements BusConnection {
     this.#nudge();
   }
 
-  /** While it is down. Where only permission is missing, it asks again. */
+  /** Runs periodically while the connection is down. If only a permission is missing, tests it again. */
   #nudge(): void {
     this.#cancelNudge();
     if (this.#open || this.#ended) return;
@@ -317,7 +320,9 @@ export class NatsBusConnection implements BusConnection {
     this.#wakeWaiting();
   }
 
-  /** Resolves when the server has answered to all that was said so far, and what it refused has been taken in; false if it cannot. */
+  /**
+   * Resolves to true when the server has processed all earlier commands and its errors have been handled, or to false on failure.
+   */
   async #answers(): Promise<boolean> {
     const confirm = this.#allowance.subscriptions.awaitAnswer();
     try {
@@ -325,7 +330,7 @@ export class NatsBusConnection implements BusConnection {
     } catch {
       return false;
     }
-    // Clients tell of refusals a few microtasks late.
+    // NATS clients report server errors a few microtasks late.
     await new Promise<void>((resolve) => this.#options.clock.endOfTurn(resolve));
     confirm();
     return true;
@@ -334,7 +339,7 @@ export class NatsBusConnection implements BusConnection {
   #flush(): Promise<void> {
     return new Promise((resolve, reject) => {
       const settle = (): void => void this.#flushes.delete(reject);
-      // The client's own promise may hang on a stale connection: the drop rejects ours at once.
+      // The client's own promise may hang on a stale connection, so a disconnect rejects this one immediately.
       this.#flushes.add(reject);
       this.#client.flush().then(
         () => {
@@ -375,7 +380,7 @@ export class NatsBusConnection implements BusConnection {
     this.#wakeWaiting();
     if (wasUp) {
       const client = this.#client;
-      // Until the server has taken everything, or cannot.
+      // Wait until the server has accepted everything, or the connection has closed.
       const settled = Promise.race([client.flush(), client.closed()]);
       await within(this.#options.clock, CLOSE_FLUSH_MS, settled);
     }
@@ -408,7 +413,7 @@ function refusedBy(words: string): BusClosedError | UnauthorizedError {
       );
 }
 
-/** An advisory as `$SYS.ACCOUNT.*.DISCONNECT` has it: `{ "client": { "name": … } }`. Anything else is none. */
+/** Returns the name in a `$SYS.ACCOUNT.*.DISCONNECT` advisory, `{ "client": { "name": … } }`, or undefined for anything else. */
 function readClientName(data: Uint8Array): string | undefined {
   try {
     const advisory: unknown = JSON.parse(new TextDecoder().decode(data));

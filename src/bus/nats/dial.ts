@@ -13,11 +13,11 @@ interface DialPlan {
   readonly settings: NatsSettings;
   readonly link?: Pick<NatsLinkSettings, "onDown" | "onUp">;
   readonly redialDelayMs?: () => number;
-  /** For tests, which cannot wait 15 s for a silent server to be given up. */
+  /** Ping interval for tests, which cannot wait 15 s for a silent server to time out. */
   readonly pingMs?: number;
 }
 
-/** Makes the first connection. Everything it needed is gone when it fails or is aborted. */
+/** Opens the first connection. Releases all resources if it fails or is aborted. */
 export async function dial(plan: DialPlan, options: BusConnectOptions): Promise<NatsBusConnection> {
   const { settings, redialDelayMs, pingMs } = plan;
   const { clientName, clock, random, signal = new AbortController().signal } = options;
@@ -40,10 +40,10 @@ export async function dial(plan: DialPlan, options: BusConnectOptions): Promise<
   });
 }
 
-/** Stands on a connection made with `noEcho` while a node uses it. Every copy of this package in a program knows it. */
+/** Marks a `noEcho` connection while a node uses it. A global symbol, so that all copies of this package in a program see it. */
 const IN_USE = Symbol.for("rollcall.connectionInUse");
 
-/** Uses a connection that the user made. It must be up now: there is no telling what the user wants done when it is not. */
+/** Wraps a connection that the user created. It must be connected now, because how to handle an outage is the user's decision. */
 export async function adopt(
   client: NatsClient,
   settings: NatsSettings,
@@ -79,9 +79,9 @@ export async function adopt(
 }
 
 /**
- * Two nodes on one connection hear each other by its echo only.
+ * Reserves a `noEcho` connection for one node, because two nodes on one connection receive each other's messages only by echo.
  *
- * @returns what lets another node use it
+ * @returns a function that releases the connection for another node
  */
 function claimEcho(client: NatsClient): () => void {
   if (loose<"noEcho">(loose<"options">(client).options).noEcho !== true) return () => undefined;

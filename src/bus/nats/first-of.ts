@@ -1,20 +1,20 @@
 import type { Cancel, Clock } from "../../kernel/clock.ts";
 
-/** How long one attempt may show no sign of life before the next one begins beside it. */
+/** How long an attempt may show no progress before the next one starts in parallel. */
 const HEAD_START_MS = 250;
 
 export interface Attempt {
-  /** Aborted when somebody else was first, or nobody wants it any more. */
+  /** Aborted when another attempt has succeeded, or the caller has aborted. */
   readonly signal: AbortSignal;
-  /** It is getting somewhere: the next one need not begin unless this one fails. */
+  /** Reports progress, so that the next attempt starts only if this one fails. */
   onProgress(): void;
 }
 
 /**
- * Makes attempts in order, the next one when one has failed or is slow to begin, and resolves with the first that succeeds.
+ * Tries the items in order, and resolves with the first success. The next attempt starts when one fails or shows no progress.
  *
- * @param discard what came of attempts that succeeded too late
- * @throws AggregateError with the reason of each, in order, when all have failed; the signal's reason when it aborts
+ * @param discard disposes of the result of an attempt that succeeded too late
+ * @throws AggregateError with all errors in order if every attempt fails, or the signal's reason if it aborts
  */
 export function firstOf<T, R>(
   items: readonly T[],

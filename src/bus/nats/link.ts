@@ -21,7 +21,7 @@ import { isRecord } from "../../kernel/unknown-fields.ts";
 import { WriteBuffer } from "../write-buffer.ts";
 
 interface LinkPlan {
-  /** Where to connect: an IP address, unless the system could not find one. */
+  /** The address to connect to: an IP address, unless the host name could not be resolved. */
   readonly address: string;
   readonly port: number;
   /** The server's certificate must be valid for one of these. */
@@ -29,18 +29,18 @@ interface LinkPlan {
   readonly clientName: string;
   readonly authenticator: Authenticator | undefined;
   readonly tls: TlsSetting;
-  /** How long the server may take for each step: to greet, and to let us in. */
+  /** Timeout for each step of the handshake: the greeting and the login. */
   readonly timeoutMs: number;
   readonly clock: Clock;
   readonly signal: AbortSignal;
-  /** The server is there, and about to be told who we are. */
+  /** Called when the server has sent its greeting, just before the login. */
   onGreeted(): void;
 }
 
 interface LinkHandlers {
   onMessage(sid: string, message: NatsMessage): void;
   onInfo(info: NatsServerInfo): void;
-  /** The server says what it does not like. If that ends the connection, `onEnd` follows. */
+  /** Called when the server sends an error. If the error ends the connection, `onEnd` follows. */
   onRefusal(error: ServerRefusal): void;
   onEnd(): void;
 }
@@ -50,16 +50,16 @@ interface Step {
   reject(error: Error): void;
 }
 
-/** So much is sent at once, without waiting for the end of the turn. */
+/** Once this many bytes are buffered, they are sent without waiting for the end of the turn. */
 const FULL_BYTES = 65_536;
-/** Reads fill a buffer of this size one after another, until too little is left of it. */
+/** Consecutive reads share a buffer of this size until too little of it is left. */
 const READ_BYTES = 65_536;
 const LEAST_READ_BYTES = 16_384;
 const PING = "PING\r\n";
 const HEADER_CODE = /^NATS\/1\.0\s+(\d{3})/;
 const NOBODY: LinkHandlers = { onMessage() {}, onInfo() {}, onRefusal() {}, onEnd() {} };
 
-/** One connection to one NATS server, from its dial to its end. It never comes back: whoever needs another one dials again. */
+/** One connection to one NATS server. It never reconnects: the caller opens a new link instead. */
 export class Link implements ServerSink {
   readonly #plan: LinkPlan;
   #reader = new ServerReader(this);
@@ -71,9 +71,9 @@ export class Link implements ServerSink {
   #isSending = false;
   #isOver = false;
   #bytesRead = 0;
-  /** What the dial waits for. */
+  /** The handshake step that is being awaited. */
   #step: Step | undefined;
-  /** The last thing that went wrong with the socket, or that the server said: why it ends. */
+  /** The reason to report when the connection ends: the last socket error or server error. */
   #reason: Error = new Error("the server closed the connection");
 
   private constructor(plan: LinkPlan) {
@@ -83,8 +83,8 @@ export class Link implements ServerSink {
   }
 
   /**
-   * Resolves when the server has let us in. Leaves nothing behind when it rejects: with the signal's reason, with a
-   * `ServerRefusal`, a `TlsError`, or with what else went wrong.
+   * Resolves when the server has accepted the login. On failure, releases all resources and rejects with the signal's reason, a
+   * `ServerRefusal`, a `TlsError`, or the underlying error.
    */
   static async open(plan: LinkPlan): Promise<Link> {
     const link = new Link(plan);
@@ -102,7 +102,7 @@ export class Link implements ServerSink {
     }
   }
 
-  /** What the server has said of itself last. */
+  /** The server's latest INFO. */
   get info(): NatsServerInfo | undefined {
     return this.#info;
   }
@@ -115,12 +115,12 @@ export class Link implements ServerSink {
     return this.#bytesRead;
   }
 
-  /** From now on somebody listens. In the turn in which it was opened, so that nothing is missed. */
+  /** Sets the handlers. Call this in the same turn in which the link opened, so that no event is missed. */
   attach(handlers: LinkHandlers): void {
     this.#handlers = handlers;
   }
 
-  /** Sent with whatever else this turn says. */
+  /** Buffers a command. All commands of one turn are sent together. */
   command(line: string, body?: Uint8Array): void {
     if (this.#isOver) return;
     this.#out.utf8Line(line);
@@ -128,12 +128,12 @@ export class Link implements ServerSink {
     if (this.#out.length >= FULL_BYTES) this.#send();
     else if (!this.#isSending) {
       this.#isSending = true;
-      // Not `queueMicrotask`: tests have a fake one in its place, which would never send.
+      // Do not use `queueMicrotask`: tests replace it with a fake that would never send.
       void Promise.resolve().then(() => this.#send());
     }
   }
 
-  /** Resolves when the server has taken everything said before. Rejects when the connection ends. */
+  /** Resolves when the server has processed all earlier commands. Rejects if the connection ends. */
   ping(): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.#isOver) {
@@ -145,13 +145,13 @@ export class Link implements ServerSink {
     });
   }
 
-  /** Else libuv reads a socket that has enough 32 times in a row. */
+  /** Pauses reading until the end of the turn. Otherwise libuv reads a busy socket up to 32 times in a row. */
   readLater(): void {
     this.#socket.pause();
     this.#plan.clock.endOfTurn(() => this.#socket.resume());
   }
 
-  /** At once: what is pending is lost. */
+  /** Closes immediately and drops pending output. */
   destroy(): void {
     this.#end(new Error("the connection was closed"));
   }
@@ -189,7 +189,7 @@ export class Link implements ServerSink {
     else this.#end(refusal);
   }
 
-  /** Waits for the INFO line, behind TLS if either side wants that. */
+  /** Waits for the INFO line, and sets up TLS if either side requires it. */
   async #greet(): Promise<void> {
     const { tls, signal, timeoutMs } = this.#plan;
     const silence = `no answer within ${timeoutMs} ms`;
@@ -240,9 +240,9 @@ export class Link implements ServerSink {
     const { certificateNames, tls, timeoutMs } = this.#plan;
     const options = await tlsOptionsFor(tls, certificateNames);
     const plain = this.#socket;
-    // It may still report an error, which the encrypted one reports too; unheard, it would be thrown.
+    // The plain socket may still emit an error, which would be thrown without a listener. The TLS socket reports it too.
     plain.removeAllListeners().on("error", () => undefined);
-    // Whoever sits on the way can have put a beginning into it, and what comes encrypted would be read as its end.
+    // Reset the parser. An attacker on the path could have injected a partial line, which the encrypted data would complete.
     this.#reader = new ServerReader(this);
     await this.#within(`no TLS handshake within ${timeoutMs} ms`, () => {
       this.#socket = connectTls({ socket: plain, ...options });
@@ -260,7 +260,7 @@ export class Link implements ServerSink {
     this.#socket.on("data", (chunk: Buffer) => this.#read(chunk));
   }
 
-  /** What is not encrypted is read past the socket's stream, which would allocate for each read as much as it could bring. */
+  /** Reads unencrypted data directly, bypassing the socket's stream, which allocates a full-size buffer for every read. */
   #directly(): OnReadOpts {
     let room = Buffer.alloc(0);
     return {
@@ -289,17 +289,17 @@ export class Link implements ServerSink {
 
   #watchEnd(): void {
     this.#socket.removeAllListeners("error").removeAllListeners("close");
-    // What the server said explains more than the error with which its socket ends.
+    // An error sent by the server explains more than the socket error that follows it.
     this.#socket.on("error", (error) => {
       if (!(this.#reason instanceof ServerRefusal)) this.#reason = error;
     });
     this.#socket.on("close", () => this.#end(this.#reason));
   }
 
-  /** One step of the dial: ends with the connection, or when it takes too long. */
+  /** Runs one handshake step. Fails if the connection ends or the step times out. */
   async #within(tooLong: string, begin: (step: Step) => void): Promise<void> {
     const { clock, timeoutMs } = this.#plan;
-    // A server that has enough connections says so right behind its greeting.
+    // A server at its connection limit sends an error right after its greeting.
     if (this.#isOver) throw this.#reason;
     let cancel: Cancel = () => undefined;
     try {

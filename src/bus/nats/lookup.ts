@@ -3,18 +3,18 @@ import { isIP } from "node:net";
 import { afterAwake } from "../../kernel/awake.ts";
 import type { Clock } from "../../kernel/clock.ts";
 
-/** How long to wait for news of a name that was found before: then its former addresses will do. */
+/** Lookup timeout for a host name that was resolved before. After it, the cached addresses are used. */
 const NEWS_MS = 500;
 
 /**
- * Finds the addresses of host names as the system does, the hosts file included. One question at a time for each name, however
- * often it is dialled: the system answers in its own time, cannot be told to stop, and has few threads for it.
+ * Resolves host names with the system resolver, including the hosts file. Runs one lookup at a time per name, because system
+ * lookups can be slow, cannot be cancelled, and share a small thread pool.
  */
 export class Lookup {
   readonly #clock: Clock;
   readonly #timeoutMs: number;
   readonly #asked = new Map<string, Promise<readonly string[]>>();
-  /** What was found last: a name server that is out of order must not keep a node away from a server that it knows. */
+  /** The last result for each host. A DNS outage must not keep a node from reaching a server that it already knows. */
   readonly #found = new Map<string, readonly string[]>();
 
   constructor(clock: Clock, timeoutMs: number) {
@@ -22,7 +22,10 @@ export class Lookup {
     this.#timeoutMs = timeoutMs;
   }
 
-  /** In the system's order. @throws Error when there are none, or not in time */
+  /**
+   * Returns the host's addresses in the system's order.
+   * @throws Error if there are none, or on timeout
+   */
   async find(host: string): Promise<readonly string[]> {
     if (isIP(host) !== 0) return [host];
     const found = this.#found.get(host);
@@ -59,7 +62,7 @@ export class Lookup {
 
 async function addressesOf(host: string): Promise<readonly string[]> {
   const found = await lookup(host, { all: true }).catch((error: unknown) => {
-    // A dot at the end says that a name is complete, which name servers know, and hosts files do not.
+    // Retry without the trailing dot. DNS servers understand a fully qualified name, but hosts files do not.
     if (!host.endsWith(".")) throw error;
     return lookup(host.slice(0, -1), { all: true });
   });

@@ -23,13 +23,13 @@ import { Refusals } from "./refusals.ts";
 import { type KnownServer, ServerList } from "./server-list.ts";
 import { stayAlive } from "./stay-alive.ts";
 
-/** Reconnects: soon, for ever, and not all nodes at once. */
+/** Reconnect delay: short, and with jitter so that nodes do not all retry at once. Retries never stop. */
 const RECONNECT_MS = 100;
 const RECONNECT_JITTER_MS = 150;
-/** A server that answers none of two pings is given up after 10 to 15 s: below the grace for a lost bus plus a reconnect. */
+/** A server that misses two pings is dropped after 10 to 15 s: less than the grace period for a lost bus plus a reconnect. */
 const PING_MS = 5_000;
 const PINGS_MISSED = 2;
-/** A server that has sent this much since the last ping lives: its answer waits behind the data. */
+/** A server that has sent this many bytes since the last ping is alive. Its pong is just queued behind the data. */
 const BUSY_BYTES = 64 * 1024;
 
 interface ClientPlan {
@@ -38,7 +38,7 @@ interface ClientPlan {
   readonly clock: Clock;
   readonly random: Random;
   readonly redialDelayMs?: (() => number) | undefined;
-  /** For tests, which cannot wait 15 s for a silent server to be given up. */
+  /** Ping interval for tests, which cannot wait 15 s for a silent server to time out. */
   readonly pingMs?: number | undefined;
 }
 
@@ -47,7 +47,7 @@ interface Subscription {
   readonly callback: NatsCallback;
 }
 
-/** Why no server let us in: what is wrong with each of them, in the order in which the user named them. */
+/** Combines the connection errors of all servers into one error, in the order in which the user listed the servers. */
 function failureOf(
   servers: readonly KnownServer[],
   errors: readonly unknown[],
@@ -62,8 +62,8 @@ function failureOf(
 }
 
 /**
- * A client of core NATS, for one node: as far as the bus needs it, and nothing that a calendar, a name server, or one refusal
- * could keep from coming back. It dials for as long as it takes; only credentials that are refused for long end it.
+ * A minimal core NATS client for one node, with only what the bus needs. A wall-clock jump, a DNS outage or a single rejection
+ * cannot keep it from reconnecting. It retries forever, and closes only if its credentials are rejected for a long time.
  */
 export class OwnClient implements Omit<NatsClient, "status"> {
   readonly #plan: ClientPlan;
@@ -89,7 +89,10 @@ export class OwnClient implements Omit<NatsClient, "status"> {
     });
   }
 
-  /** @throws AggregateError when no server lets us in, with the reason of each; the signal's reason when it aborts. Nothing is left then */
+  /**
+   * Releases all resources on failure.
+   * @throws AggregateError with each server's error if none accepts the connection, or the signal's reason if it aborts
+   */
   static async connect(plan: ClientPlan, signal: AbortSignal): Promise<OwnClient> {
     const client = new OwnClient(plan);
     client.#begin(await client.#dial(signal));
@@ -128,7 +131,7 @@ export class OwnClient implements Omit<NatsClient, "status"> {
     return this.#link?.ping() ?? Promise.reject(new Error("there is no connection"));
   }
 
-  /** Tells one listener what happens to the connection, until it is told to stop. */
+  /** Sends connection events to a single listener, until the returned function is called. */
   follow(take: (event: NatsEvent) => void): () => void {
     this.#tell = take;
     return () => {
@@ -146,7 +149,7 @@ export class OwnClient implements Omit<NatsClient, "status"> {
 
   close(): Promise<void> {
     this.#end(undefined);
-    // A socket that is destroyed, or was about to connect, is gone by then.
+    // By the end of the turn, destroyed and still-connecting sockets are gone.
     return new Promise((resolve) => this.#plan.clock.endOfTurn(resolve));
   }
 
@@ -173,7 +176,7 @@ export class OwnClient implements Omit<NatsClient, "status"> {
     }
   }
 
-  /** At each of its addresses. */
+  /** Tries each of the server's addresses. */
   async #dialServer(server: KnownServer, outer: Attempt): Promise<{ link: Link; server: KnownServer }> {
     const { clientName, clock, settings } = this.#plan;
     const { dialTimeoutMs, tls } = settings;
@@ -193,7 +196,7 @@ export class OwnClient implements Omit<NatsClient, "status"> {
           outer.onProgress();
         },
       }).catch((error: unknown) => {
-        // Also when another server lets the node in: this one will be missing in the next failover.
+        // Warn even if another server accepts the connection, because this one will be unavailable in the next failover.
         if (error instanceof TlsError) {
           const words = `Cannot connect to the NATS server ${server.text}: ${error.message}. ${error.remedy}`;
           this.#tell({ kind: "troubled", words });
@@ -228,7 +231,7 @@ export class OwnClient implements Omit<NatsClient, "status"> {
     for (const [sid, { subject }] of this.#subscriptions) link.command(`SUB ${subject} ${sid}\r\n`);
     this.#cancelPing();
     this.#pingLater(link, 0);
-    // It may have ended before anybody listened.
+    // The link may have ended before the handlers were attached.
     if (link.isOver) void this.#reconnect();
   }
 
@@ -265,7 +268,7 @@ export class OwnClient implements Omit<NatsClient, "status"> {
     }
   }
 
-  /** Tells what servers say, and ends everything when they have refused the credentials for too long. */
+  /** Reports the errors of a failed reconnect, and closes the client if its credentials have been rejected for too long. */
   #judge(failure: unknown): void {
     if (this.isClosed()) return;
     const errors = causesOf(failure);
@@ -310,7 +313,7 @@ function shuffled(addresses: readonly ServerAddress[], random: Random): readonly
   return keyed.sort((left, right) => left.key - right.key).map(({ address }) => address);
 }
 
-/** What went wrong at each address of each server. */
+/** Flattens a failure into the errors for each address of each server. */
 export function causesOf(failure: unknown): readonly unknown[] {
   return failure instanceof AggregateError ? failure.errors.flatMap(causesOf) : [failure];
 }

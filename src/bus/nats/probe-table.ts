@@ -1,8 +1,8 @@
 import { forgetOldest } from "../../kernel/forget-oldest.ts";
 
 /**
- * Probes sent whose answer may still come. An answer comes within a round trip or never (someone was there), so the oldest
- * are forgotten first; at ten probes a second this remembers a minute and a half.
+ * Maximum number of remembered probes. A "no responders" reply comes within a round trip, or never if there is a subscriber, so
+ * the oldest probes are dropped first. At ten probes per second, this covers a minute and a half.
  */
 const OUTSTANDING_PROBES = 1_024;
 
@@ -10,7 +10,7 @@ export class ProbeTable {
   readonly #subjects = new Map<string, string>();
   #last = 0;
 
-  /** @returns the token under which the answer will come */
+  /** @returns the token that identifies the reply */
   add(subject: string): string {
     this.#last += 1;
     const token = this.#last.toString(36);
@@ -19,7 +19,7 @@ export class ProbeTable {
     return token;
   }
 
-  /** The subject that was probed, once. */
+  /** Removes the probe and returns its subject. */
   take(token: string): string | undefined {
     const subject = this.#subjects.get(token);
     this.#subjects.delete(token);

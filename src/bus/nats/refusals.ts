@@ -1,6 +1,8 @@
-/** How long a server may refuse a client that it has let in before. An auth service that starts late, or a renewed file, takes less. */
+/**
+ * How long a server may reject credentials that it accepted before. Long enough for a late auth service or a credentials renewal.
+ */
 const PATIENCE_MS = 60_000;
-/** So long without a refusal, and they are not one row any more. Longer than the dial to a server that says nothing. */
+/** A gap this long between rejections restarts the timer. Longer than a connection attempt to a silent server. */
 const BREAK_MS = 15_000;
 
 /** Decides when credentials that were once accepted count as revoked. */
@@ -8,7 +10,10 @@ export class Refusals {
   #firstMs: number | undefined;
   #lastMs = 0;
 
-  /** @returns whether this has gone on for too long */
+  /**
+   * Records a rejection.
+   * @returns true if the credentials have been rejected for too long
+   */
   refused(nowMs: number): boolean {
     if (this.#firstMs === undefined || nowMs - this.#lastMs > BREAK_MS) this.#firstMs = nowMs;
     this.#lastMs = nowMs;

@@ -5,13 +5,13 @@ export interface KnownServer {
   readonly port: number;
   readonly text: string;
   /**
-   * Its certificate must be valid for one of these: its own name, and for a learnt server also that of the configured server which
-   * led to it. Servers are mostly learnt as IP addresses, which their certificates do not list.
+   * The server's certificate must be valid for one of these: its own name or, for a discovered server, the name of the configured
+   * server that led to it. Servers are usually discovered as IP addresses, which their certificates do not list.
    */
   readonly certificateNames: readonly [own: string] | readonly [own: string, configured: string];
 }
 
-/** The servers that the user named, and those that they told of. */
+/** The NATS servers that the user configured, and those discovered through them. */
 export class ServerList {
   readonly #named: readonly KnownServer[];
   #learnt: readonly KnownServer[] = [];
@@ -26,14 +26,14 @@ export class ServerList {
     }));
   }
 
-  /** In which order to dial them: that of the last connection comes last, because it has just ended. */
+  /** Returns the servers in the order to try. The previous server comes last, because its connection has just ended. */
   inOrder(): readonly KnownServer[] {
     const all = [...this.#named, ...this.#learnt];
     const last = all.findIndex(({ text }) => text === this.#last);
     return [...all.slice(last + 1), ...all.slice(0, last + 1)];
   }
 
-  /** A connection to this one was made, and it tells of these, as `host:port`. */
+  /** Records a connection to `server`, and the `host:port` addresses that it advertises. */
   connected(server: KnownServer, urls: unknown): void {
     this.#last = server.text;
     if (!Array.isArray(urls)) return;

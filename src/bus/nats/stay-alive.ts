@@ -1,12 +1,12 @@
 import { MessageChannel } from "node:worker_threads";
 
 /**
- * Keeps the OS process alive until the function it returns is called. A program must outlive an outage of its bus, when there is
- * no socket that would keep it, and timers of the clock keep none.
+ * Keeps the OS process alive until the returned function is called. During a bus outage there is no open socket to keep the
+ * program running, and the clock's timers do not keep it alive either.
  */
 export function stayAlive(): () => void {
   const { port1 } = new MessageChannel();
-  // A port that somebody listens to counts as work.
+  // A port with a listener keeps the event loop alive.
   port1.on("message", () => undefined);
   return () => port1.close();
 }

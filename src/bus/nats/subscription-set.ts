@@ -2,20 +2,20 @@ import type { NatsCallback, NatsClient, NatsSubscription } from "../../clients/n
 
 interface Entry {
   readonly callback: NatsCallback;
-  /** Without it the node is deaf. Else it only hears less. */
+  /** True if the node cannot work without this subscription. Otherwise it only misses optional messages. */
   readonly isNeeded: boolean;
   subscription: NatsSubscription | undefined;
-  /** `asked`: the server was told, and has not said no. `held`: it has taken it, as what it answered later shows. */
+  /** `asked`: sent to the server, and not refused so far. `held`: accepted, as a later reply from the server shows. */
   state: "asked" | "held" | "refused";
-  /** It was held once, so that somebody counts on it. */
+  /** True if the subscription was accepted once, so the node relies on it. */
   wasHeld: boolean;
 }
 
-/** What one connection listens to, and whether the server lets it. */
+/** One connection's subscriptions, and whether the server has accepted each. */
 export class SubscriptionSet {
   readonly #client: Pick<NatsClient, "subscribe" | "isClosed">;
   readonly #entries = new Map<string, Entry>();
-  /** Needed ones that `takeNew` has not given yet. */
+  /** Required subscriptions that `takeNew` has not returned yet. */
   #added = new Set<string>();
 
   constructor(client: Pick<NatsClient, "subscribe" | "isClosed">) {
@@ -40,25 +40,28 @@ export class SubscriptionSet {
     for (const subject of [...this.#entries.keys()]) this.remove(subject);
   }
 
-  /** The subjects of those that are needed, and were added since this was asked last. */
+  /** Returns the subjects of the required subscriptions added since the last call. */
   takeNew(): ReadonlySet<string> {
     const added = this.#added;
     this.#added = new Set();
     return added;
   }
 
-  /** The server does not allow this one. */
+  /** Records that the server denied permission for this subscription. */
   forbidden(subject: string): void {
     const entry = this.#entries.get(subject);
     if (entry !== undefined) entry.state = "refused";
   }
 
-  /** The server takes no more, and does not say which ones it has left out: any that it has not been heard to take. */
+  /** Records that the server's subscription limit was hit. It does not say which were refused, so all unconfirmed ones count. */
   exceeded(): void {
     for (const entry of this.#entries.values()) if (entry.state === "asked") entry.state = "refused";
   }
 
-  /** Returns what to call when the server has answered to something that is said now: by then it has taken these, or said no. */
+  /**
+   * Returns a function to call after the next server round trip. It marks the now pending subscriptions as accepted, unless
+   * refused.
+   */
   awaitAnswer(): () => void {
     const asked = [...this.#entries.values()].filter(({ state }) => state === "asked");
     return () => {
@@ -70,7 +73,7 @@ export class SubscriptionSet {
     };
   }
 
-  /** Whether one is missing that somebody counts on. */
+  /** True if a required subscription that was accepted before is now refused. */
   get isDeaf(): boolean {
     for (const { isNeeded, state, wasHeld } of this.#entries.values()) {
       if (isNeeded && wasHeld && state === "refused") return true;
@@ -78,7 +81,7 @@ export class SubscriptionSet {
     return false;
   }
 
-  /** There is another connection. The client has renewed them, but for those that it has forgotten because they were refused. */
+  /** Called after a reconnect. The client has resubscribed, except to refused subjects, which it has forgotten. */
   renew(): void {
     for (const [subject, entry] of this.#entries) {
       entry.state = "asked";
@@ -87,7 +90,7 @@ export class SubscriptionSet {
     }
   }
 
-  /** All of them once more, on the same connection. */
+  /** Resubscribes to all subjects on the same connection. */
   askAgain(): void {
     for (const [subject, entry] of this.#entries) {
       entry.subscription?.unsubscribe();
@@ -100,7 +103,7 @@ export class SubscriptionSet {
     try {
       return this.#client.subscribe(subject, { callback });
     } catch {
-      // Closed or draining by the user's hand: the status tells.
+      // The user has closed or is draining the connection. A status event reports that.
       return undefined;
     }
   }

@@ -1,15 +1,15 @@
-/** For so long a warning is not repeated in the same words. */
+/** An identical warning is suppressed for this long. */
 const SILENCE_MS = 60_000;
-/** So many different ones are let through in that time: what is refused ten times a second, for each peer, must not fill a log. */
+/** Maximum number of distinct warnings in that time. Errors that recur ten times a second for each peer must not flood the log. */
 const DIFFERENT = 50;
 
-/** Keeps what a server says over and over from filling the log. */
+/** Keeps repeated server errors from flooding the log. */
 export class WarningFilter {
   readonly #toldMs = new Map<string, number>();
 
-  /** Whether to tell it now. */
+  /** True if the warning should be reported now. */
   lets(message: string, nowMs: number): boolean {
-    // In the order in which they were told.
+    // The map is ordered by report time, oldest first.
     for (const [told, atMs] of this.#toldMs) {
       if (nowMs - atMs < SILENCE_MS) break;
       this.#toldMs.delete(told);

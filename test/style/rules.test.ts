@@ -74,7 +74,7 @@ describe("the code keeps its rules", () => {
       "ioredis",
       ["src/clients/redis/connection.ts"],
       // How an address is written is known without it. The command line loads the rest when it is to use Redis, and not before.
-      /(?<!await import\()"[^"]*\/redis(?:\/(?!address\.ts)|\.ts)/,
+      /(?<!await import\()"[^"]*\/redis(?:\/(?!address\.ts|info\.ts)|\.ts)/,
       "src/redis.ts",
     ],
     [

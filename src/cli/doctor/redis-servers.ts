@@ -1,4 +1,5 @@
 import { parseRedisAddress, type RedisAddress } from "../../clients/redis/address.ts";
+import { parseInfo } from "../../clients/redis/info.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { majorityOf } from "../../lease/settings.ts";
 import { realClock } from "../../runtime/real-clock.ts";
@@ -165,7 +166,7 @@ function judgeClocks(answering: readonly RedisSeen[]): readonly Finding[] {
 }
 
 function fieldOf(info: string | undefined, field: string): string | undefined {
-  return info?.match(new RegExp(`^${field}:(.*?)\\r?$`, "m"))?.[1];
+  return parseInfo(info ?? "").get(field);
 }
 
 async function look(address: RedisAddress, stateKey: string): Promise<RedisSeen> {

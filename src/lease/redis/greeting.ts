@@ -1,5 +1,6 @@
 import type { RedisAddress } from "../../clients/redis/address.ts";
 import { outcome, type RedisConnection } from "../../clients/redis/connection.ts";
+import { parseInfo } from "../../clients/redis/info.ts";
 import { logIn } from "../../clients/redis/login.ts";
 import { SCRIPT } from "./script/script.ts";
 
@@ -82,12 +83,7 @@ export async function look(connection: RedisConnection): Promise<Greeting> {
  * @param dependsOnDisk true if the server saves to disk and refuses writes when saving fails. From `CONFIG GET`, if allowed.
  */
 export function judge(info: string, dependsOnDisk = false): Greeting {
-  const fields = new Map(
-    info.split(/\r?\n/).map((line): [string, string] => {
-      const colon = line.indexOf(":");
-      return [line.slice(0, Math.max(0, colon)), line.slice(colon + 1)];
-    }),
-  );
+  const fields = parseInfo(info);
   const version = fields.get("redis_version") ?? "";
   const [major = 0, minor = 0] = version.split(".").map(Number);
   const [oldestMajor, oldestMinor] = OLDEST_VERSION;

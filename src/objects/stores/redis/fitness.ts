@@ -1,4 +1,6 @@
-/** The oldest supported Redis version. The scripts need effects replication. */
+import { parseInfo } from "../../../clients/redis/info.ts";
+
+/** The scripts need effects replication, which is the only kind from then on. */
 const OLDEST_VERSION = 6;
 
 export interface Fitness {
@@ -9,9 +11,7 @@ export interface Fitness {
 
 /** Checks a server's `INFO` output for settings that could lose states. */
 export function judgeForObjects(info: string): Fitness {
-  const fields = new Map(
-    info.split(/\r?\n/).map((line) => [line.split(":", 1)[0] ?? "", line.slice(line.indexOf(":") + 1)]),
-  );
+  const fields = parseInfo(info);
   const warnings: string[] = [];
   const version = fields.get("redis_version");
   const policy = fields.get("maxmemory_policy");

@@ -1,7 +1,7 @@
 import type { z } from "zod";
-import { InvalidArgumentError, unknownOption } from "../kernel/errors.ts";
+import { InvalidArgumentError } from "../kernel/errors.ts";
+import { invalidOption } from "../kernel/options.ts";
 import { withoutCommon } from "../kernel/strict-object.ts";
-import { valueAt } from "../kernel/unknown-fields.ts";
 
 /**
  * Validates the options of a bus or store. Throws the first problem as an `InvalidArgumentError` whose path starts with `owner`.
@@ -18,32 +18,23 @@ export function checkBusOptions<T>(
 ): T {
   const result = schema.safeParse(withoutCommon(options, Object.keys(takes)));
   if (result.success) return withoutCommon(result.data);
-  const issue = result.error.issues[0];
-  if (issue?.code === "unrecognized_keys") {
-    const option = issue.keys[0] ?? "";
-    // Hide the value, which may be a password under a misspelled option name.
-    throw unknownOption(`${owner}.${option}`, "(hidden)", {
-      option,
-      owner: `${owner}()`,
-      known: Object.keys(takes),
-    });
-  }
-  const [first, ...rest] = issue?.path ?? [];
-  if (issue === undefined || first === undefined) {
-    const expected = `an object with the options ${Object.keys(takes).join(", ")}`;
+  const known = Object.keys(takes);
+  const [issue] = result.error.issues;
+  if (issue?.code !== "unrecognized_keys" && issue?.path[0] === undefined) {
+    const expected = `an object with the options ${known.join(", ")}`;
     const kind = kindOf(options);
-    throw new InvalidArgumentError(
-      owner,
-      `(${kind})`,
-      expected,
-      `The options of ${owner}() are ${kind}. They must be ${expected}.`,
-    );
+    const message = `The options of ${owner}() are ${kind}. They must be ${expected}.`;
+    throw new InvalidArgumentError(owner, `(${kind})`, expected, message);
   }
-  const name = String(first);
-  const path = rest.reduce<string>((path, key) => `${path}[${String(key)}]`, `${owner}.${name}`);
-  const given = valueAt(options, issue.path);
-  const value = secret.has(name) || mayHoldPassword(given) ? "(hidden)" : given;
-  throw new InvalidArgumentError(path, value, takes[name] ?? issue.message);
+  throw invalidOption(options, issue, {
+    owner: `${owner}()`,
+    known: () => known,
+    expected: ([option = ""]) => takes[option],
+    // The value of an unknown option may be a password under a wrong name.
+    isSecret: ([option = ""], value) =>
+      issue.code === "unrecognized_keys" || secret.has(option) || mayHoldPassword(value),
+    pathText: ([option, ...keys]) => `${owner}.${option}${keys.map((key) => `[${key}]`).join("")}`,
+  });
 }
 
 /** True if the value may be a URL with a password, which errors must not show. */

@@ -1,8 +1,8 @@
 import { z } from "zod";
-import { InvalidArgumentError, unknownOption } from "../kernel/errors.ts";
+import { InvalidArgumentError } from "../kernel/errors.ts";
+import { invalidOption, type OptionRules } from "../kernel/options.ts";
 import { strictObject } from "../kernel/strict-object.ts";
 import { isText } from "../kernel/text.ts";
-import { valueAt } from "../kernel/unknown-fields.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { type AccessToken, checkToken } from "./access.ts";
 import { DEFAULT_LIMITS, type ServiceLimits } from "./limits.ts";
@@ -86,9 +86,7 @@ const schema = strictObject({
  */
 export function parseServiceOptions(options: ServiceOptions): ServiceSettings {
   const parsed = schema.safeParse(options);
-  if (!parsed.success) {
-    throw invalidOption(options, parsed.error.issues[0]);
-  }
+  if (!parsed.success) throw invalidOption(options, parsed.error.issues[0], OPTION_RULES);
   const { tokens: given, ...rest } = parsed.data;
   const tokens = given.map(({ scope, token }) => ({ scope, token: checkToken(token) }));
   if (tokens.length === 0 && !isLoopback(rest.host))
@@ -100,22 +98,13 @@ export function parseServiceOptions(options: ServiceOptions): ServiceSettings {
   return { ...rest, tokens, limits: { ...DEFAULT_LIMITS, ...rest.limits } };
 }
 
-function invalidOption(options: unknown, issue: z.core.$ZodIssue | undefined): InvalidArgumentError {
-  const path = (issue?.path ?? []).map(String);
-  const [first = ""] = path;
-  if (first === "tokens") return new InvalidArgumentError(path.join("."), "(hidden)", TAKES["tokens"] ?? "");
-  if (issue?.code === "unrecognized_keys") {
-    const option = [...path, issue.keys[0] ?? ""].join(".");
-    const known = Object.keys(first === "limits" ? DEFAULT_LIMITS : TAKES);
-    return unknownOption(path.join(".") || option, valueAt(options, [first || option]), {
-      option,
-      owner: "startService()",
-      known,
-    });
-  }
-  const expected = first === "limits" && path.length > 1 ? LIMIT : (TAKES[first] ?? "an object");
-  return new InvalidArgumentError(path.join(".") || "options", valueAt(options, path), expected);
-}
+const OPTION_RULES: OptionRules = {
+  owner: "startService()",
+  known: ([option]) =>
+    option === "tokens" ? undefined : Object.keys(option === "limits" ? DEFAULT_LIMITS : TAKES),
+  expected: ([option = "", key]) => (option === "limits" && key !== undefined ? LIMIT : TAKES[option]),
+  isSecret: ([option]) => option === "tokens",
+};
 
 export function isLoopback(host: string): boolean {
   return LOOPBACK.test(host);

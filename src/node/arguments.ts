@@ -1,6 +1,6 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkPid, type Pid } from "../kernel/ids.ts";
-import { checkFunction, checkKeys, keysOf } from "../runtime/option-checks.ts";
+import { checkFunction, checkMethodOptions, keysOf } from "../runtime/option-checks.ts";
 import { LocalProcess } from "../runtime/process.ts";
 import type { ProcessSettings } from "../runtime/process-types.ts";
 import type { Handler, PidLike, SpawnOptions, WaitingOptions, WatchOptions } from "../runtime/types.ts";
@@ -82,7 +82,7 @@ export function checkOptions<O extends object>(
   options: O | undefined,
   method: keyof typeof KNOWN,
 ): O | undefined {
-  return options === undefined ? undefined : checkKeys(options, method, KNOWN[method]);
+  return options === undefined ? undefined : checkMethodOptions(options, method, KNOWN[method]);
 }
 
 const MOST_AT_ONCE = 1_000_000;

@@ -1,4 +1,5 @@
-import { CallFailedError, InvalidArgumentError, messageOf, unknownOption } from "../kernel/errors.ts";
+import { CallFailedError, InvalidArgumentError, messageOf } from "../kernel/errors.ts";
+import { checkKeys } from "../kernel/options.ts";
 import { checkText } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
 import type { Objects } from "../objects/objects.ts";
@@ -74,7 +75,7 @@ export class ObjectMessaging {
 
 /** @throws InvalidArgumentError */
 function checkAddress(address: ObjectAddress, path: string): ObjectAddress {
-  checkKeys(address, ADDRESS, path, "the address of an object");
+  checkKeys(address, ADDRESS, "the address of an object", `${path}.`);
   return {
     object: checkText(address.object, `${path}.object`, TYPE_BYTES),
     key: checkKey(address.key, `${path}.key`),
@@ -85,17 +86,11 @@ function checkAddress(address: ObjectAddress, path: string): ObjectAddress {
 function checkMessage(message: unknown): ObjectMessage {
   if (typeof message !== "object" || message === null || !("call" in message))
     throw new InvalidArgumentError("message", message, A_MESSAGE);
-  checkKeys(message, MESSAGE, "message", "a message to an object");
+  checkKeys(message, MESSAGE, "a message to an object", "message.");
   const { args, call, id } = message as Partial<ObjectMessage>;
   if (args !== undefined && !Array.isArray(args))
     throw new InvalidArgumentError("message.args", args, "an array");
   checkText(call, "message.call");
   if (id !== undefined) checkText(id, "message.id");
   return message as ObjectMessage;
-}
-
-function checkKeys(given: object, known: ReadonlySet<string>, path: string, owner: string): void {
-  for (const option of Object.keys(given))
-    if (!known.has(option))
-      throw unknownOption(`${path}.${option}`, Reflect.get(given, option), { option, owner, known });
 }

@@ -2,16 +2,12 @@ import { getHeapStatistics } from "node:v8";
 import { z } from "zod";
 import type { Bus } from "../bus/port.ts";
 import { LONGEST_MS } from "../kernel/clock.ts";
-import {
-  type BusClosedError,
-  InvalidArgumentError,
-  type LimitExceededError,
-  unknownOption,
-} from "../kernel/errors.ts";
+import { type BusClosedError, InvalidArgumentError, type LimitExceededError } from "../kernel/errors.ts";
 import { checkNodeName } from "../kernel/ids.ts";
+import { invalidOption, type OptionRules } from "../kernel/options.ts";
 import { strictObject, withoutCommon } from "../kernel/strict-object.ts";
 import { isText, NAME_BYTES } from "../kernel/text.ts";
-import { isRecord, valueAt } from "../kernel/unknown-fields.ts";
+import { isRecord } from "../kernel/unknown-fields.ts";
 import { MAX_COMMANDS, MAX_SERVERS } from "../lease/limits.ts";
 import type { LeaseStore } from "../lease/port.ts";
 import { leaseTimes } from "../lease/settings.ts";
@@ -180,8 +176,12 @@ export function parseOptions(input: unknown): NodeSettings {
   const result = options.safeParse(input);
   if (!result.success) {
     const { issues } = result.error;
-    // Report unknown keys first: a missing option is usually present under a misspelled name.
-    throw asInvalidArgument(input, issues.find(({ code }) => code === "unrecognized_keys") ?? issues[0]);
+    // First: what is missing is mostly there, under a name with a typo.
+    throw invalidOption(
+      input,
+      issues.find(({ code }) => code === "unrecognized_keys") ?? issues[0],
+      OPTION_RULES,
+    );
   }
   const parsed = withoutCommon(result.data);
   return {
@@ -230,24 +230,13 @@ function checkLeases(store: LeaseStore | undefined): LeaseStore | undefined {
   return store;
 }
 
-function asInvalidArgument(input: unknown, issue: z.core.$ZodIssue | undefined): InvalidArgumentError {
-  if (issue === undefined)
-    return new InvalidArgumentError("options", input, "an object with the options of startNode()");
-  const path = issue.path.map(String);
-  if (path[0] === "secret") return new InvalidArgumentError("secret", "(hidden)", SECRET);
-  if (issue.code === "unrecognized_keys") {
-    const unknownKey = issue.keys[0] ?? "";
-    const option = [...path, unknownKey].join(".");
-    const known = Object.keys(schemaAt(path).out.shape);
-    return unknownOption(option, valueAt(input, [...path, unknownKey]), {
-      option,
-      owner: "startNode()",
-      known,
-    });
-  }
-  const expected = issue.code === "invalid_type" && issue.expected === "object" ? "an object" : issue.message;
-  return new InvalidArgumentError(path.join("."), valueAt(input, path), expected);
-}
+const OPTION_RULES: OptionRules = {
+  owner: "startNode()",
+  known: (path) => Object.keys(schemaAt(path).out.shape),
+  expected: ([option]) => (option === "secret" ? SECRET : undefined),
+  isSecret: ([option]) => option === "secret",
+  pathText: (path) => (path[0] === "secret" ? "secret" : path.join(".")),
+};
 
 function schemaAt(path: readonly string[]): { readonly out: { readonly shape: object } } {
   if (path[0] === "limits") return limits;

@@ -15,7 +15,7 @@ import { doubled } from "../kernel/random.ts";
 import { checkText, isText } from "../kernel/text.ts";
 import { abortInEmptyContext } from "../kernel/user-code.ts";
 import { Envelope, Value } from "../kernel/value.ts";
-import { checkFunction, checkKeys, keysOf } from "../runtime/option-checks.ts";
+import { checkFunction, checkMethodOptions, keysOf } from "../runtime/option-checks.ts";
 import type { Process } from "../runtime/types.ts";
 import { type Deferred, deferred } from "../runtime/waits.ts";
 import { checkSpawnOptions } from "./arguments.ts";
@@ -96,7 +96,7 @@ export function openSingleton<T>(
   core.checkTakesWork();
   checkText(name, "name");
   checkFunction(start, "start", "a function that starts it");
-  const strict = checkKeys(options, "singleton", OPTIONS)?.strict ?? false;
+  const strict = checkMethodOptions(options, "singleton", OPTIONS)?.strict ?? false;
   if (typeof strict !== "boolean") throw new InvalidArgumentError("strict", strict, "true or false");
   // This throws if no lease servers are configured. The candidate would otherwise wait forever.
   if (strict) node.strictNames.whereis(name);

@@ -2,7 +2,7 @@ import { InvalidArgumentError, NoLeasesError } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { checkText } from "../kernel/text.ts";
 import type { Value } from "../kernel/value.ts";
-import { checkKeys, keysOf, waiting } from "../runtime/option-checks.ts";
+import { checkMethodOptions, keysOf, waiting } from "../runtime/option-checks.ts";
 import { copyArguments } from "./arguments.ts";
 import { makeHandle } from "./caller/handle.ts";
 import { MissedTypes } from "./caller/missed-types.ts";
@@ -59,7 +59,11 @@ export class Objects {
 
   /** @throws InvalidArgumentError, NoLeasesError */
   host(type: AnyObjectType, options?: HostOptions): ObjectHost {
-    const { deployment = 0, maxObjects = DEFAULT_OBJECTS, store } = checkKeys(options, "host", HOSTING) ?? {};
+    const {
+      deployment = 0,
+      maxObjects = DEFAULT_OBJECTS,
+      store,
+    } = checkMethodOptions(options, "host", HOSTING) ?? {};
     const { definition, name } = checkType(type);
     if (typeof (definition as Partial<AnyDefinition>).state !== "function")
       throw new InvalidArgumentError("type", type, "a type that defineObject() returned");
@@ -94,7 +98,7 @@ export class Objects {
     const { definition, name } = checkType(type);
     // Copy the key, because both the caller and `together` could mutate the array.
     const key = typeof checkKey(givenKey) === "string" ? givenKey : Object.freeze([...givenKey]);
-    const { id } = checkKeys(options, "object", CALLING) ?? {};
+    const { id } = checkMethodOptions(options, "object", CALLING) ?? {};
     if (id !== undefined) checkText(id, "id");
     const { signal, timeoutMs } = waiting("object", options, this.#cluster.callMs);
     const call = async (method: string, args: readonly unknown[]): Promise<unknown> => {

@@ -1,5 +1,6 @@
 import { LONGEST_MS } from "../kernel/clock.ts";
-import { InvalidArgumentError, unknownOption } from "../kernel/errors.ts";
+import { InvalidArgumentError } from "../kernel/errors.ts";
+import { checkKeys } from "../kernel/options.ts";
 import type { WaitingOptions } from "./types.ts";
 import type { WaitOptions } from "./waits.ts";
 
@@ -51,20 +52,12 @@ export function keysOf<O extends object>(
   return new Set(Object.keys(keys));
 }
 
-/** Rejects unknown option keys, because they are usually typos: `timeout` instead of `timeoutMs` would silently be ignored. */
-export function checkKeys<O extends object>(
+/** Checks the optional last argument of a method. @throws InvalidArgumentError for an unknown key */
+export function checkMethodOptions<O extends object>(
   options: O | undefined,
   method: string,
   known: ReadonlySet<string>,
 ): O | undefined {
-  if (options === undefined) return undefined;
-  if (typeof options !== "object" || options === null) {
-    throw new InvalidArgumentError("options", options, "an object");
-  }
-  for (const key in options) {
-    // Skip inherited properties, such as those added to `Object.prototype`.
-    if (known.has(key) || !Object.hasOwn(options, key)) continue;
-    throw unknownOption(`options.${key}`, options[key], { option: key, owner: `${method}()`, known });
-  }
+  if (options !== undefined) checkKeys(options, known, `${method}()`, "options.");
   return options;
 }

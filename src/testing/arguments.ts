@@ -1,4 +1,4 @@
-import { InvalidArgumentError, unknownOption } from "../kernel/errors.ts";
+import { InvalidArgumentError } from "../kernel/errors.ts";
 
 /** @throws InvalidArgumentError unless the value is a finite number of milliseconds, and at least `least` */
 export function checkMs(path: string, value: number, least = 0): number {
@@ -10,22 +10,4 @@ export function checkMs(path: string, value: number, least = 0): number {
 export function checkCount(path: string, value: number, most: number): number {
   if (Number.isInteger(value) && value >= 1 && value <= most) return value;
   throw new InvalidArgumentError(path, value, `a whole number from 1 to ${most}`);
-}
-
-/**
- * Rejects unknown option keys, which are usually typos: `seed` instead of `seeds` would run one seed instead of a hundred.
- *
- * @throws InvalidArgumentError
- */
-export function checkKeys<O extends object>(
-  options: O,
-  known: Readonly<Record<keyof O & string, true>>,
-  owner: string,
-): void {
-  if (typeof options !== "object" || options === null)
-    throw new InvalidArgumentError("options", options, "an object");
-  for (const [key, value] of Object.entries(options)) {
-    if (!Object.hasOwn(known, key))
-      throw unknownOption(key, value, { option: key, owner, known: Object.keys(known) });
-  }
 }

@@ -1,13 +1,14 @@
 import type { Clock } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkNodeId, type NodeId } from "../kernel/ids.ts";
+import { checkKeys } from "../kernel/options.ts";
 import type { Random } from "../kernel/random.ts";
 import { MAX_SERVERS } from "../lease/limits.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../lease/port.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../lease/settings.ts";
 import { realClock } from "../runtime/real-clock.ts";
 import { SystemRandom } from "../runtime/system-random.ts";
-import { checkCount, checkKeys } from "./arguments.ts";
+import { checkCount } from "./arguments.ts";
 import { MemoryLeases } from "./memory-lease-store.ts";
 
 export interface MemoryLeasesOptions {
@@ -44,7 +45,7 @@ const OPTIONS = { servers: true, ttlMs: true } as const satisfies Record<keyof M
  * @throws InvalidArgumentError naming the invalid option
  */
 export function memoryLeases(options: MemoryLeasesOptions = {}): MemoryLeaseStore {
-  checkKeys(options, OPTIONS, "memoryLeases()");
+  checkKeys(options, new Set(Object.keys(OPTIONS)), "memoryLeases()");
   const { servers = DEFAULT_SERVERS, ttlMs = DEFAULT_LEASE_SETTINGS.ttlMs } = options;
   if (checkCount("servers", servers, MAX_SERVERS) % 2 === 0)
     throw new InvalidArgumentError("servers", servers, `an odd number from 1 to ${MAX_SERVERS}`);

@@ -1,6 +1,7 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
+import { checkKeys } from "../kernel/options.ts";
 import { parseOptions } from "../node/options.ts";
-import { checkCount, checkKeys, checkMs } from "./arguments.ts";
+import { checkCount, checkMs } from "./arguments.ts";
 import { SimulationFailedError, type SimulationLine } from "./failure.ts";
 import { Guard } from "./guard.ts";
 import { type SimulatedNodeOptions, Simulation } from "./simulation.ts";
@@ -99,7 +100,7 @@ async function runAll(options: SimulateOptions): Promise<SimulationReport> {
 }
 
 function check(options: SimulateOptions): void {
-  checkKeys(options, SIMULATE_OPTIONS, "simulate()");
+  checkKeys(options, new Set(Object.keys(SIMULATE_OPTIONS)), "simulate()");
   const { seed, seeds = DEFAULT_SEEDS, nodes = DEFAULT_NODES, delayMs, withinMs, workload } = options;
   if (seed !== undefined && (typeof seed !== "string" || seed === ""))
     throw new InvalidArgumentError("seed", seed, "a non-empty string, such as the seed of a failed run");

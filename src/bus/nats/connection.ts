@@ -11,10 +11,13 @@ import {
 import { type Cancel, within } from "../../kernel/clock.ts";
 import { BusClosedError, UnauthorizedError } from "../../kernel/errors.ts";
 import { loose } from "../../kernel/unknown-fields.ts";
+import { WarningFilter } from "../../kernel/warning-filter.ts";
 import type { BusConnection, BusConnectOptions } from "../port.ts";
 import { Allowance } from "./allowance.ts";
 import { ProbeTable } from "./probe-table.ts";
-import { WarningFilter } from "./warning-filter.ts";
+
+/** A server may refuse something ten times a second for each peer. The same warning is logged once in this time. */
+const WARNING_SILENCE_MS = 60_000;
 
 /**
  * How long close() waits for the server to accept pending data. That takes one round trip, but a hung server must not block
@@ -63,7 +66,7 @@ export class NatsBusConnection implements BusConnection {
   readonly #allowance: Allowance;
   readonly #probes = new ProbeTable();
   readonly #flushes = new Set<(error: Error) => void>();
-  readonly #warnings = new WarningFilter();
+  readonly #warnings = new WarningFilter(WARNING_SILENCE_MS);
   /** Callbacks that wait for a reconnect. */
   #onUp: (() => void)[] = [];
   #cancelNudge: Cancel = () => undefined;
@@ -397,7 +400,7 @@ export class NatsBusConnection implements BusConnection {
   }
 
   #warn(message: string): void {
-    if (this.#ended || !this.#warnings.lets(message, this.#options.clock.now().monotonicMs)) return;
+    if (this.#ended || !this.#warnings.allows(message, this.#options.clock.now().monotonicMs)) return;
     this.#options.onStatus({ kind: "warning", message });
   }
 }

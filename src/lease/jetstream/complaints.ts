@@ -1,10 +1,8 @@
 import type { Clock } from "../../kernel/clock.ts";
+import { WarningFilter } from "../../kernel/warning-filter.ts";
 import { REFUSED_MS, TOLD_AGAIN_MS } from "./limits.ts";
 import { isFull, NO_ANSWER, NOBODY, type Refusal, remedyFor } from "./remedies.ts";
 import type { StreamPlan } from "./stream.ts";
-
-/** Maximum number of warnings remembered for deduplication. Warnings that contain numbers can have many variants. */
-const MAX_TOLD = 100;
 
 /** Reports problems with the lease log to the operator, and suppresses repeats. */
 export class Complaints {
@@ -12,7 +10,7 @@ export class Complaints {
   readonly #clock: Clock;
   readonly #tell: (message: string) => void;
   /** Warnings reported since the log was last usable. Without this, every retry of an unusable server would warn again. */
-  readonly #told = new Set<string>();
+  readonly #told = new WarningFilter();
   /** When the stream began to reject all entries. */
   #refusedSinceMs: number | undefined;
   #refusalToldMs = Number.NEGATIVE_INFINITY;
@@ -24,10 +22,7 @@ export class Complaints {
   }
 
   warn(message: string): void {
-    if (this.#told.has(message)) return;
-    if (this.#told.size >= MAX_TOLD) this.#told.clear();
-    this.#told.add(message);
-    this.#tell(message);
+    if (this.#told.allows(message)) this.#tell(message);
   }
 
   /** Called when the log is usable again. */

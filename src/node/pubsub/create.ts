@@ -3,7 +3,7 @@ import { incarnationOf } from "../../kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import { checkPubSubName } from "../../pubsub/names.ts";
 import { judgeOf, type StandardSchema } from "../../pubsub/schema.ts";
-import { checkKeys, keysOf } from "../../runtime/option-checks.ts";
+import { checkMethodOptions, keysOf } from "../../runtime/option-checks.ts";
 import type { NodeParts } from "../parts.ts";
 import type { ClusterNode } from "../types.ts";
 import { bring, makerOf, PRESENCE_OF_PUBSUB, PUBSUB_OF_NODE } from "./copies.ts";
@@ -51,7 +51,7 @@ const KNOWN = keysOf<PubSubOptions>({ name: true, messages: true });
 /** The factory that a node carries for `createPubSub`. */
 export function openPubSub(parts: NodeParts, options: PubSubOptions | undefined): PubSub {
   parts.core.checkOpen();
-  const given = checkKeys(options, "createPubSub", KNOWN);
+  const given = checkMethodOptions(options, "createPubSub", KNOWN);
   const name = checkPubSubName(given?.name ?? DEFAULT_NAME);
   const { messaging } = groupsOf(parts);
   const judge = judgeOf(given?.messages);

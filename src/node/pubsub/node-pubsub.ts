@@ -7,7 +7,7 @@ import { thawed } from "../../pubsub/mutable-copy.ts";
 import { checkTopic } from "../../pubsub/names.ts";
 import { type Judge, partOf, pathTo } from "../../pubsub/schema.ts";
 import type { AbortListeners } from "../../runtime/abort-listeners.ts";
-import { checkKeys, checkSignal, keysOf } from "../../runtime/option-checks.ts";
+import { checkMethodOptions, checkSignal, keysOf } from "../../runtime/option-checks.ts";
 import type { LocalProcess } from "../../runtime/process.ts";
 import type { PidLike } from "../../runtime/types.ts";
 import { ownMessage, type Payload, payloadOf } from "../../wire/payload.ts";
@@ -48,7 +48,7 @@ export class NodePubSub implements PubSub {
     const { core } = this.parts;
     core.checkTakesWork();
     checkTopic(topic);
-    const given = checkKeys(options, "subscribe", SUBSCRIBING);
+    const given = checkMethodOptions(options, "subscribe", SUBSCRIBING);
     const signal = checkSignal(given?.signal);
     const isListener = typeof to === "function";
     if (!isListener && given?.mailbox !== undefined)

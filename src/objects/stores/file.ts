@@ -1,5 +1,6 @@
 import { dirname, join, resolve } from "node:path";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { Semaphore } from "../../kernel/semaphore.ts";
 import { SHARDS } from "../shards.ts";
 import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore, StoreRequest } from "../store.ts";
 import { DamageCollector } from "./damage.ts";
@@ -17,7 +18,6 @@ import {
 } from "./file/disk.ts";
 import { FIRST_MARK, markName, outdated } from "./file/mark.ts";
 import { ObjectFolder } from "./file/object-folder.ts";
-import { Places } from "./file/places.ts";
 import { checkType, readKey, writeId } from "./id.ts";
 
 /** Limit on concurrent operations. Each has one file open, and most systems allow a process 1,024. Node.js works on 4 at a time. */
@@ -53,7 +53,7 @@ interface DueAlarm {
  */
 class FileObjects implements ObjectStore {
   readonly #folder: string;
-  readonly #places = new Places(AT_ONCE);
+  readonly #semaphore = new Semaphore(AT_ONCE);
   readonly #syncs = new SharedSyncs();
 
   constructor(folder: string) {
@@ -61,7 +61,7 @@ class FileObjects implements ObjectStore {
   }
 
   claim(id: ObjectId, token: bigint | undefined, request?: StoreRequest): Promise<Claimed | "superseded"> {
-    return this.#places.take(request?.signal, () => this.#claim(id, token));
+    return this.#semaphore.run(request?.signal, () => this.#claim(id, token));
   }
 
   save(
@@ -71,7 +71,7 @@ class FileObjects implements ObjectStore {
     record: ObjectRecord | undefined,
     request?: StoreRequest,
   ): Promise<"saved" | "superseded"> {
-    return this.#places.take(request?.signal, () => this.#save(id, turn, seq, record));
+    return this.#semaphore.run(request?.signal, () => this.#save(id, turn, seq, record));
   }
 
   due(
@@ -81,13 +81,13 @@ class FileObjects implements ObjectStore {
     limit: number,
     request?: StoreRequest,
   ): Promise<readonly DueAlarm[]> {
-    return this.#places.take(request?.signal, () => this.#due(type, shard, beforeMs, limit));
+    return this.#semaphore.run(request?.signal, () => this.#due(type, shard, beforeMs, limit));
   }
 
   /** Returns every shard that has an alarm entry. Entries have no due time, and reading it from the mark files is left to `due`. */
   dueShards(type: string, _beforeMs: number, request?: StoreRequest): Promise<readonly number[]> {
-    return this.#places.take(request?.signal, async () => {
-      // Avoid listing the type's folder, which has an entry for every object.
+    return this.#semaphore.run(request?.signal, async () => {
+      // The folder of the type is not listed: it has an entry for every object.
       const folder = this.#folderOfType(type);
       const shards: number[] = [];
       let next = 0;

@@ -5,6 +5,7 @@ import type { Argument } from "../../../clients/redis/connection.ts";
 import { outcome, RedisConnection } from "../../../clients/redis/connection.ts";
 import { logIn } from "../../../clients/redis/login.ts";
 import { valueAt } from "../../../kernel/unknown-fields.ts";
+import { WarningFilter } from "../../../kernel/warning-filter.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
 import { extendWhileReceiving, type RequestTime, withDeadline } from "../request.ts";
 import { explain, RedisFailure } from "./failure.ts";
@@ -210,10 +211,9 @@ type Warn = (message: string) => void;
  * reconnects.
  */
 function warnerOf(place: string): Warn {
-  const told = new Set<string>();
+  const filter = new WarningFilter();
   return (message) => {
-    if (told.has(message)) return;
-    told.add(message);
+    if (!filter.allows(message)) return;
     process.emitWarning(`Redis ${place} keeps objects. ${message}`, { code: "ROLLCALL_REDIS" });
   };
 }

@@ -1,0 +1,62 @@
+import type { z } from "zod";
+import { InvalidArgumentError, unknownOption } from "./errors.ts";
+import { valueAt } from "./unknown-fields.ts";
+
+/** Stands in an error for a value that may be a secret. */
+const HIDDEN = "(hidden)";
+
+/**
+ * Rejects unknown keys, which are usually typos: `timeout` in place of `timeoutMs` would leave a call without its limit.
+ *
+ * @param owner what the error calls the function or value that takes the keys
+ * @param prefix precedes the key in the `path` of the error
+ * @throws InvalidArgumentError
+ */
+export function checkKeys(given: object, known: ReadonlySet<string>, owner: string, prefix = ""): void {
+  if (typeof given !== "object" || given === null)
+    throw new InvalidArgumentError("options", given, "an object");
+  for (const option in given) {
+    // Properties that were added to `Object.prototype` are not options.
+    if (known.has(option) || !Object.hasOwn(given, option)) continue;
+    throw unknownOption(prefix + option, Reflect.get(given, option), { option, owner, known });
+  }
+}
+
+/** How to explain the options of one function. Paths lead from its options to one value. */
+export interface OptionRules {
+  /** Such as `startNode()`. */
+  readonly owner: string;
+  /** The options that the object at this path takes. Undefined: the error names no key, which may be a secret there. */
+  known(path: readonly string[]): Iterable<string> | undefined;
+  /** What the value must be, as the end of a sentence. Undefined: zod's message says it. */
+  expected(path: readonly string[]): string | undefined;
+  isSecret(path: readonly string[], value: unknown): boolean;
+  /** The `path` of the error. Default: joined with dots. */
+  pathText?(path: readonly string[]): string;
+}
+
+/** Translates an issue that zod found in the options. */
+export function invalidOption(
+  options: unknown,
+  issue: z.core.$ZodIssue | undefined,
+  rules: OptionRules,
+): InvalidArgumentError {
+  const { owner, pathText = (keys) => keys.join(".") || "options" } = rules;
+  const path = issue?.path.map(String) ?? [];
+  const shown = (keys: readonly string[]): unknown => {
+    const value = valueAt(options, keys);
+    return rules.isSecret(keys, value) ? HIDDEN : value;
+  };
+  const known = issue?.code === "unrecognized_keys" ? rules.known(path) : undefined;
+  if (issue?.code === "unrecognized_keys" && known !== undefined) {
+    const keys = [...path, issue.keys[0] ?? ""];
+    return unknownOption(pathText(keys), shown(keys), {
+      option: keys.join("."),
+      owner,
+      known,
+    });
+  }
+  const isNoObject = issue === undefined || (issue.code === "invalid_type" && issue.expected === "object");
+  const expected = rules.expected(path) ?? (isNoObject ? "an object" : issue.message);
+  return new InvalidArgumentError(pathText(path), shown(path), expected);
+}

@@ -1,7 +1,7 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkPid, type Pid } from "../kernel/ids.ts";
 import { checkFunction, checkMethodOptions, keysOf } from "../runtime/option-checks.ts";
-import { LocalProcess } from "../runtime/process.ts";
+import { ProcessHandle } from "../runtime/process-handle.ts";
 import type { ProcessSettings } from "../runtime/process-types.ts";
 import type { Handler, PidLike, SpawnOptions, WaitingOptions, WatchOptions } from "../runtime/types.ts";
 import type { StrictRegisterOptions } from "./strict/types.ts";
@@ -18,7 +18,7 @@ import type {
 
 /** Returns the pid of a process. A pid is validated and returned as it is. */
 export function toPid(value: PidLike | unknown, path = "pid"): Pid {
-  if (value instanceof LocalProcess) return value.pid;
+  if (value instanceof ProcessHandle) return value.pid;
   if (typeof value === "object" && value !== null && "pid" in value) return checkPid(value.pid, path);
   return checkPid(value, path);
 }

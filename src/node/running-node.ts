@@ -2,6 +2,7 @@ import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { LONGEST_MS } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkNodeId, type NodeId, nameOfNode } from "../kernel/ids.ts";
+import { printAs } from "../kernel/print.ts";
 import { checkText } from "../kernel/text.ts";
 import type { NodeEvent, NodeView } from "../monitor/types.ts";
 import type { Objects } from "../objects/objects.ts";
@@ -73,6 +74,10 @@ export function partsOf(node: ClusterNode): NodeParts {
 
 /** The public `ClusterNode` that `startNode` returns. */
 export class RunningNode implements ClusterNode {
+  static {
+    printAs(RunningNode, "ClusterNode", ({ id, name, cluster }) => ({ id, name, cluster }));
+  }
+
   readonly id: NodeId;
   readonly name: string;
   readonly cluster: string;
@@ -131,7 +136,8 @@ export class RunningNode implements ClusterNode {
   ): Process<Message, Answer> {
     this.#shell.checkOpen();
     const { core } = this.#parts;
-    return spawnProcess(core, checkSpawnOptions(handler as Handler, options, core.limits.mailbox));
+    const process = spawnProcess(core, checkSpawnOptions(handler as Handler, options, core.limits.mailbox));
+    return process.handle as Process<Message, Answer>;
   }
 
   singleton<T>(name: string, start: (role: Role<T>) => Started<T>, options?: SingletonOptions): Singleton {

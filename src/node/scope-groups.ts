@@ -3,6 +3,7 @@ import type { GroupEvent, Member } from "../groups/types.ts";
 import { InvalidArgumentError, NotLocalError } from "../kernel/errors.ts";
 import { hashText, rendezvousWeight } from "../kernel/hash.ts";
 import { checkNodeId, compareText, type NodeId, nodeOfPid } from "../kernel/ids.ts";
+import { printAs } from "../kernel/print.ts";
 import type { Random } from "../kernel/random.ts";
 import { checkText } from "../kernel/text.ts";
 import { syncResult } from "../kernel/user-code.ts";
@@ -19,6 +20,10 @@ import type { Groups, PickStrategy, PublishOptions } from "./types.ts";
 
 /** The public `Groups` of one scope. It validates arguments and passes changes to the state machine. */
 export class ScopeGroups implements Groups {
+  static {
+    printAs(ScopeGroups, "Groups", (groups) => ({ scope: groups.#scope }));
+  }
+
   readonly #core: NodeCore;
   readonly #scope: string;
   readonly #reader: GroupReader;

@@ -8,6 +8,7 @@ import {
   TimeoutError,
 } from "../kernel/errors.ts";
 import { checkNodeId, livesOn, type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
+import { printAs } from "../kernel/print.ts";
 import { checkText } from "../kernel/text.ts";
 import { syncResult } from "../kernel/user-code.ts";
 import type { Value } from "../kernel/value.ts";
@@ -26,6 +27,10 @@ import type { NameRegisterOptions, Names, ResolvedRegisterOptions, UnregisterOpt
 
 /** The public `Names` of one scope. It validates arguments, sends requests to the state machine, and awaits the answers. */
 export class ScopeNames implements Names {
+  static {
+    printAs(ScopeNames, "Names", (names) => ({ scope: names.#scope }));
+  }
+
   readonly #core: NodeCore;
   readonly #scope: string;
   readonly #reader: NameReader;

@@ -1,5 +1,6 @@
 import type { BusConnection } from "../bus/port.ts";
 import { InvariantError, LimitExceededError, type RollcallError } from "../kernel/errors.ts";
+import { printAs } from "../kernel/print.ts";
 import type { ResolverRef } from "../machine/types.ts";
 import type { Resolver } from "../resolve/types.ts";
 import { Wait, type WaitOptions } from "../runtime/waits.ts";
@@ -12,6 +13,10 @@ import type { Scope } from "./types.ts";
 
 /** One scope that this node has open, or is opening. */
 class OpenScope implements Scope {
+  static {
+    printAs(OpenScope, "Scope", ({ scope }) => ({ scope }));
+  }
+
   readonly scope: string;
   readonly names: ScopeNames;
   readonly strictNames: ScopeStrictNames;

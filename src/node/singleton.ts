@@ -10,6 +10,7 @@ import {
 } from "../kernel/errors.ts";
 import { hashText, rendezvousWeight } from "../kernel/hash.ts";
 import { nodeOfPid, type Pid } from "../kernel/ids.ts";
+import { printAs } from "../kernel/print.ts";
 import { quote } from "../kernel/quote.ts";
 import { doubled } from "../kernel/random.ts";
 import { checkText, isText } from "../kernel/text.ts";
@@ -119,6 +120,10 @@ function checkLikeOthers(node: ClusterNode, name: string, strict: boolean): void
 }
 
 class Candidate<T> implements Singleton {
+  static {
+    printAs(Candidate, "Singleton", (singleton) => ({ name: singleton.#name, runsHere: singleton.runsHere }));
+  }
+
   readonly #node: ClusterNode;
   readonly #core: NodeCore;
   readonly #name: string;

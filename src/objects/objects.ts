@@ -13,6 +13,7 @@ import type { Probe } from "./circles.ts";
 import type { Cluster } from "./cluster.ts";
 import type { ObjectStats } from "./counts.ts";
 import { TypeHost } from "./host/host.ts";
+import { HostHandle } from "./host/host-handle.ts";
 import { groupOf, hostMetaOf } from "./host-meta.ts";
 import { type Answer, CALL, type Link, NOT_MINE, PROBE, VALUE } from "./messages.ts";
 import { checkKey, keyOfText, shardOf, shardOfObject } from "./shards.ts";
@@ -85,7 +86,7 @@ export class Objects {
     });
     this.#hosts.set(name, host);
     void host.closed.then(() => this.#hosts.delete(name));
-    return host;
+    return new HostHandle(name, host);
   }
 
   /** @throws InvalidArgumentError */

@@ -4,22 +4,25 @@ import type { Delivery } from "./delivery.ts";
 import type { ReplyTo } from "./reply.ts";
 import type { HandlerContext, Process } from "./types.ts";
 
-interface HandlingProcess extends Process {
+interface HandlingProcess {
+  readonly handle: Process;
   isAwaited(reply: ReplyTo | undefined): boolean;
   discard(call: Delivery): void;
 }
 
 /** The second argument of a handler. */
 export class Context implements HandlerContext {
-  readonly self: HandlingProcess;
+  readonly self: Process;
   readonly from: Pid | undefined;
   readonly token: bigint | undefined;
   readonly missed: number;
-  /** Undefined if the message is not a call. */
+  readonly #process: HandlingProcess;
+  /** Undefined: the message is no call. */
   readonly #call: Delivery | undefined;
 
-  constructor(self: HandlingProcess, delivery: Delivery, token: bigint | undefined, missed: number) {
-    this.self = self;
+  constructor(process: HandlingProcess, delivery: Delivery, token: bigint | undefined, missed: number) {
+    this.self = process.handle;
+    this.#process = process;
     this.from = delivery.from;
     this.token = token;
     this.missed = missed;
@@ -32,7 +35,7 @@ export class Context implements HandlerContext {
 
   /** A bound function, because handlers destructure their context. */
   get isAwaited(): () => boolean {
-    return () => this.self.isAwaited(this.#call?.reply);
+    return () => this.#process.isAwaited(this.#call?.reply);
   }
 
   get signal(): AbortSignal {
@@ -46,7 +49,7 @@ export class Context implements HandlerContext {
 
   /** Drops a call's message once the handler no longer needs it, so that it stops counting against `limits.inboundBytes`. */
   static discardMessage(context: HandlerContext): void {
-    if (#call in context && context.#call !== undefined) context.self.discard(context.#call);
+    if (#call in context && context.#call !== undefined) context.#process.discard(context.#call);
   }
 }
 

@@ -9,6 +9,7 @@ import type { Delivery } from "./delivery.ts";
 import { Context } from "./handler-context.ts";
 import { LoadShedder } from "./load-shedder.ts";
 import { EXPIRED, Mailbox, SWEEP_MS } from "./mailbox.ts";
+import { ProcessHandle } from "./process-handle.ts";
 import type { ProcessHost, ProcessSettings } from "./process-types.ts";
 import type { ReplyTo } from "./reply.ts";
 import { type Budget, type Runnable, WEIGHT } from "./run-queue.ts";
@@ -35,6 +36,8 @@ const CIRCLE_SHARE = 1 / 4;
 export class LocalProcess implements Process, Runnable {
   readonly pid: Pid;
   readonly serial: number;
+  /** What users get instead of this object. */
+  readonly handle: Process;
   queued = false;
   readonly #host: ProcessHost<LocalProcess>;
   readonly #settings: ProcessSettings;
@@ -68,6 +71,7 @@ export class LocalProcess implements Process, Runnable {
     this.pid = pid;
     this.serial = serial;
     this.#settings = settings;
+    this.handle = new ProcessHandle(this);
   }
 
   get alive(): boolean {
@@ -225,7 +229,7 @@ export class LocalProcess implements Process, Runnable {
     if (!this.alive) return undefined;
     const site = describe === undefined ? { describe: () => this.#nameOf("onNotice") } : undefined;
     const handled = runCaught(
-      () => this.#host.callbacks.run(site, () => onNotice?.(notice, { self: this })),
+      () => this.#host.callbacks.run(site, () => onNotice?.(notice, { self: this.handle })),
       (error) => this.#host.failed(this, error),
     );
     this.#notice = handled ?? this.#notice;

@@ -1,5 +1,6 @@
 import { InvalidArgumentError, LimitExceededError } from "../../kernel/errors.ts";
 import { checkNodeId, type NodeId, type Pid } from "../../kernel/ids.ts";
+import { printAs } from "../../kernel/print.ts";
 import { quote } from "../../kernel/quote.ts";
 import { inEmptyContext, runCaught } from "../../kernel/user-code.ts";
 import { Value } from "../../kernel/value.ts";
@@ -24,6 +25,10 @@ const SUBSCRIBING = keysOf<SubscribeOptions>({ signal: true, mailbox: true });
 
 /** The public `PubSub`, which validates arguments. Instances with the same name on one node share their topics. */
 export class NodePubSub implements PubSub {
+  static {
+    printAs(NodePubSub, "PubSub", ({ name }) => ({ name }));
+  }
+
   readonly name: string;
   readonly parts: NodeParts;
   readonly #topics: NodeTopics;
@@ -201,6 +206,10 @@ interface SubscriptionOptions {
 }
 
 class TopicSubscription implements Subscription, Subscriber {
+  static {
+    printAs(TopicSubscription, "Subscription", ({ topic }) => ({ topic }));
+  }
+
   readonly topic: string;
   readonly process: LocalProcess;
   readonly isListener: boolean;

@@ -4,7 +4,7 @@ import type { Value } from "../../kernel/value.ts";
 import { memoryOfRequest } from "../../runtime/machine-requests.ts";
 import type { LocalProcess } from "../../runtime/process.ts";
 import { Wait, type WaitOptions, type Waits } from "../../runtime/waits.ts";
-import type { HeldLease } from "./lease.ts";
+import type { LeaseHandle } from "./lease.ts";
 import { BACKSTOP_MS } from "./limits.ts";
 import type { StrictHolder } from "./types.ts";
 
@@ -60,8 +60,8 @@ export interface Registering {
   readonly onLost: "exit" | "notify";
 }
 
-/** A pending `register` of a strict name. */
-export class RegisterCommand extends LeaseCommand<HeldLease> {
+/** A `register` under way. */
+export class RegisterCommand extends LeaseCommand<LeaseHandle> {
   readonly of: Registering;
   /** True once the command has been passed to the quorum machine. */
   hasBegun = false;

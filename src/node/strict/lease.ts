@@ -1,4 +1,5 @@
 import type { Pid } from "../../kernel/ids.ts";
+import { printAs } from "../../kernel/print.ts";
 import { abortInEmptyContext } from "../../kernel/user-code.ts";
 import type { Lease } from "./types.ts";
 
@@ -22,7 +23,7 @@ interface HeldLeaseOptions {
 }
 
 /** A lease that a process of this node was granted. */
-export class HeldLease implements Lease {
+export class HeldLease {
   readonly key: string;
   readonly scope: string;
   readonly name: string;
@@ -72,11 +73,7 @@ export class HeldLease implements Lease {
     return this.#released;
   }
 
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.release();
-  }
-
-  /** Marks the lease as no longer held. */
+  /** It is not held from here on. */
   end(): void {
     this.#ended = true;
   }
@@ -90,5 +87,46 @@ export class HeldLease implements Lease {
   #abort(): void {
     if (this.#reason !== undefined && this.#controller?.signal.aborted === false)
       abortInEmptyContext(this.#controller, this.#reason());
+  }
+}
+
+/** What users get of a lease: its public interface, without the methods that end it behind the node's back. */
+export class LeaseHandle implements Lease {
+  static {
+    printAs(LeaseHandle, "Lease", ({ name, scope, pid, token }) => ({ name, scope, pid, token }));
+  }
+
+  readonly scope: string;
+  readonly name: string;
+  readonly pid: Pid;
+  readonly token: bigint;
+  readonly #lease: HeldLease;
+
+  constructor(lease: HeldLease) {
+    this.scope = lease.scope;
+    this.name = lease.name;
+    this.pid = lease.pid;
+    this.token = lease.token;
+    this.#lease = lease;
+  }
+
+  get signal(): AbortSignal {
+    return this.#lease.signal;
+  }
+
+  isHeld(): boolean {
+    return this.#lease.isHeld();
+  }
+
+  remainingMs(): number {
+    return this.#lease.remainingMs();
+  }
+
+  release(): Promise<void> {
+    return this.#lease.release();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
   }
 }

@@ -31,7 +31,7 @@ import { LeaseDriver, type TellingEffect } from "./driver.ts";
 import { encodeHolder, makeHolder, readHolder } from "./holder.ts";
 import { keyOf, nameOfKey } from "./key.ts";
 import { type HolderChange, KnownHolders } from "./known-holders.ts";
-import { HeldLease, type LeaseHost } from "./lease.ts";
+import { HeldLease, LeaseHandle, type LeaseHost } from "./lease.ts";
 import { LeaseRoom } from "./lease-room.ts";
 import { ASKED_AT_ONCE, BACKSTOP_MS, QUESTIONS_KEPT, RELEASE_MS } from "./limits.ts";
 import type { StrictHolder } from "./types.ts";
@@ -110,7 +110,7 @@ export class Leases implements LeaseHost, CommandTable {
   }
 
   /** @throws LimitExceededError, the signal's reason, BusClosedError */
-  async register(request: Registering, wait: WaitOptions): Promise<HeldLease> {
+  async register(request: Registering, wait: WaitOptions): Promise<LeaseHandle> {
     const { isWaiting, name, scope } = request;
     this.#checkCommands(wait);
     this.#room.checkRegister(request, this.#held.size + this.#registering.size, this.#waiters);
@@ -339,7 +339,7 @@ export class Leases implements LeaseHost, CommandTable {
     this.#room.held(key, asked.of);
     this.#byPid.add(pid, lease);
     this.#heard(key, makeHolder(pid, token, meta));
-    asked.resolve(lease);
+    asked.resolve(new LeaseHandle(lease));
   }
 
   #refused(command: number, refusal: Refusal): void {

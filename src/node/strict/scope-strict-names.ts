@@ -1,5 +1,6 @@
 import { monotonicNow } from "../../kernel/clock.ts";
 import { InvalidArgumentError, NoLeasesError } from "../../kernel/errors.ts";
+import { printAs } from "../../kernel/print.ts";
 import { checkText } from "../../kernel/text.ts";
 import { Deadline, type Deadlines } from "../../runtime/deadlines.ts";
 import { EventStreams } from "../../runtime/event-streams.ts";
@@ -24,6 +25,10 @@ const PATIENCE = { asking: 1.5, inLine: 3 } as const;
 
 /** The public `StrictNames` of one scope. */
 export class ScopeStrictNames implements StrictNames {
+  static {
+    printAs(ScopeStrictNames, "StrictNames", (names) => ({ scope: names.#scope }));
+  }
+
   readonly #core: NodeCore;
   readonly #scope: string;
   readonly #leases: Leases | undefined;

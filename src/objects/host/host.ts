@@ -30,7 +30,7 @@ import { Placement } from "../placement.ts";
 import { bitsOf, checkKey, SHARDS, shardOfObject, textOfKey } from "../shards.ts";
 import type { Key, ObjectId } from "../store.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
-import type { AnyDefinition, ObjectHost, StopReason } from "../types.ts";
+import type { AnyDefinition, StopReason } from "../types.ts";
 import { Absences } from "./absences.ts";
 import type { Activation } from "./activation/activation.ts";
 import type { ActivationHost } from "./activation/activation-host.ts";
@@ -64,8 +64,8 @@ export interface HostSettings {
   readonly deployment: number;
 }
 
-/** Hosts the objects of one type on this node. */
-export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, ShardCloserHost {
+/** One node's part in running the objects of a type. */
+export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserHost {
   readonly cluster: Cluster;
   readonly definition: AnyDefinition;
   readonly store: StoreClient | undefined;
@@ -249,10 +249,6 @@ export class TypeHost implements ObjectHost, ObjectTableHost, AlarmSearchOwner, 
   close(): Promise<void> {
     this.#closed ??= this.#leave();
     return this.#closed;
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
   }
 
   get #group(): string {

@@ -1,12 +1,17 @@
 import type { Clock } from "../../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../../kernel/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
+import { printAs } from "../../../kernel/print.ts";
 import type { Key } from "../../store.ts";
 import type { AnyObjectType, EndOptions, ObjectCallOptions, Remote, Self } from "../../types.ts";
 import type { Activation } from "./activation.ts";
 
 /** The `self` argument of one call. Members that could change the object throw once the call has ended. */
 export class ObjectSelf implements Self<unknown> {
+  static {
+    printAs(ObjectSelf, "Self", (self) => ({ type: self.#activation.id.type, key: self.key }));
+  }
+
   readonly #activation: Activation;
   readonly #clock: Clock;
   /** Callbacks registered with `self.after`. They run once the call's changes are saved. */

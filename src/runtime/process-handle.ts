@@ -1,0 +1,37 @@
+import type { ExitReason } from "../kernel/exit-reason.ts";
+import type { Pid } from "../kernel/ids.ts";
+import { printAs } from "../kernel/print.ts";
+import type { Process } from "./types.ts";
+
+type Target = Pick<Process, "pid" | "signal" | "exited" | "exit"> & { readonly alive: boolean };
+
+/** What users get of a process: its public interface, without the mailbox and the scheduler. */
+export class ProcessHandle implements Process {
+  static {
+    printAs(ProcessHandle, "Process", (handle) => ({ pid: handle.pid, alive: handle.#process.alive }));
+  }
+
+  readonly pid: Pid;
+  readonly #process: Target;
+
+  constructor(process: Target) {
+    this.pid = process.pid;
+    this.#process = process;
+  }
+
+  get signal(): AbortSignal {
+    return this.#process.signal;
+  }
+
+  get exited(): Promise<ExitReason> {
+    return this.#process.exited;
+  }
+
+  exit(reason?: ExitReason): void {
+    this.#process.exit(reason);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.exit();
+  }
+}

@@ -2,7 +2,7 @@ import type { z } from "zod";
 import { InvalidArgumentError, unknownOption } from "./errors.ts";
 import { valueAt } from "./unknown-fields.ts";
 
-/** Stands in an error for a value that may be a secret. */
+/** Replaces a possibly secret value in an error. */
 const HIDDEN = "(hidden)";
 
 /**
@@ -26,9 +26,9 @@ export function checkKeys(given: object, known: ReadonlySet<string>, owner: stri
 export interface OptionRules {
   /** Such as `startNode()`. */
   readonly owner: string;
-  /** The options that the object at this path takes. Undefined: the error names no key, which may be a secret there. */
+  /** Returns the valid keys of the object at this path, or undefined if an unknown key there could be a secret and must not be shown. */
   known(path: readonly string[]): Iterable<string> | undefined;
-  /** What the value must be, as the end of a sentence. Undefined: zod's message says it. */
+  /** Completes "It must be …" for the value at this path. Return undefined to use zod's message. */
   expected(path: readonly string[]): string | undefined;
   isSecret(path: readonly string[], value: unknown): boolean;
   /** The `path` of the error. Default: joined with dots. */

@@ -1,4 +1,4 @@
-/** Lets only so many things happen at once. The others wait, in order. */
+/** Limits concurrent operations. Waiters run in arrival order. */
 export class Semaphore {
   #free: number;
   readonly #waiting: (() => void)[] = [];
@@ -7,7 +7,7 @@ export class Semaphore {
     this.#free = count;
   }
 
-  /** @throws the signal's reason if it has aborted by the time a place is free. Work that has begun is finished */
+  /** @throws the signal's reason if it has aborted by the time a slot is free. Work that has started is not interrupted */
   async run<T>(signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
     if (this.#free > 0) this.#free -= 1;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));

@@ -176,7 +176,7 @@ export function parseOptions(input: unknown): NodeSettings {
   const result = options.safeParse(input);
   if (!result.success) {
     const { issues } = result.error;
-    // First: what is missing is mostly there, under a name with a typo.
+    // Report unknown keys first: a missing option is usually present under a misspelled name.
     throw invalidOption(
       input,
       issues.find(({ code }) => code === "unrecognized_keys") ?? issues[0],

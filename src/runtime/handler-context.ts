@@ -17,7 +17,7 @@ export class Context implements HandlerContext {
   readonly token: bigint | undefined;
   readonly missed: number;
   readonly #process: HandlingProcess;
-  /** Undefined: the message is no call. */
+  /** Undefined if the message is not a call. */
   readonly #call: Delivery | undefined;
 
   constructor(process: HandlingProcess, delivery: Delivery, token: bigint | undefined, missed: number) {

@@ -5,7 +5,7 @@ import type { Process } from "./types.ts";
 
 type Target = Pick<Process, "pid" | "signal" | "exited" | "exit"> & { readonly alive: boolean };
 
-/** What users get of a process: its public interface, without the mailbox and the scheduler. */
+/** The process object that users receive. It exposes only the public interface of a `LocalProcess`. */
 export class ProcessHandle implements Process {
   static {
     printAs(ProcessHandle, "Process", (handle) => ({ pid: handle.pid, alive: handle.#process.alive }));

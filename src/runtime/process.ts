@@ -36,7 +36,7 @@ const CIRCLE_SHARE = 1 / 4;
 export class LocalProcess implements Process, Runnable {
   readonly pid: Pid;
   readonly serial: number;
-  /** What users get instead of this object. */
+  /** The public view of this process. */
   readonly handle: Process;
   queued = false;
   readonly #host: ProcessHost<LocalProcess>;

@@ -60,7 +60,7 @@ export interface Registering {
   readonly onLost: "exit" | "notify";
 }
 
-/** A `register` under way. */
+/** A pending `register` of a strict name. */
 export class RegisterCommand extends LeaseCommand<LeaseHandle> {
   readonly of: Registering;
   /** True once the command has been passed to the quorum machine. */

@@ -73,7 +73,7 @@ export class HeldLease {
     return this.#released;
   }
 
-  /** It is not held from here on. */
+  /** Marks the lease as no longer held. */
   end(): void {
     this.#ended = true;
   }
@@ -90,7 +90,7 @@ export class HeldLease {
   }
 }
 
-/** What users get of a lease: its public interface, without the methods that end it behind the node's back. */
+/** The lease object that users receive. It exposes only the public interface of a `HeldLease`. */
 export class LeaseHandle implements Lease {
   static {
     printAs(LeaseHandle, "Lease", ({ name, scope, pid, token }) => ({ name, scope, pid, token }));

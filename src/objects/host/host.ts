@@ -64,7 +64,7 @@ export interface HostSettings {
   readonly deployment: number;
 }
 
-/** One node's part in running the objects of a type. */
+/** Hosts the objects of one type on this node. */
 export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserHost {
   readonly cluster: Cluster;
   readonly definition: AnyDefinition;

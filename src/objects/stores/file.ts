@@ -87,7 +87,7 @@ class FileObjects implements ObjectStore {
   /** Returns every shard that has an alarm entry. Entries have no due time, and reading it from the mark files is left to `due`. */
   dueShards(type: string, _beforeMs: number, request?: StoreRequest): Promise<readonly number[]> {
     return this.#semaphore.run(request?.signal, async () => {
-      // The folder of the type is not listed: it has an entry for every object.
+      // Avoid listing the type's folder, which has an entry for every object.
       const folder = this.#folderOfType(type);
       const shards: number[] = [];
       let next = 0;

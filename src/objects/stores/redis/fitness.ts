@@ -1,6 +1,6 @@
 import { parseInfo } from "../../../clients/redis/info.ts";
 
-/** The scripts need effects replication, which is the only kind from then on. */
+/** The oldest supported Redis version. The scripts need effects replication. */
 const OLDEST_VERSION = 6;
 
 export interface Fitness {

@@ -90,6 +90,11 @@ export class Inbox {
     return true;
   }
 
+  /** Counts dropped messages, which the next event reports. */
+  addMissed(count: number): void {
+    this.#missed += count;
+  }
+
   /** Drops the events up to this id, which the client has received. */
   acknowledge(id: number): void {
     // Remove them in one splice, because shifting one at a time would move the remaining events each time.

@@ -267,10 +267,12 @@ export class Session {
     const call = `c${this.#lastCall}`;
     // Do not deliver a call that has timed out or been abandoned, because the client would start working on it.
     const isOver = (): boolean => !this.#calls.has(call) || !isAwaited();
-    const hasRoom =
-      this.#calls.size < limits.pendingReplies &&
-      this.#inbox.push("call", { call, ...told }, "droppable", missed, isOver);
-    if (!hasRoom)
+    if (this.#calls.size >= limits.pendingReplies) {
+      this.#inbox.addMissed(missed + 1);
+      const what = "The client of the session has too many unanswered calls";
+      throw new LimitExceededError("pendingReplies", limits.pendingReplies, what);
+    }
+    if (!this.#inbox.push("call", { call, ...told }, "droppable", missed, isOver))
       throw new LimitExceededError(
         this.#inbox.fullLimit,
         limits[this.#inbox.fullLimit],

@@ -1,8 +1,9 @@
-import { afterEach, beforeEach, describe } from "vitest";
+import { describe } from "vitest";
+import { perTest } from "../support/per-test.ts";
 import { describeGuard } from "./lease/guard.ts";
 import { describeQueues } from "./lease/queues.ts";
 import { describeConnections, describeFirstUse, describeSessions } from "./lease/sessions.ts";
-import { type LeaseHarness, makeStage, type Stage } from "./lease/stage.ts";
+import { type LeaseHarness, makeStage } from "./lease/stage.ts";
 import { describeTokens, describeVotes } from "./lease/votes.ts";
 
 export type { LeaseHarness } from "./lease/stage.ts";
@@ -10,14 +11,7 @@ export type { LeaseHarness } from "./lease/stage.ts";
 /** The rules of the lease port, for every store alike. Each server is for itself, so one of them is enough to look at. */
 export function describeLeases(name: string, makeHarness: () => Promise<LeaseHarness>): void {
   describe(name, () => {
-    let stage: Stage & AsyncDisposable;
-    beforeEach(async () => {
-      stage = await makeStage(await makeHarness());
-    });
-    afterEach(async () => {
-      await stage[Symbol.asyncDispose]();
-    });
-    const get = (): Stage => stage;
+    const get = perTest(async () => makeStage(await makeHarness()));
 
     describeFirstUse(get);
     describeSessions(get);

@@ -1,8 +1,9 @@
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, describe, expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { eventually } from "../support/eventually.ts";
+import { ownedPerTest } from "../support/per-test.ts";
 import { StrictCluster } from "../support/strict-cluster.ts";
 import { Witness } from "../support/witness.ts";
 import type { Written } from "../support/worker/strict-commands.ts";
@@ -11,18 +12,9 @@ const TTL_MS = 3_000;
 /** For those that a test does not wait to see fail. */
 const LONG_MS = 40_000;
 
-const owned: AsyncDisposable[] = [];
+const own = ownedPerTest();
 
-afterEach(async () => {
-  for (const each of owned.splice(0).reverse()) await each[Symbol.asyncDispose]();
-});
-
-function own<T extends AsyncDisposable>(each: T): T {
-  owned.push(each);
-  return each;
-}
-
-describe("C1, C2: a holder whose event loop stood still knows before its next message, and its late write is refused", () => {
+describe.concurrent("C1, C2: a holder whose event loop stood still knows before its next message, and its late write is refused", () => {
   test.each([1, 3])(
     "C1, C2: a holder whose event loop stood still knows before its next message, and its late write is refused (servers: %i)",
     async (servers) => {
@@ -65,7 +57,7 @@ describe("C1, C2: a holder whose event loop stood still knows before its next me
 });
 
 // Within a ttl and a second, as virtual time tells: `test/unit/lease/contention.test.ts`.
-test("C1, C2: the name of a holder that is killed is taken, with a higher token", async () => {
+test.concurrent("C1, C2: the name of a holder that is killed is taken, with a higher token", async () => {
   const strict = own(await StrictCluster.start(2, TTL_MS));
   const [doomed, heir] = strict.cluster.workers;
   const { token } = await doomed.node.strictRegister("x", undefined);

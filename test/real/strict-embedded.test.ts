@@ -5,7 +5,7 @@ import { Journal } from "../support/cli/journal.ts";
 import { eventually, pause } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 
-test("strict names need no server on one machine, and are kept when the host of the bus leaves", async () => {
+test.concurrent("strict names need no server on one machine, and are kept when the host of the bus leaves", async () => {
   const bus = embeddedBus({ port: await freePort() });
   const start = (name: string) => startNode({ cluster: "strict", name, bus });
   const host = await start("host");
@@ -24,6 +24,29 @@ test("strict names need no server on one machine, and are kept when the host of 
   await first.release();
   const second = await waiting;
   expect(second.token).toBeGreaterThan(first.token);
+});
+
+test.concurrent("a strict singleton goes on with what it left, though it ran on the node that hosted the bus and the leases", async () => {
+  const bus = embeddedBus({ port: await freePort() });
+  const starts: unknown[] = [];
+  const stand = async (name: string): Promise<ClusterNode> => {
+    const node = await startNode({ cluster: "strict", name, bus });
+    const run = ({ handed }: { handed?: number | undefined }) => {
+      starts.push(handed);
+      return { stop: () => (handed ?? 0) + 1 };
+    };
+    node.singleton<number>("count", run, { strict: true });
+    return node;
+  };
+  const host = await stand("host");
+  await eventually(() => starts.length === 1);
+  await using _a = await stand("a");
+  await using _b = await stand("b");
+  await host.drain();
+  await eventually(() => starts.length === 2);
+  // Longer than the lease would last by itself.
+  await pause(4_000);
+  expect(starts).toEqual([undefined, 1]);
 });
 
 test("a job runs once over three processes of one machine, though the one that hosts the bus and the leases is killed", async () => {
@@ -45,27 +68,4 @@ test("a job runs once over three processes of one machine, though the one that h
   const { length } = journal.lines;
   await eventually(() => journal.lines.length > length + 20);
   expect(journal.overlaps).toStrictEqual([]);
-});
-
-test("a strict singleton goes on with what it left, though it ran on the node that hosted the bus and the leases", async () => {
-  const bus = embeddedBus({ port: await freePort() });
-  const starts: unknown[] = [];
-  const stand = async (name: string): Promise<ClusterNode> => {
-    const node = await startNode({ cluster: "strict", name, bus });
-    const run = ({ handed }: { handed?: number | undefined }) => {
-      starts.push(handed);
-      return { stop: () => (handed ?? 0) + 1 };
-    };
-    node.singleton<number>("count", run, { strict: true });
-    return node;
-  };
-  const host = await stand("host");
-  await eventually(() => starts.length === 1);
-  await using _a = await stand("a");
-  await using _b = await stand("b");
-  await host.drain();
-  await eventually(() => starts.length === 2);
-  // Longer than the lease would last by itself.
-  await pause(4_000);
-  expect(starts).toEqual([undefined, 1]);
 });

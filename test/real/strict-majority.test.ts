@@ -45,7 +45,7 @@ async function expectRefusals({ node }: Worker, { needed, reachedWithOne }: Reac
 type Harm = readonly ["SIGSTOP" | "SIGKILL", "SIGSTOP" | "SIGKILL"];
 
 describe("C3, C4: with two of three servers gone nothing is granted, holders stop, and service returns with one", () => {
-  test.each([
+  test.concurrent.each([
     // The first comes back as it was. One that was killed may have forgotten tokens, which two others would have to know.
     ["Redis: one stopped and one killed", onRedis, REDIS, ["SIGSTOP", "SIGKILL"]],
     // The first comes back with its data.

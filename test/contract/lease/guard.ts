@@ -15,7 +15,7 @@ export function describeGuard(get: Get): void {
     member.connection += 1;
   };
 
-  test("a server that nobody asked anything for more than half a ttl keeps out, and then is ready with its data", async () => {
+  test.concurrent("a server that nobody asked anything for more than half a ttl keeps out, and then is ready with its data", async () => {
     const { ttlMs, harness } = get();
     if (harness.losing === undefined) return;
     const a = await get().member("a");
@@ -37,7 +37,7 @@ export function describeGuard(get: Get): void {
     ["wiped as it runs", true, ({ losing }: LeaseHarness) => losing?.wipe(SERVER)],
   ] as const;
 
-  test.each(losses)(
+  test.concurrent.each(losses)(
     "a server that was %s keeps out, renewals included, until it has a floor",
     async (...[how, empty, lose]) => {
       const { harness } = get();
@@ -61,7 +61,7 @@ export function describeGuard(get: Get): void {
     },
   );
 
-  test("a floor that was meant for an earlier guard is refused", async () => {
+  test.concurrent("a floor that was meant for an earlier guard is refused", async () => {
     const { harness } = get();
     if (harness.losing === undefined) return;
     const a = await get().member("a");

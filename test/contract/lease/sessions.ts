@@ -52,7 +52,8 @@ export function describeFirstUse(get: Get): void {
 }
 
 export function describeSessions(get: Get): void {
-  test("a session lasts while it is renewed, and not much longer than a ttl after that", async () => {
+  // These wait for time to pass, so they run at once.
+  test.concurrent("a session lasts while it is renewed, and not much longer than a ttl after that", async () => {
     const { ttlMs } = get();
     const a = await get().member("a");
     await a.take("x");
@@ -64,7 +65,7 @@ export function describeSessions(get: Get): void {
     expect(await b.acquire("x")).toMatchObject({ kind: "granted" });
   });
 
-  test("a vote lasts for a ttl from when it is given", async () => {
+  test.concurrent("a vote lasts for a ttl from when it is given", async () => {
     const { harness, ttlMs } = get();
     if (harness.store.servers.length === 1) return;
     const [a, b] = [await get().member("a"), await get().member("b")];
@@ -74,6 +75,25 @@ export function describeSessions(get: Get): void {
     await get().pass(0.8 * ttlMs);
     expect(await a.read("x")).toMatchObject({ kind: "vote" });
     expect(await a.read("y")).toMatchObject({ kind: "vote" });
+  });
+
+  test.concurrent("the server's clock goes on between two renewals", async () => {
+    const a = await get().member("a");
+    const first = await a.renew();
+    await get().pass(get().ttlMs / 2);
+    const second = await a.renew();
+    if (first.kind !== "kept" || second.kind !== "kept") throw new Error("it should be kept");
+    expect(second.serverMs - first.serverMs).toBeGreaterThanOrEqual(get().ttlMs / 2 - 1);
+  });
+
+  test.concurrent("votes given to a session do not count for the next one of the same node", async () => {
+    const a = await get().member("a");
+    await a.take("x");
+    await get().pass(1.1 * get().ttlMs);
+    const again = new Member(a.peer, SERVER, makeSessionId("a", 2));
+    await again.open();
+    expect(await again.read("x")).toEqual({ kind: "none" });
+    expect(await again.confirm("x", 500)).toBe("lost");
   });
 
   test("a session that was never opened, or has ended, can do nothing", async () => {
@@ -93,15 +113,6 @@ export function describeSessions(get: Get): void {
     expect(kinds).toEqual(requests.map(() => "noSession"));
   });
 
-  test("the server's clock goes on between two renewals", async () => {
-    const a = await get().member("a");
-    const first = await a.renew();
-    await get().pass(get().ttlMs / 2);
-    const second = await a.renew();
-    if (first.kind !== "kept" || second.kind !== "kept") throw new Error("it should be kept");
-    expect(second.serverMs - first.serverMs).toBeGreaterThanOrEqual(get().ttlMs / 2 - 1);
-  });
-
   test("closing a session frees all that hangs on it, and nobody else's", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     const token = await a.take("x");
@@ -110,16 +121,6 @@ export function describeSessions(get: Get): void {
     expect(await a.renew()).toEqual({ kind: "noSession" });
     expect(await b.take("x", { claim: 2 })).toBeGreaterThan(token);
     expect(await b.read("y")).toMatchObject({ kind: "vote" });
-  });
-
-  test("votes given to a session do not count for the next one of the same node", async () => {
-    const a = await get().member("a");
-    await a.take("x");
-    await get().pass(1.1 * get().ttlMs);
-    const again = new Member(a.peer, SERVER, makeSessionId("a", 2));
-    await again.open();
-    expect(await again.read("x")).toEqual({ kind: "none" });
-    expect(await again.confirm("x", 500)).toBe("lost");
   });
 }
 

@@ -31,8 +31,11 @@ async function harness(): Promise<LeaseHarness> {
   const proxy = await TcpProxy.start(bus.port);
   clusters += 1;
   const cluster = `contract-${clusters}`;
-  const storeWith = (settings: typeof SETTINGS): LeaseStore =>
-    withLeases({ ...bus, port: proxy.port }, cluster, new RealClock(), settings).leases;
+  const storeWith = (settings: typeof SETTINGS): LeaseStore => {
+    const { leases } = withLeases({ ...bus, port: proxy.port }, cluster, new RealClock(), settings);
+    // Replies are addressed by client name. Nodes have unique ones, but the peers of concurrent tests do not.
+    return { ...leases, open: (options) => leases.open({ ...options, clientName: `${options.clientName} of ${cluster}` }) };
+  };
   return {
     store: storeWith(SETTINGS),
     otherwise: storeWith({ ...SETTINGS, clockRateBound: 0.01 }),

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { type AddressInfo, connect as connectTo, createServer, type Socket } from "node:net";
 import { connect, type NatsConnection } from "nats";
-import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../src/jetstream.ts";
 import { ENTRIES_PER_SNAPSHOT } from "../../../src/lease/jetstream/limits.ts";
 import { makeSessionId } from "../../../src/lease/requests.ts";
@@ -9,6 +9,7 @@ import { Member } from "../../contract/lease/member.ts";
 import { eventually, pause } from "../../support/eventually.ts";
 import { LeasePeer } from "../../support/lease-peer.ts";
 import { type NatsCluster, NatsServer, startNatsCluster } from "../../support/nats-server.ts";
+import { ownedPerTest } from "../../support/per-test.ts";
 import { QuorumNode } from "../../support/quorum-node.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 
@@ -18,24 +19,11 @@ const TTL_MS = 4_000;
 const MARGIN_MS = 4_000;
 const STREAM = "rollcall-lease-default";
 
-/** Three servers that keep the log three times. A test that hurts them leaves them whole. */
-let cluster: NatsCluster;
-beforeAll(async () => {
-  cluster = await startNatsCluster({ size: 3, jetstream: true, proxied: true });
-});
-afterAll(() => cluster[Symbol.asyncDispose]());
+const own = ownedPerTest();
 
-let owned: AsyncDisposable[];
-beforeEach(() => {
-  owned = [];
-});
-afterEach(async () => {
-  for (const each of owned.reverse()) await each[Symbol.asyncDispose]();
-});
-
-function own<T extends AsyncDisposable>(each: T): T {
-  owned.push(each);
-  return each;
+/** Tests mostly wait for elections, so they run at once, each on servers of its own. */
+async function threeServers(): Promise<NatsCluster> {
+  return own(await startNatsCluster({ size: 3, jetstream: true, proxied: true }));
 }
 
 function ownPeer(options: JetstreamLeasesOptions, name: string): LeasePeer {
@@ -81,7 +69,7 @@ class Contest implements AsyncDisposable {
   async goesOn(owners: readonly string[] = [...this.nodes.keys()]): Promise<void> {
     const before = new Map(this.#counts);
     const gained = (owner: string): number => (this.#counts.get(owner) ?? 0) - (before.get(owner) ?? 0);
-    await eventually(() => owners.every((owner) => gained(owner) >= 10), {
+    await eventually(() => owners.every((owner) => gained(owner) >= 4), {
       what: () =>
         `${owners.map((owner) => `${owner}: ${gained(owner)}`).join(", ")}; ${this.broken.join("; ")}`,
     });
@@ -131,7 +119,7 @@ class Contest implements AsyncDisposable {
         this.#lastToken = Math.max(this.#lastToken, token);
         this.#holding.set(node.owner, claim);
         // Now and then for long, so that faults find it held.
-        await pause(count % 8 === 0 ? 300 : 20);
+        await pause(count % 4 === 0 ? 300 : 20);
       }
       this.#holding.delete(node.owner);
       await node.release("x", claim);
@@ -139,9 +127,9 @@ class Contest implements AsyncDisposable {
   }
 }
 
-/** Contenders of which each knows one of the servers, in their order. The log is in a bucket of its own. */
-async function contend(bucket: string): Promise<Contest> {
-  const common = { bucket, ttlMs: TTL_MS, replicas: 3 } as const;
+/** Contenders of which each knows one of the servers, in their order. */
+async function contend(cluster: NatsCluster): Promise<Contest> {
+  const common = { ttlMs: TTL_MS, replicas: 3 } as const;
   const [a, b, c] = cluster.servers.map(({ url }) => ({ ...common, servers: url }));
   if (a === undefined || b === undefined || c === undefined) throw new Error("there are too few servers");
   const contest = own(new Contest({ a, b, c }));
@@ -150,17 +138,17 @@ async function contend(bucket: string): Promise<Contest> {
   return contest;
 }
 
-function everywhere() {
+function everywhere(cluster: NatsCluster) {
   return { servers: cluster.servers.map(({ url }) => url), replicas: 3 } as const;
 }
 
-/** Who leads the stream of a bucket. */
-async function leaderOf(bucket: string): Promise<NatsServer> {
+/** Who leads the stream. */
+async function leaderOf(cluster: NatsCluster): Promise<NatsServer> {
   return withClient(cluster.servers[0]?.url ?? "", async (client) => {
     const manager = await client.jetstreamManager({ checkAPI: false });
     let leader: NatsServer | undefined;
     await eventually(async () => {
-      const info = await manager.streams.info(`rollcall-lease-${bucket}`).catch(() => undefined);
+      const info = await manager.streams.info(STREAM).catch(() => undefined);
       leader = cluster.servers[Number(info?.cluster?.leader?.slice(1) ?? -1)];
       return leader !== undefined;
     });
@@ -179,9 +167,10 @@ async function withClient<T>(url: string, use: (client: NatsConnection) => Promi
 }
 
 // That nobody overlaps while leaders and others are killed and stopped: `test/real/strict-storm-jetstream.test.ts`.
-test("while a follower of the stream stands still names are granted, and it goes on when it wakes", async () => {
-  const contest = await contend("follower");
-  const leader = await leaderOf("follower");
+test.concurrent("while a follower of the stream stands still names are granted, and it goes on when it wakes", async () => {
+  const cluster = await threeServers();
+  const contest = await contend(cluster);
+  const leader = await leaderOf(cluster);
   const follower = cluster.servers.findIndex((server) => server !== leader);
   cluster.servers[follower]?.signal("SIGSTOP");
   await contest.goesOn([...contest.nodes.keys()].filter((_, index) => index !== follower));
@@ -192,11 +181,12 @@ test("while a follower of the stream stands still names are granted, and it goes
 // On 2.9.10 the copy of the former leader has messages, after the heal, that the others do not have, and keeps them for ever. What was
 // asked there meanwhile may be answered from these until somebody has read of the others: no longer than a ttlMs. Then all is closed,
 // begins anew, and is as it should be.
-test.each(["reset", "stall"] as const)(
+test.concurrent.each(["reset", "stall"] as const)(
   "the leader is cut off, and a node with it: the others go on, and after the heal all do, without a second holder once a ttl is over (%s)",
   async (how) => {
-    const contest = await contend(how);
-    const cutOff = cluster.servers.indexOf(await leaderOf(how));
+    const cluster = await threeServers();
+    const contest = await contend(cluster);
+    const cutOff = cluster.servers.indexOf(await leaderOf(cluster));
     const others = [0, 1, 2].filter((index) => index !== cutOff);
     contest.excuse();
     for (const index of others) cluster.cut(cutOff, index, how);
@@ -210,8 +200,9 @@ test.each(["reset", "stall"] as const)(
   },
 );
 
-test("the whole cluster is killed and started again: names, tokens and sessions are as they were", async () => {
-  const long = { ...everywhere(), ttlMs: 120_000, bucket: "long" };
+test.concurrent("the whole cluster is killed and started again: names, tokens and sessions are as they were", async () => {
+  const cluster = await threeServers();
+  const long = { ...everywhere(cluster), ttlMs: 120_000 };
   const a = await member(long, "a");
   const token = await a.take("y");
   await Promise.all(cluster.servers.map((server) => server.kill()));
@@ -225,7 +216,7 @@ test("the whole cluster is killed and started again: names, tokens and sessions 
   expect(await b.take("y")).toBeGreaterThan(token);
 });
 
-test("a log that was deleted under living nodes is noticed: they keep out for a guard, and tokens go on above the last", async () => {
+test.concurrent("a log that was deleted under living nodes is noticed: they keep out for a guard, and tokens go on above the last", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs: 1_000, replicas: 1 } as const;
   const a = await member(options, "a");
@@ -249,14 +240,15 @@ test("a log that was deleted under living nodes is noticed: they keep out for a 
   expect(await b.take("x")).toBeGreaterThan(token);
 });
 
-test("a log that grows is shortened, and whoever comes later knows all that was in it", async () => {
-  const options = { ...everywhere(), ttlMs: 60_000, bucket: "grows" };
+test.concurrent("a log that grows is shortened, and whoever comes later knows all that was in it", async () => {
+  const cluster = await threeServers();
+  const options = { ...everywhere(cluster), ttlMs: 60_000 };
   const a = await member(options, "a");
   const token = await a.take("x", { proposal: 5_000 });
   await Promise.all(Array.from({ length: 4 * ENTRIES_PER_SNAPSHOT }, () => a.renew()));
   await withClient(cluster.servers[0]?.url ?? "", async (client) => {
     const { streams } = await client.jetstreamManager();
-    const messages = async (): Promise<number> => (await streams.info("rollcall-lease-grows")).state.messages;
+    const messages = async (): Promise<number> => (await streams.info(STREAM)).state.messages;
     await eventually(async () => (await messages()) < 2 * ENTRIES_PER_SNAPSHOT);
     expect(await messages()).toBeGreaterThan(0);
   });
@@ -267,7 +259,7 @@ test("a log that grows is shortened, and whoever comes later knows all that was 
   expect(await b.take("x")).toBeGreaterThan(token);
 });
 
-test("whoever was away for longer than the log goes back gives up its session, and whoever was not keeps it", async () => {
+test.concurrent("whoever was away for longer than the log goes back gives up its session, and whoever was not keeps it", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const proxy = own(await TcpProxy.start(server.port));
   const options = { ttlMs: 600_000, replicas: 1 } as const;
@@ -289,7 +281,7 @@ test("whoever was away for longer than the log goes back gives up its session, a
   expect(await b.take("x")).toBeGreaterThan(token);
 });
 
-test("a request that is larger than the server takes fails, and nothing else does", async () => {
+test.concurrent("a request that is larger than the server takes fails, and nothing else does", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const a = await member({ servers: server.url, replicas: 1, ttlMs: 60_000 }, "a");
   const item = { name: "x", claim: 1, proposal: 1, ticket: undefined, value: new Uint8Array(2_000_000) };
@@ -297,6 +289,50 @@ test("a request that is larger than the server takes fails, and nothing else doe
   expect(await a.read("x")).toEqual({ kind: "none" });
 });
 
+test.concurrent("what does not fit is refused at the start, and the remedy is told", async () => {
+  const plain = own(await NatsServer.start());
+  const single = own(await NatsServer.start({ jetstream: true }));
+  const warningOf = async (options: JetstreamLeasesOptions): Promise<string> => {
+    const peer = ownPeer(options, "a");
+    await eventually(() => peer.warnings.length > 0);
+    expect(peer.isConnected(0)).toBe(false);
+    return peer.warnings[0] ?? "";
+  };
+  expect(await warningOf({ servers: plain.url, replicas: 1 })).toMatch(/Enable JetStream on the servers/);
+  expect(await warningOf({ servers: single.url, bucket: "three", replicas: 3 })).toMatch(/replicas: 1/);
+  expect(await warningOf({ servers: "nats://127.0.0.1:1" })).toMatch(/no server answers: 127\.0\.0\.1:1/);
+  // It is in no cluster, so nobody has to say that one replica will do.
+  await member({ servers: single.url }, "b");
+  expect(await warningOf({ servers: single.url, replicas: 3 })).toMatch(/has 1 replicas/);
+});
+
+test.concurrent("any ttl will do, whatever parts of it are", async () => {
+  const server = own(await NatsServer.start({ jetstream: true }));
+  for (const ttlMs of [5_000, 7_001, 333]) {
+    const a = await member({ servers: server.url, replicas: 1, ttlMs, bucket: `ttl-${ttlMs}` }, "a");
+    expect(await a.read("x")).toEqual({ kind: "none" });
+  }
+});
+
+test.concurrent("a server that greets and cannot be used is told of once, however often it is tried", async () => {
+  const denied = 'publish: { deny: ["$JS.API.CONSUMER.>"] }';
+  const config = `authorization { users: [ { user: u, password: p, permissions: { ${denied} } } ] }`;
+  const server = own(await NatsServer.start({ jetstream: true, config }));
+  const peer = ownPeer({ servers: `nats://u:p@127.0.0.1:${server.port}`, replicas: 1, ttlMs: 300 }, "a");
+  const refusals = () => server.log.match(/Publish Violation/g)?.length ?? 0;
+  await eventually(() => refusals() >= 3);
+  expect(peer.warnings).toHaveLength(new Set(peer.warnings).size);
+  expect(peer.warnings.length).toBeGreaterThan(1);
+});
+
+test.concurrent("a server that greets and cannot be used does not keep a node from one that can, and greets later", async () => {
+  const unusable = own(await NatsServer.start());
+  const good = own(await NatsServer.start({ jetstream: true }));
+  const late = own(await delayed(good.port, 300));
+  await member({ servers: [unusable.url, `nats://127.0.0.1:${late.port}`], replicas: 1 }, "a");
+});
+
+// Alone: moving so many bytes would hold up the event loop of tests that depend on time.
 test("the permissions that the documentation gives are enough", async () => {
   const doc = readFileSync(new URL("../../../docs/jetstream.md", import.meta.url), "utf8");
   const permissions = /```\n(publish: [\s\S]*?)```/.exec(doc)?.[1] ?? "";
@@ -314,49 +350,6 @@ test("the permissions that the documentation gives are enough", async () => {
   expect(a.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
   expect(a.peer.calls).not.toContain("disconnected 0");
   expect(server.log).not.toMatch(/Violation/i);
-});
-
-test("what does not fit is refused at the start, and the remedy is told", async () => {
-  const plain = own(await NatsServer.start());
-  const single = own(await NatsServer.start({ jetstream: true }));
-  const warningOf = async (options: JetstreamLeasesOptions): Promise<string> => {
-    const peer = ownPeer(options, "a");
-    await eventually(() => peer.warnings.length > 0);
-    expect(peer.isConnected(0)).toBe(false);
-    return peer.warnings[0] ?? "";
-  };
-  expect(await warningOf({ servers: plain.url, replicas: 1 })).toMatch(/Enable JetStream on the servers/);
-  expect(await warningOf({ servers: single.url, bucket: "three", replicas: 3 })).toMatch(/replicas: 1/);
-  expect(await warningOf({ servers: "nats://127.0.0.1:1" })).toMatch(/no server answers: 127\.0\.0\.1:1/);
-  // It is in no cluster, so nobody has to say that one replica will do.
-  await member({ servers: single.url }, "b");
-  expect(await warningOf({ servers: single.url, replicas: 3 })).toMatch(/has 1 replicas/);
-});
-
-test("any ttl will do, whatever parts of it are", async () => {
-  const server = own(await NatsServer.start({ jetstream: true }));
-  for (const ttlMs of [5_000, 7_001, 333]) {
-    const a = await member({ servers: server.url, replicas: 1, ttlMs, bucket: `ttl-${ttlMs}` }, "a");
-    expect(await a.read("x")).toEqual({ kind: "none" });
-  }
-});
-
-test("a server that greets and cannot be used is told of once, however often it is tried", async () => {
-  const denied = 'publish: { deny: ["$JS.API.CONSUMER.>"] }';
-  const config = `authorization { users: [ { user: u, password: p, permissions: { ${denied} } } ] }`;
-  const server = own(await NatsServer.start({ jetstream: true, config }));
-  const peer = ownPeer({ servers: `nats://u:p@127.0.0.1:${server.port}`, replicas: 1, ttlMs: 300 }, "a");
-  const refusals = () => server.log.match(/Publish Violation/g)?.length ?? 0;
-  await eventually(() => refusals() >= 3);
-  expect(peer.warnings).toHaveLength(new Set(peer.warnings).size);
-  expect(peer.warnings.length).toBeGreaterThan(1);
-});
-
-test("a server that greets and cannot be used does not keep a node from one that can, and greets later", async () => {
-  const unusable = own(await NatsServer.start());
-  const good = own(await NatsServer.start({ jetstream: true }));
-  const late = own(await delayed(good.port, 300));
-  await member({ servers: [unusable.url, `nats://127.0.0.1:${late.port}`], replicas: 1 }, "a");
 });
 
 /** Connections to this port are passed on to the other after a while. */

@@ -1,28 +1,18 @@
 import { connect, type JetStreamManager, type NatsConnection } from "nats";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../src/jetstream.ts";
 import type { LeaseReply } from "../../../src/lease/requests.ts";
 import { Member } from "../../contract/lease/member.ts";
 import { eventually } from "../../support/eventually.ts";
 import { LeasePeer } from "../../support/lease-peer.ts";
 import { NatsServer, startNatsCluster } from "../../support/nats-server.ts";
+import { ownedPerTest } from "../../support/per-test.ts";
 
 const STREAM = "rollcall-lease-default";
 /** More than any test takes. */
 const LONG_TTL_MS = 120_000;
 
-let owned: AsyncDisposable[];
-beforeEach(() => {
-  owned = [];
-});
-afterEach(async () => {
-  for (const each of owned.reverse()) await each[Symbol.asyncDispose]();
-});
-
-function own<T extends AsyncDisposable>(each: T): T {
-  owned.push(each);
-  return each;
-}
+const own = ownedPerTest();
 
 function ownPeer(options: JetstreamLeasesOptions, name: string): LeasePeer {
   const peer = new LeasePeer(jetstreamLeases({ replicas: 1, ...options }), name);
@@ -74,7 +64,7 @@ async function fill(manager: JetStreamManager, client: NatsConnection): Promise<
   }
 }
 
-test("another stream fills the account for a while: strict names can be had again when there is room, also by who comes then", async () => {
+test.concurrent("another stream fills the account for a while: strict names can be had again when there is room, also by who comes then", async () => {
   const url = await limited("max_file: 3MB, max_memory: 1MB");
   const options = { servers: url, ttlMs: LONG_TTL_MS };
   const a = await member(options, "a");
@@ -97,7 +87,7 @@ test("another stream fills the account for a while: strict names can be had agai
   expect(await a.acquire("x")).toMatchObject({ kind: "held" });
 });
 
-test("who comes when the end of the log was taken back, and nobody writes, can have strict names", async () => {
+test.concurrent("who comes when the end of the log was taken back, and nobody writes, can have strict names", async () => {
   const url = await limited("max_file: 3MB, max_memory: 1MB");
   const options = { servers: url, ttlMs: LONG_TTL_MS };
   const a = await member(options, "a");
@@ -114,7 +104,7 @@ test("who comes when the end of the log was taken back, and nobody writes, can h
   expect(b.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
 });
 
-test("a log in a small stream is shortened in time, however much is asked", async () => {
+test.concurrent("a log in a small stream is shortened in time, however much is asked", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs: LONG_TTL_MS, maxBytes: 65_536 };
   const a = await member(options, "a");
@@ -128,7 +118,7 @@ test("a log in a small stream is shortened in time, however much is asked", asyn
   expect(a.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
 });
 
-test("a log that was full before there was a snapshot makes room by itself, and nothing in it is lost", async () => {
+test.concurrent("a log that was full before there was a snapshot makes room by itself, and nothing in it is lost", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs: LONG_TTL_MS, maxBytes: 65_536 };
   const [a, b] = [await member(options, "a"), await member(options, "b")];
@@ -143,7 +133,7 @@ test("a log that was full before there was a snapshot makes room by itself, and 
   expect(late.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
 });
 
-test("a log that fills its stream makes room by itself, as long as there is a snapshot", async () => {
+test.concurrent("a log that fills its stream makes room by itself, as long as there is a snapshot", async () => {
   const { servers } = own(await startNatsCluster({ size: 3, jetstream: true }));
   const urls = servers.map(({ url }) => url);
   const options = { servers: urls, ttlMs: LONG_TTL_MS, replicas: 3 } as const;
@@ -163,7 +153,7 @@ test("a log that fills its stream makes room by itself, as long as there is a sn
   expect(a.peer.warnings.join()).not.toMatch(/is full/);
 });
 
-test("a stream that is full of what is needed is told of, in the words of the server, and goes on when it may take more", async () => {
+test.concurrent("a stream that is full of what is needed is told of, in the words of the server, and goes on when it may take more", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const a = await member({ servers: server.url, ttlMs: LONG_TTL_MS }, "a");
   await withManager(server.url, async (manager) => {
@@ -177,7 +167,7 @@ test("a stream that is full of what is needed is told of, in the words of the se
   await eventually(async () => (await renewed(a)).kind === "kept");
 });
 
-test("an account that wants a limit for every stream: the option is named, and with it the stream is made", async () => {
+test.concurrent("an account that wants a limit for every stream: the option is named, and with it the stream is made", async () => {
   const url = await limited("max_file: 10MB, max_memory: 1MB, max_bytes_required: true");
   const options = { servers: url, ttlMs: LONG_TTL_MS };
   const peer = ownPeer(options, "a");
@@ -187,7 +177,7 @@ test("an account that wants a limit for every stream: the option is named, and w
   await peer.connected(0);
 });
 
-test("whoever deletes all that is in the log closes strict names for a ttl, and not for good", async () => {
+test.concurrent("whoever deletes all that is in the log closes strict names for a ttl, and not for good", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs: 1_000 };
   const a = await member(options, "a");
@@ -211,21 +201,25 @@ const FORBIDDEN = [
   ["subscribe", "_INBOX_rc.>"],
 ] as const;
 
-test.each(FORBIDDEN)("what the server forbids is told by its name: to %s to %s", async (what, subject) => {
-  const denied = `${what}: { deny: ["${subject}"] }`;
-  const config = `authorization { users: [ { user: u, password: p, permissions: { ${denied} } } ] }`;
-  const server = own(await NatsServer.start({ jetstream: true, config }));
-  const peer = ownPeer({ servers: `nats://u:p@127.0.0.1:${server.port}`, ttlMs: 3_000 }, "a");
-  const named = subject.replace(".>", "");
-  const isTold = (): boolean =>
-    peer.warnings.some((warning) => warning.includes(named) && warning.includes("docs/jetstream.md"));
-  await eventually(async () => {
-    // Some things a node does only when the log has grown.
-    for (let each = 0; each < 50 && peer.isConnected(0); each += 1) void peer.ask(0, { kind: "status" });
-    return isTold();
-  });
-});
+test.concurrent.each(FORBIDDEN)(
+  "what the server forbids is told by its name: to %s to %s",
+  async (what, subject) => {
+    const denied = `${what}: { deny: ["${subject}"] }`;
+    const config = `authorization { users: [ { user: u, password: p, permissions: { ${denied} } } ] }`;
+    const server = own(await NatsServer.start({ jetstream: true, config }));
+    const peer = ownPeer({ servers: `nats://u:p@127.0.0.1:${server.port}`, ttlMs: 3_000 }, "a");
+    const named = subject.replace(".>", "");
+    const isTold = (): boolean =>
+      peer.warnings.some((warning) => warning.includes(named) && warning.includes("docs/jetstream.md"));
+    await eventually(async () => {
+      // Some things a node does only when the log has grown.
+      for (let each = 0; each < 50 && peer.isConnected(0); each += 1) void peer.ask(0, { kind: "status" });
+      return isTold();
+    });
+  },
+);
 
+// Alone: moving so many bytes would hold up the event loop of the other tests.
 test("who may not answer for flow control is told so, and reads the log without it", async () => {
   const config = `authorization { users: [ { user: u, password: p, permissions: { publish: { deny: ["$JS.FC.>"] } } } ] }`;
   const server = own(await NatsServer.start({ jetstream: true, config }));

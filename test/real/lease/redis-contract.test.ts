@@ -1,4 +1,4 @@
-import { afterAll, beforeAll } from "vitest";
+import { afterAll, beforeAll, expect, vi } from "vitest";
 import { redisLeases } from "../../../src/redis.ts";
 import { describeLeases, type LeaseHarness } from "../../contract/lease.contract.ts";
 import { eventually, pause } from "../../support/eventually.ts";
@@ -9,15 +9,23 @@ import { TcpProxy } from "../../support/tcp-proxy.ts";
 /** Short, because time passes as it does; long enough for a busy machine to be in time with what has to happen within half of it. */
 const TTL_MS = 2_000;
 
-let server: RedisServer;
+/** Tests that wait for time to pass run at once, each on a server of its own. */
+const AT_ONCE = 5;
+vi.setConfig({ maxConcurrency: AT_ONCE });
+
+let servers: readonly RedisServer[];
+/** Servers that no test uses now, the longest idle first. */
+let idle: RedisServer[];
 beforeAll(async () => {
-  server = await RedisServer.start();
+  servers = await Promise.all(Array.from({ length: AT_ONCE }, () => RedisServer.start()));
+  idle = [...servers];
 });
 afterAll(async () => {
-  await server[Symbol.asyncDispose]();
+  await Promise.all(servers.map((server) => server[Symbol.asyncDispose]()));
 });
 
 async function redisHarness(): Promise<LeaseHarness> {
+  const server = idle.shift() ?? expect.unreachable("more tests run than there are servers");
   await server.ask("FLUSHALL");
   // As new: a server that was wiped as it ran says so.
   await server.ask("CONFIG", "RESETSTAT");
@@ -48,6 +56,7 @@ async function redisHarness(): Promise<LeaseHarness> {
     },
     async [Symbol.asyncDispose]() {
       await proxy[Symbol.asyncDispose]();
+      idle.push(server);
     },
   };
 }

@@ -1,10 +1,9 @@
-import { AsyncLocalStorage } from "node:async_hooks";
-import { afterAll, aroundEach, describe, expect } from "vitest";
+import { test as base, describe } from "vitest";
 import { describeAlarms } from "./objects-store/alarms.ts";
 import { describeHistories } from "./objects-store/histories.ts";
 import { describeKeys } from "./objects-store/keys.ts";
 import { describeSaves } from "./objects-store/saves.ts";
-import { makeStage, type ObjectStoreHarness, type Stage } from "./objects-store/stage.ts";
+import type { ObjectStoreHarness, Stage } from "./objects-store/stage.ts";
 import { describeTurns } from "./objects-store/turns.ts";
 
 export type { ObjectStoreHarness } from "./objects-store/stage.ts";
@@ -16,19 +15,19 @@ export type { ObjectStoreHarness } from "./objects-store/stage.ts";
  */
 export function describeObjectStore(name: string, makeHarness: () => Promise<ObjectStoreHarness>): void {
   describe(name, () => {
-    // Each test finds its own stage, also among concurrent tests.
-    const stages = new AsyncLocalStorage<Stage>();
-    aroundEach(async (runTest) => {
-      await using harness = await makeHarness();
-      await stages.run(await makeStage(harness), runTest);
+    const test = base.extend<Stage>({
+      // biome-ignore lint/correctness/noEmptyPattern: vitest reads what a fixture needs from this pattern.
+      clients: async ({}, use) => {
+        await using harness = await makeHarness();
+        await use([await harness.open(), await harness.open(), await harness.open()]);
+      },
+      store: ({ clients }, use) => use(clients[0]),
     });
-    afterAll(() => stages.disable());
-    const get = (): Stage => stages.getStore() ?? expect.unreachable("a stage is only available in a test");
 
-    describeTurns(get);
-    describeSaves(get);
-    describeKeys(get);
-    describeAlarms(get);
-    describeHistories(get);
+    describeTurns(test);
+    describeSaves(test);
+    describeKeys(test);
+    describeAlarms(test);
+    describeHistories(test);
   });
 }

@@ -1,6 +1,6 @@
-import { expect, test } from "vitest";
+import { expect } from "vitest";
 import type { ObjectId, ObjectStore } from "../../../src/objects/store.ts";
-import { type Get, idOf, recordOf, take } from "./stage.ts";
+import { idOf, recordOf, type StoreTest, take } from "./stage.ts";
 
 const EVER = Number.MAX_SAFE_INTEGER;
 
@@ -9,9 +9,8 @@ async function setAlarm(store: ObjectStore, id: ObjectId, atMs: number | undefin
   expect(await store.save(id, turn, 1, recordOf("state", atMs))).toBe("saved");
 }
 
-export function describeAlarms(get: Get): void {
-  test("what is due comes with the earliest first, and no more than asked for", async () => {
-    const { store } = get();
+export function describeAlarms(test: StoreTest): void {
+  test("what is due comes with the earliest first, and no more than asked for", async ({ store }) => {
     const times = [30, 10, 1_800_000_000_000, 20, 9, 100];
     for (const atMs of times) await setAlarm(store, idOf(`${atMs}`), atMs);
     const due = [9, 10, 20, 30, 100].map((atMs) => ({ key: `${atMs}`, atMs }));
@@ -20,15 +19,13 @@ export function describeAlarms(get: Get): void {
     expect(await store.due("list", 7, EVER, 10)).toHaveLength(6);
   });
 
-  test("an alarm is due after its time, and not at it", async () => {
-    const { store } = get();
+  test("an alarm is due after its time, and not at it", async ({ store }) => {
     await setAlarm(store, idOf("a"), 1_000);
     expect(await store.due("list", 7, 1_000, 10)).toEqual([]);
     expect(await store.due("list", 7, 1_001, 10)).toEqual([{ key: "a", atMs: 1_000 }]);
   });
 
-  test("each type and each shard has its own", async () => {
-    const { store } = get();
+  test("each type and each shard has its own", async ({ store }) => {
     await setAlarm(store, idOf("a", { shard: 1 }), 1);
     await setAlarm(store, idOf("b", { shard: 11 }), 1);
     await setAlarm(store, idOf("c", { shard: 1, type: "room" }), 1);
@@ -38,8 +35,9 @@ export function describeAlarms(get: Get): void {
     expect(await store.due("room", 11, EVER, 10)).toEqual([]);
   });
 
-  test("an object that comes to another shard keeps its state, and its alarm is found until it is cleared", async () => {
-    const { store } = get();
+  test("an object that comes to another shard keeps its state, and its alarm is found until it is cleared", async ({
+    store,
+  }) => {
     const [former, latter] = [idOf("a", { shard: 1 }), idOf("a", { shard: 2 })];
     const find = async () => [
       ...(await store.due("list", 1, EVER, 10)),
@@ -56,8 +54,9 @@ export function describeAlarms(get: Get): void {
     expect(await find()).toEqual([]);
   });
 
-  test("a changed alarm counts once, and a cleared one and that of a deleted object not at all", async () => {
-    const { store } = get();
+  test("a changed alarm counts once, and a cleared one and that of a deleted object not at all", async ({
+    store,
+  }) => {
     for (const key of ["changed", "cleared", "deleted"]) await setAlarm(store, idOf(key), 5);
     await setAlarm(store, idOf("changed"), 50);
     await setAlarm(store, idOf("cleared"), undefined);
@@ -66,8 +65,7 @@ export function describeAlarms(get: Get): void {
     expect(await store.due("list", 7, EVER, 10)).toEqual([{ key: "changed", atMs: 50 }]);
   });
 
-  test("dueShards names every shard with a due alarm", async ({ skip }) => {
-    const { store } = get();
+  test("dueShards names every shard with a due alarm", async ({ skip, store }) => {
     if (store.dueShards === undefined) return skip("the store has no dueShards");
     expect(await store.dueShards("list", EVER)).toEqual([]);
     const times = new Map([
@@ -86,8 +84,7 @@ export function describeAlarms(get: Get): void {
     expect(await store.dueShards("list", 101)).toContain(500);
   });
 
-  test("claims leave an alarm as it is, and so do saves that are refused", async () => {
-    const { store } = get();
+  test("claims leave an alarm as it is, and so do saves that are refused", async ({ store }) => {
     const former = await take(store, idOf("a"));
     await store.save(idOf("a"), former.turn, 2, recordOf("state", 5));
     await store.save(idOf("a"), former.turn, 1, recordOf("late", 6));

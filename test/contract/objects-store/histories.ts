@@ -1,9 +1,10 @@
-import { expect, test } from "vitest";
+import { expect } from "vitest";
 import type { ObjectId, ObjectStore } from "../../../src/objects/store.ts";
-import { type Get, idOf, read, recordOf, take } from "./stage.ts";
+import { idOf, read, recordOf, type StoreTest, take } from "./stage.ts";
 
-const OBJECTS = 300;
-const TURNS = 12;
+/** More than the 64 operations that the file store runs at once, and the 50 connections of an S3 client. */
+const OBJECTS = 80;
+const TURNS = 8;
 const SAVES = 3;
 
 /** Entries that were acknowledged, and refused, to everybody together. */
@@ -33,9 +34,10 @@ function entriesOf(text: string | undefined): string[] {
   return text === undefined ? [] : text.split(",");
 }
 
-export function describeHistories(get: Get): void {
-  test("what was acknowledged is in what the next claim reads, and what was refused is not, with clients side by side", async () => {
-    const clients = get().clients;
+export function describeHistories(test: StoreTest): void {
+  test("what was acknowledged is in what the next claim reads, and what was refused is not, with clients side by side", async ({
+    clients,
+  }) => {
     const histories = await Promise.all(
       ["one", "two", "three"].map(async (key) => {
         const history: History = { saved: [], superseded: [] };
@@ -50,8 +52,9 @@ export function describeHistories(get: Get): void {
     expect(histories.flatMap(({ superseded }) => superseded).length).toBeGreaterThan(0);
   });
 
-  test("many objects are claimed and saved at once, and none gets the state of another", async () => {
-    const clients = get().clients;
+  test("many objects are claimed and saved at once, and none gets the state of another", async ({
+    clients,
+  }) => {
     const ids = Array.from({ length: OBJECTS }, (_, index) =>
       idOf(["user", `${index}`], { shard: index % 8 }),
     );

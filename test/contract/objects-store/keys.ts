@@ -1,7 +1,7 @@
-import { expect, test } from "vitest";
+import { expect } from "vitest";
 import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
 import type { Key } from "../../../src/objects/store.ts";
-import { type Get, idOf, read, recordOf, take } from "./stage.ts";
+import { idOf, read, recordOf, type StoreTest, take } from "./stage.ts";
 
 const LONG = "x".repeat(1_000);
 /** Pairs and more that some separator, escape, file system or comparison takes for the same. */
@@ -39,9 +39,10 @@ const KEYS: readonly Key[] = [
   ...[["a,b", "c"], ["a", "b,c"], ['a","b'], [LONG]],
 ];
 
-export function describeKeys(get: Get): void {
-  test("odd keys, and arrays of texts, are objects of their own, and alarms name them as they were", async () => {
-    const { store } = get();
+export function describeKeys(test: StoreTest): void {
+  test("odd keys, and arrays of texts, are objects of their own, and alarms name them as they were", async ({
+    store,
+  }) => {
     await Promise.all(
       KEYS.map(async (key, index) => {
         const { turn } = await take(store, idOf(key));
@@ -55,8 +56,7 @@ export function describeKeys(get: Get): void {
     );
   });
 
-  test("objects of two types are apart, however the names are put together", async () => {
-    const { store } = get();
+  test("objects of two types are apart, however the names are put together", async ({ store }) => {
     const ids = [
       ...[idOf("b:c", { type: "a" }), idOf("c", { type: "a:b" }), idOf("b/c", { type: "a" })],
       ...[idOf("c", { type: "a/b" }), idOf("c", { type: "A/b" }), idOf("c", { type: "../a/b" })],
@@ -71,8 +71,9 @@ export function describeKeys(get: Get): void {
     expect(states).toEqual(ids.map((_, index) => `${index}`));
   });
 
-  test("a key that is too long, and a type that no store can write, are refused before anything happens", async () => {
-    const { store } = get();
+  test("a key that is too long, and a type that no store can write, are refused before anything happens", async ({
+    store,
+  }) => {
     for (const id of [idOf("x".repeat(1_100)), idOf(["é".repeat(600)]), idOf("a", { type: "a\0b" })]) {
       await expect(store.claim(id, undefined)).rejects.toThrow(InvalidArgumentError);
       await expect(store.save(id, 1n, 1, recordOf("x"))).rejects.toThrow(InvalidArgumentError);

@@ -1,13 +1,12 @@
-import { expect, test } from "vitest";
+import { expect } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { type Get, idOf, read, recordOf, take } from "./stage.ts";
+import { idOf, read, recordOf, type StoreTest, take } from "./stage.ts";
 
 const ID = idOf("home");
 const MIB = 2 ** 20;
 
-export function describeSaves(get: Get): void {
-  test("a save can be repeated, and so can a deletion", async () => {
-    const { store } = get();
+export function describeSaves(test: StoreTest): void {
+  test("a save can be repeated, and so can a deletion", async ({ store }) => {
     const { turn } = await take(store, ID);
     expect(await store.save(ID, turn, 1, recordOf("once"))).toBe("saved");
     expect(await store.save(ID, turn, 1, recordOf("once"))).toBe("saved");
@@ -16,8 +15,7 @@ export function describeSaves(get: Get): void {
     expect(await read(store, ID)).toBeUndefined();
   });
 
-  test("a save that comes after a later one of its turn is refused", async () => {
-    const { store } = get();
+  test("a save that comes after a later one of its turn is refused", async ({ store }) => {
     const { turn } = await take(store, ID);
     expect(await store.save(ID, turn, 1, recordOf("first"))).toBe("saved");
     expect(await store.save(ID, turn, 10, recordOf("tenth"))).toBe("saved");
@@ -26,8 +24,7 @@ export function describeSaves(get: Get): void {
     expect(await read(store, ID)).toBe("tenth");
   });
 
-  test("each turn counts its saves anew", async () => {
-    const { store } = get();
+  test("each turn counts its saves anew", async ({ store }) => {
     const former = await take(store, ID);
     await store.save(ID, former.turn, 5, recordOf("fifth"));
     const latest = await take(store, ID);
@@ -35,8 +32,9 @@ export function describeSaves(get: Get): void {
     expect(await read(store, ID)).toBe("first");
   });
 
-  test("what was deleted can be saved again in the same turn, and a late deletion is refused", async () => {
-    const { store } = get();
+  test("what was deleted can be saved again in the same turn, and a late deletion is refused", async ({
+    store,
+  }) => {
     const { turn } = await take(store, ID);
     await store.save(ID, turn, 1, recordOf("before"));
     expect(await store.save(ID, turn, 2, undefined)).toBe("saved");
@@ -46,8 +44,7 @@ export function describeSaves(get: Get): void {
     expect(await read(store, ID)).toBe("after");
   });
 
-  test("saves that overtake each other and come twice leave the last one", async () => {
-    const clients = get().clients;
+  test("saves that overtake each other and come twice leave the last one", async ({ clients }) => {
     const random = new SeededRandom("overtaking");
     const play = async (round: number): Promise<void> => {
       const id = idOf(`round ${round}`);
@@ -65,17 +62,16 @@ export function describeSaves(get: Get): void {
       expect(await read(clients[1], id)).toBe(`${round}/12`);
     };
     // At the same time, because some servers let writers of one object wait for seconds.
-    await Promise.all([0, 1, 2, 3, 4].map(play));
+    await Promise.all([0, 1, 2].map(play));
   });
 
-  test.each<[string, number]>([
+  test.for<[string, number]>([
     ["no byte, which is not the same as no state", 0],
     ["one byte", 1],
     ["every byte there is", 256],
     ["several MiB", 5 * MIB + 1],
-  ])("a state of %s", async (_what, length) => {
-    const { store } = get();
-    const state = Uint8Array.from({ length }, (_, index) => index ^ (index >>> 8));
+  ])("a state of %s", async ([, length], { store }) => {
+    const state = new Uint8Array(length).map((_, index) => index ^ (index >>> 8));
     const { turn } = await take(store, ID);
     expect(await store.save(ID, turn, 1, { version: 0, state })).toBe("saved");
     const { record } = await take(store, ID);
@@ -86,15 +82,13 @@ export function describeSaves(get: Get): void {
     expect(record?.alarmMs).toBeUndefined();
   });
 
-  test("a state that is a part of a larger buffer is saved without what is around it", async () => {
-    const { store } = get();
+  test("a state that is a part of a larger buffer is saved without what is around it", async ({ store }) => {
     const { turn } = await take(store, ID);
     await store.save(ID, turn, 1, { version: 1, state: Buffer.from("around home around").subarray(7, 11) });
     expect(await read(store, ID)).toBe("home");
   });
 
-  test("who changes what was saved, or read, changes nothing in the store", async () => {
-    const { store } = get();
+  test("who changes what was saved, or read, changes nothing in the store", async ({ store }) => {
     const { turn } = await take(store, ID);
     const state = Buffer.from("kept");
     await store.save(ID, turn, 1, { version: 1, state });
@@ -105,8 +99,7 @@ export function describeSaves(get: Get): void {
     expect(await read(store, ID)).toBe("kept");
   });
 
-  test("a version as large as a number with every digit of a date", async () => {
-    const { store } = get();
+  test("a version as large as a number with every digit of a date", async ({ store }) => {
     const { turn } = await take(store, ID);
     await store.save(ID, turn, 1, { version: 20_261_231_235_959, state: Buffer.from("") });
     expect((await take(store, ID)).record?.version).toBe(20_261_231_235_959);

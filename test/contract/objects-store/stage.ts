@@ -1,3 +1,4 @@
+import type { TestAPI } from "vitest";
 import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore } from "../../../src/objects/store.ts";
 import { withDeadline } from "../../../src/objects/stores/request.ts";
 
@@ -13,12 +14,7 @@ export interface Stage {
   readonly clients: readonly [ObjectStore, ObjectStore, ObjectStore];
 }
 
-export type Get = () => Stage;
-
-export async function makeStage(harness: ObjectStoreHarness): Promise<Stage> {
-  const store = await harness.open();
-  return { store, clients: [store, await harness.open(), await harness.open()] };
-}
+export type StoreTest = TestAPI<Stage>;
 
 export function idOf(key: Key, { shard = 7, type = "list" } = {}): ObjectId {
   return { type, key, shard };

@@ -1,18 +1,18 @@
-import { expect, test } from "vitest";
+import { expect } from "vitest";
 import { MAX_TOKEN } from "../../../src/lease/limits.ts";
-import { type Get, idOf, read, recordOf, take } from "./stage.ts";
+import { idOf, read, recordOf, type StoreTest, take } from "./stage.ts";
 
 const ID = idOf("home");
 
-export function describeTurns(get: Get): void {
-  test("an object that was never saved has a turn, and no state", async () => {
-    const { record, turn } = await take(get().store, ID);
+export function describeTurns(test: StoreTest): void {
+  test("an object that was never saved has a turn, and no state", async ({ store }) => {
+    const { record, turn } = await take(store, ID);
     expect(record).toBeUndefined();
     expect(turn).toBeTypeOf("bigint");
   });
 
-  test("a claim reads what was saved last, whoever saved it", async () => {
-    const [one, other] = get().clients;
+  test("a claim reads what was saved last, whoever saved it", async ({ clients }) => {
+    const [one, other] = clients;
     const { turn } = await take(one, ID);
     const saved = { version: 3, alarmMs: 1_800_000_000_000, state: Buffer.from("milk") };
     expect(await one.save(ID, turn, 1, saved)).toBe("saved");
@@ -21,8 +21,7 @@ export function describeTurns(get: Get): void {
     expect(await read(one, ID)).toBe("milk");
   });
 
-  test("no turn comes twice, also after the object was deleted", async () => {
-    const clients = get().clients;
+  test("no turn comes twice, also after the object was deleted", async ({ clients }) => {
     const turns: bigint[] = [];
     for (let round = 0; round < 4; round += 1) {
       for (const client of clients) {
@@ -35,8 +34,7 @@ export function describeTurns(get: Get): void {
     expect(new Set(turns).size).toBe(12);
   });
 
-  test("claims side by side get a turn each, and one of them can save", async () => {
-    const clients = get().clients;
+  test("claims side by side get a turn each, and one of them can save", async ({ clients }) => {
     const claims = await Promise.all([...clients, ...clients, ...clients].map((client) => take(client, ID)));
     expect(new Set(claims.map(({ turn }) => turn)).size).toBe(9);
     const results: string[] = [];
@@ -45,8 +43,8 @@ export function describeTurns(get: Get): void {
     expect(await read(clients[0], ID)).toBe(`${claims[results.indexOf("saved")]?.turn}`);
   });
 
-  test("only the latest turn can save or delete, also right after it was claimed", async () => {
-    const [one, other] = get().clients;
+  test("only the latest turn can save or delete, also right after it was claimed", async ({ clients }) => {
+    const [one, other] = clients;
     const former = await take(one, ID);
     await one.save(ID, former.turn, 1, recordOf("before"));
     const latest = await take(other, ID);
@@ -57,8 +55,7 @@ export function describeTurns(get: Get): void {
     expect(await read(one, ID)).toBe("after");
   });
 
-  test("an earlier turn brings nothing back that a later one deleted", async () => {
-    const { store } = get();
+  test("an earlier turn brings nothing back that a later one deleted", async ({ store }) => {
     const former = await take(store, ID);
     await store.save(ID, former.turn, 1, recordOf("before"));
     const latest = await take(store, ID);
@@ -67,8 +64,8 @@ export function describeTurns(get: Get): void {
     expect(await read(store, ID)).toBeUndefined();
   });
 
-  test("who has a lower token than somebody had cannot claim, and changes nothing", async () => {
-    const [one, other] = get().clients;
+  test("who has a lower token than somebody had cannot claim, and changes nothing", async ({ clients }) => {
+    const [one, other] = clients;
     const highest = BigInt(MAX_TOKEN);
     const { turn } = await take(one, ID, highest);
     expect(await other.claim(ID, highest - 1n)).toBe("superseded");
@@ -80,15 +77,15 @@ export function describeTurns(get: Get): void {
     expect(await one.claim(ID, highest - 1n)).toBe("superseded");
   });
 
-  test("tokens of different lengths are compared as numbers", async () => {
-    const { store } = get();
+  test("tokens of different lengths are compared as numbers", async ({ store }) => {
     await take(store, ID, 9n);
     await take(store, ID, 10n);
     expect(await store.claim(ID, 9n)).toBe("superseded");
   });
 
-  test("who claims without a token always gets it, and leaves the highest token as it was", async () => {
-    const { store } = get();
+  test("who claims without a token always gets it, and leaves the highest token as it was", async ({
+    store,
+  }) => {
     await take(store, ID, 8n);
     await take(store, ID);
     expect(await store.claim(ID, 7n)).toBe("superseded");

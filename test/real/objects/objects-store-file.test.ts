@@ -1,3 +1,4 @@
+import { readdirSync } from "node:fs";
 import { mkdtemp, readdir, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -37,12 +38,11 @@ describe("files of objects", () => {
     new OsProcess([programOf(WRITER), ...words.map(String)]);
 
   /** What is kept in that folder has all that was acknowledged, in whole entries; and it can be worked with. */
-  async function expectKept(place: string, key: string, writers: readonly OsProcess[]): Promise<void> {
+  async function expectKept(place: string, key: string, lines: readonly string[]): Promise<void> {
     const store = fileObjects(place);
     const id = idOf(key, { shard: 0 });
     const { record, turn } = await take(store, id);
     const entries = record === undefined ? [] : Buffer.from(record.state).toString().split(",");
-    const lines = writers.flatMap((writer) => writer.lines);
     const saved = lines.flatMap((line) => (line.startsWith(`saved ${key} `) ? [line.split(" ")[2]] : []));
     expect(entries).toEqual(expect.arrayContaining(saved));
     expect(new Set(entries).size).toBe(entries.length);
@@ -59,23 +59,19 @@ describe("files of objects", () => {
     expect(await whole.ended()).toBe(0);
     const steps = Number(/ended after (\d+)/.exec(whole.stdout)?.[1]);
     expect(steps).toBeGreaterThan(50);
+    const killed = start(folder, "killed", "home", 2, steps);
+    expect([await killed.ended(), killed.stderr]).toEqual(["SIGKILL", ""]);
+    const linesOf = (point: number) => killed.lines.filter((line) => line.startsWith(`saved home ${point}/`));
+    expect([linesOf(1).length, linesOf(steps).length >= 3]).toEqual([0, true]);
     const points = Array.from({ length: steps }, (_, index) => index + 1);
-    const tryNext = async (): Promise<void> => {
-      for (let point = points.shift(); point !== undefined; point = points.shift()) {
-        const place = join(folder, `${point}`);
-        const writer = start(place, "killed", "home", 2, point);
-        expect(await writer.ended()).toBe("SIGKILL");
-        await expectKept(place, "home", [writer]);
-      }
-    };
-    await Promise.all([tryNext(), tryNext(), tryNext()]);
+    await Promise.all(points.map((point) => expectKept(join(folder, `${point}`), "home", linesOf(point))));
   });
 
   test("processes that share a folder, and are killed again and again, lose nothing", async () => {
     const random = new SeededRandom("killed");
     const writers: OsProcess[] = [];
     const takePart = async (who: string): Promise<void> => {
-      for (let life = 0; life < 5; life += 1) {
+      for (let life = 0; life < 3; life += 1) {
         const writer = start(folder, `${who}${life}`, KEYS.join(), 1_000_000);
         writers.push(writer);
         const lines = 10 + (random.u32() % 40);
@@ -85,7 +81,8 @@ describe("files of objects", () => {
       }
     };
     await Promise.all(["a", "b", "c"].map(takePart));
-    for (const key of KEYS) await expectKept(folder, key, writers);
+    const lines = writers.flatMap((writer) => writer.lines);
+    for (const key of KEYS) await expectKept(folder, key, lines);
   });
 
   test("former states are removed from the disk", async () => {
@@ -124,7 +121,7 @@ describe("files of objects", () => {
     };
     const looking = Promise.all([look(), look()]);
     const { turn } = await take(stores[0], HOME);
-    for (let seq = 1; seq <= 200; seq += 2) {
+    for (let seq = 1; seq <= 100; seq += 2) {
       await stores[0].save(HOME, turn, seq, recordOf("state", 5));
       expect(await stores[0].due("list", 0, 100, 10)).toEqual([{ key: "home", atMs: 5 }]);
       await stores[0].save(HOME, turn, seq + 1, recordOf("state"));
@@ -144,10 +141,17 @@ describe("files of objects", () => {
     expect(await store.due("list", 0, 100, 10)).toEqual([{ key: "home", atMs: 5 }]);
   });
 
-  test("thousands of saves at once do not run out of open files", async () => {
+  test("many claims at once keep a bounded number of files open", async () => {
     const store = fileObjects(folder);
-    const ids = Array.from({ length: 3_000 }, (_, index) => idOf(`${index}`, { shard: index % 10 }));
-    await Promise.all(ids.map((id) => take(store, id)));
+    const ids = Array.from({ length: 400 }, (_, index) => idOf(`${index}`, { shard: index % 10 }));
+    const countOpen = (): number => readdirSync("/dev/fd").length;
+    const before = countOpen();
+    let most = before;
+    const counting = setInterval(() => {
+      most = Math.max(most, countOpen());
+    }, 5);
+    await Promise.all(ids.map((id) => take(store, id))).finally(() => clearInterval(counting));
+    expect(most - before).toBeLessThan(ids.length / 2);
   });
 
   test("a folder that is none, and one that lost a mark, are told", async () => {

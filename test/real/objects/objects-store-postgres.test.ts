@@ -33,28 +33,38 @@ function newTable(): string {
   return `objects_${tables}`;
 }
 
-/** Each client is that of another process: it has connections of its own, and makes the table if it is the first. */
-async function postgresHarness(options?: PoolConfig): Promise<ObjectStoreHarness> {
-  const table = newTable();
-  const own: Pool[] = [];
-  return {
-    open: () => {
-      const pool = newPool({ max: 4, ...options });
-      own.push(pool);
-      return postgresObjects(pool, { table });
-    },
-    async [Symbol.asyncDispose]() {
-      for (const pool of own) pools.splice(pools.indexOf(pool), 1);
-      await Promise.all(own.map((pool) => pool.end()));
-    },
+/**
+ * Each client is that of another process: it has connections of its own, and makes the table if it is the first. Tests have a table
+ * each and reuse the connections, because each connection costs the server a process.
+ */
+function postgresHarness(options?: PoolConfig): () => Promise<ObjectStoreHarness> {
+  const shared: Pool[] = [];
+  afterAll(async () => {
+    for (const pool of shared) pools.splice(pools.indexOf(pool), 1);
+    await Promise.all(shared.map((pool) => pool.end()));
+  });
+  return async () => {
+    const table = newTable();
+    let clients = 0;
+    return {
+      open: () => {
+        const pool = shared[clients] ?? newPool({ max: 4, ...options });
+        shared[clients] = pool;
+        clients += 1;
+        return postgresObjects(pool, { table });
+      },
+      async [Symbol.asyncDispose]() {},
+    };
   };
 }
 
-describeObjectStore("postgresObjects", () => postgresHarness());
+describe("by default", () => describeObjectStore("postgresObjects", postgresHarness()));
 // Then the server gives up what meets something else, and wants it to be tried again.
-describeObjectStore("postgresObjects where transactions are serializable", () =>
-  postgresHarness({ options: "-c default_transaction_isolation=serializable" }),
-);
+describe("where transactions are serializable", () =>
+  describeObjectStore(
+    "postgresObjects",
+    postgresHarness({ options: "-c default_transaction_isolation=serializable" }),
+  ));
 
 describe("postgresObjects with faults", () => describePostgresFaults(() => server, newPool, newTable));
 

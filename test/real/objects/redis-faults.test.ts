@@ -181,11 +181,11 @@ test("the permissions that the docs list are enough", async () => {
 test("a program ends though it has not closed its store", async () => {
   const server = await start();
   const source = `
-    import { redisObjects } from "./src/redis.ts";
+    import { redisObjects } from "rollcall/redis";
     const claimed = await redisObjects("${server.url}").claim({ type: "list", key: "a", shard: 1 }, undefined);
     console.log(typeof claimed.turn);
   `;
-  const words = ["--import", "tsx", "--input-type=module", "--eval", source];
+  const words = ["--input-type=module", "--eval", source];
   const { stdout } = await promisify(execFile)(process.execPath, words, { timeout: 60_000 });
   expect(stdout).toBe("bigint\n");
 });

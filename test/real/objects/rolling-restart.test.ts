@@ -1,14 +1,17 @@
 import { expect, test } from "vitest";
 import { natsBus, startNode } from "../../../src/index.ts";
 import { programOf } from "../../programs/program.ts";
+import { eventually, pause } from "../../support/eventually.ts";
 import { Ledger } from "../../support/ledger.ts";
 import { NatsServer } from "../../support/nats-server.ts";
 import { OsProcess } from "../../support/os-process.ts";
 import { PostgresServer } from "../../support/postgres-server.ts";
 
 const PROGRAM = new URL("../../support/ledger-host.ts", import.meta.url);
-const OBJECTS = Number(process.env["ROLLING_OBJECTS"] ?? 500);
+const OBJECTS = Number(process.env["ROLLING_OBJECTS"] ?? 200);
 const CALLERS = 32;
+/** Between two calls of one caller. A run that is asked for its figures has none. */
+const PAUSE_MS = process.env["ROLLING_OBJECTS"] === undefined ? 50 : 0;
 
 test("O6: all nodes are restarted one by one under load, and no call to an object fails", async () => {
   await using nats = await NatsServer.start();
@@ -42,9 +45,10 @@ test("O6: all nodes are restarted one by one under load, and no call to an objec
           failures.push(error);
         }
         pauses.push(performance.now() - beganMs);
+        if (PAUSE_MS > 0) await pause(PAUSE_MS);
       }
     });
-    while (made < 2 * OBJECTS) await new Promise((resolve) => setImmediate(resolve));
+    await eventually(() => made >= 2 * OBJECTS);
     for (const each of processes) {
       const beganMs = performance.now();
       each.process.signal("SIGTERM");

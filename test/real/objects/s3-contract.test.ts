@@ -1,6 +1,6 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { PutObjectCommand, S3Client } from "@aws-sdk/client-s3";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { findProgram } from "../../../scripts/optional-programs.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { type ObjectStore, type S3ObjectsOptions, s3Objects } from "../../../src/s3.ts";
@@ -9,6 +9,12 @@ import { describeObjectStore } from "../../contract/objects-store.contract.ts";
 import { describeWith } from "../../support/optional.ts";
 import { S3Server } from "../../support/s3-server.ts";
 import { WeedServer } from "../../support/weed-server.ts";
+
+// Tests on SeaweedFS mostly wait for it.
+vi.setConfig({ maxConcurrency: 16 });
+
+/** For the test of several pages. The server's own is 1,000. */
+const PAGE_SIZE = 60;
 
 /** A store without the default deadline, which SeaweedFS exceeds while it warms up and when writers meet. */
 function patientStore(options: S3ObjectsOptions): ObjectStore {
@@ -64,16 +70,25 @@ describeWith("weed", "on SeaweedFS", () => {
     );
 
     test("dueShards finds the due alarms of several pages", async () => {
-      const { bucket: Bucket, client } = server;
+      const { bucket: Bucket } = server;
+      const client = new S3Client(server.clientSettings);
+      using _ = { [Symbol.dispose]: () => client.destroy() };
+      let pages = 0;
+      client.middlewareStack.add((next, { commandName }) => (call) => {
+        if (commandName !== "ListObjectsV2Command") return next(call);
+        pages += 1;
+        return next({ ...call, input: { ...call.input, MaxKeys: PAGE_SIZE } });
+      });
       const due = [1, 11, 51, 511, 991];
       const add = (shard: number, atMs: number) => {
         const Key = `pages/list/alarms/${shard}/${`${atMs}`.padStart(16, "0")}/key/1.1`;
         return client.send(new PutObjectCommand({ Bucket, Key, Body: new Uint8Array() }));
       };
       await Promise.all(due.map((shard) => add(shard, 5)));
-      await Promise.all(Array.from({ length: 1_024 }, (_, index) => add(index % 2, 100 + index)));
+      await Promise.all(Array.from({ length: PAGE_SIZE + 4 }, (_, index) => add(index % 2, 100 + index)));
       const found = await patientStore({ client, bucket: Bucket, prefix: "pages/" }).dueShards?.("list", 10);
       expect(new Set(found)).toEqual(new Set(due));
+      expect(pages).toBeGreaterThan(1);
     });
   });
 });

@@ -3,6 +3,7 @@ import { natsBus, startNode } from "../../../src/index.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { Draw } from "../../../tools/sim/draw.ts";
 import { programOf } from "../../programs/program.ts";
+import { pause } from "../../support/eventually.ts";
 import { Ledger } from "../../support/ledger.ts";
 import { NatsServer } from "../../support/nats-server.ts";
 import { OsProcess } from "../../support/os-process.ts";
@@ -15,6 +16,10 @@ const SEED = process.env["STORM_SEED"] ?? String(Date.now());
 const KEYS = 1_000;
 const CALLERS = 32;
 const CALL_MS = 120_000;
+/** Callers run at full speed for this long before a fault, so that it finds calls under way. */
+const BURST_MS = 200;
+/** Between two calls of one caller at other times. */
+const PAUSE_MS = 200;
 
 interface Told {
   readonly entry: string;
@@ -26,7 +31,7 @@ interface Told {
 /** Saves to disk before it answers, as a server that keeps what it acknowledges does. */
 const DURABLE_REDIS = "appendonly yes\nappendfsync always";
 
-test.each([
+test.concurrent.each([
   ["PostgreSQL", () => PostgresServer.start()],
   ["Redis", () => RedisServer.start({ config: DURABLE_REDIS })],
 ] as const)(
@@ -45,6 +50,7 @@ test.each([
     const told = new Map<string, Told[]>();
     const failures: unknown[] = [];
     let isOver = false;
+    let isBurst = false;
     let made = 0;
     const call = async (): Promise<void> => {
       while (!isOver) {
@@ -59,6 +65,7 @@ test.each([
         } catch (error) {
           failures.push(error);
         }
+        if (!isBurst) await pause(PAUSE_MS);
       }
     };
     try {
@@ -66,7 +73,10 @@ test.each([
       const load = Promise.all(Array.from({ length: CALLERS }, call));
       const endsAtMs = performance.now() + SECONDS * 1_000;
       while (performance.now() < endsAtMs) {
-        await new Promise((resolve) => setTimeout(resolve, draw.between(200, 2_000)));
+        await pause(draw.between(0, 1_500));
+        isBurst = true;
+        await pause(PAUSE_MS + BURST_MS);
+        isBurst = false;
         const host = draw.pick(hosts);
         switch (draw.pick(["kill", "stop", "store"] as const)) {
           case "kill":
@@ -76,7 +86,7 @@ test.each([
             break;
           case "stop":
             host.process.signal("SIGSTOP");
-            await new Promise((resolve) => setTimeout(resolve, draw.between(100, 8_000)));
+            await pause(draw.between(100, 8_000));
             host.process.signal("SIGCONT");
             break;
           case "store":

@@ -62,7 +62,7 @@ function nothingIsLost(workers: () => readonly Worker[], reports: () => readonly
   });
 }
 
-describe("the only server of the bus is killed, and started again after a while", () => {
+describe.concurrent("the only server of the bus is killed, and started again after a while", () => {
   let cluster: WorkerCluster<3>;
   let reports: readonly LoadReport[] = [];
 
@@ -83,7 +83,7 @@ describe("the only server of the bus is killed, and started again after a while"
   );
 });
 
-describe("one of three clustered servers is killed, under nodes that can go to the others", () => {
+describe.concurrent("one of three clustered servers is killed, under nodes that can go to the others", () => {
   let servers: NatsCluster;
   let cluster: WorkerCluster<3>;
   let reports: readonly LoadReport[] = [];

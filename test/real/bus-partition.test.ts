@@ -109,7 +109,7 @@ function whatHoldsAfterwards(story: () => Story): void {
   });
 }
 
-describe.each<[string, NodeSetup]>([
+describe.concurrent.each<[string, NodeSetup]>([
   ["with shortened times", { failureDetection: QUICK }],
   ["with the default times", {}],
 ])("two sides of three nodes are cut off from each other, and healed (%s)", (_times, setup) => {
@@ -131,7 +131,7 @@ describe.each<[string, NodeSetup]>([
   whatHoldsAfterwards(() => story);
 });
 
-describe("three sides of one node each are cut off from each other, and healed", () => {
+describe.concurrent("three sides of one node each are cut off from each other, and healed", () => {
   let story: Story;
 
   beforeAll(async () => {

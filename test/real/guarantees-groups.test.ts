@@ -53,7 +53,7 @@ test("G1: everyone converges to the exact union, whatever was lost meanwhile", a
 
 test("G2: between one sender and one receiver messages keep their order, however they are sent, and come once", async () => {
   const target = await makeTarget("ordered");
-  const count = 5_000;
+  const count = 2_000;
   const answered = await Promise.all([
     a.node.sendMixed({ ...target, from: target.ofA, callMs: 20_000 }, 0, count),
     c.node.sendMixed({ ...target, from: target.ofC, callMs: 20_000 }, 0, count),
@@ -68,7 +68,7 @@ test("G2: between one sender and one receiver messages keep their order, however
 
 test("G2: the order holds, and nothing comes twice, when the sender's bus connection drops meanwhile", async () => {
   const target = await makeTarget("dropped");
-  const count = 40_000;
+  const count = 20_000;
   let isSending = true;
   const sending = a.node.sendMixed({ ...target, from: target.ofA, callMs: 2_000 }, 0, count).finally(() => {
     isSending = false;

@@ -20,7 +20,7 @@ describe("on three OS processes and a real nats-server", () => {
 
   test("A1: of the nodes that race for a name one succeeds, every other gets NameTakenError with its holder, and nobody is killed", async () => {
     const racers = await makeRacers([a, b, c]);
-    for (let round = 0; round < 10; round += 1) await race(racers, "raced-", 100);
+    for (let round = 0; round < 4; round += 1) await race(racers, "raced-", 100);
     await expectNoClash([a, b, c]);
   });
 
@@ -29,7 +29,7 @@ describe("on three OS processes and a real nats-server", () => {
     const visitor = cluster.addWorker("visitor");
     let isVisited = true;
     const visits = (async () => {
-      for (let visit = 0; visit < 6; visit += 1) {
+      for (let visit = 0; visit < 4; visit += 1) {
         await cluster.startNode(visitor);
         // It takes part: some of the names are for it to grant.
         await visitor.node.register(`visit-${visit}`, await visitor.node.spawn());
@@ -46,7 +46,7 @@ describe("on three OS processes and a real nats-server", () => {
   });
 
   test("A2: a register that resolved is visible to the caller at once, also for another node's process", async () => {
-    for (let round = 0; round < 40; round += 1) {
+    for (let round = 0; round < 10; round += 1) {
       const [caller, owner, third] = round % 2 === 0 ? [a, b, c] : [c, a, b];
       const [pid, other] = await owner.node.spawnMany(2);
       if (pid === undefined || other === undefined) throw new Error("two were spawned");

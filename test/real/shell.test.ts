@@ -85,7 +85,7 @@ test("a server that is not there, or refuses, fails the start, and nothing stays
 test("an OS process lives while its node does, and ends by itself when the node has stopped", async () => {
   const port = await freePort();
   const program = `
-    import { embeddedBus, startNode } from ${JSON.stringify(new URL("../../src/index.ts", import.meta.url).href)};
+    import { embeddedBus, startNode } from "rollcall";
     const node = await startNode({ cluster: "ends", bus: embeddedBus({ port: ${port} }) });
     node.spawn(() => {});
     const watch = node.names.watch();
@@ -99,7 +99,7 @@ test("an OS process lives while its node does, and ends by itself when the node 
     });
     console.log("started");
   `;
-  const child = spawn(process.execPath, ["--import", "tsx", "--input-type=module", "--eval", program], {
+  const child = spawn(process.execPath, ["--input-type=module", "--eval", program], {
     cwd: fileURLToPath(new URL("../..", import.meta.url)),
     stdio: ["pipe", "pipe", "inherit"],
   });

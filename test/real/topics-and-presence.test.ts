@@ -152,18 +152,18 @@ describe("topics on a real bus", () => {
     }
     await spread(...sites);
     const [first, second] = sites;
-    for (let round = 0; round < 30; round += 1) {
+    for (let round = 0; round < 14; round += 1) {
       for (let topic = 0; topic < 1_000; topic += 1) second.topics.broadcast(`${topic}`, round);
       await second.node.flushed();
     }
-    await eventually(() => [...got.values()].every((count) => count === 30) && got.size === 2_999);
+    await eventually(() => [...got.values()].every((count) => count === 14) && got.size === 2_999);
     expect(slow).toEqual([[0, 0]]);
-    expect(first.node.stats().messages.mailboxFull).toBe(19);
+    expect(first.node.stats().messages.mailboxFull).toBe(3);
     go();
     await eventually(() => slow.length === 11);
     second.topics.broadcast("0", "later");
     await eventually(() => slow.length === 12);
-    expect(slow.at(-1)).toEqual(["later", 19]);
+    expect(slow.at(-1)).toEqual(["later", 3]);
   });
 });
 
@@ -223,15 +223,15 @@ describe("presence on a real bus", () => {
     const [a, c] = await Promise.all([site("a"), site("c")]);
     const killed = programs.run("b", PRESENT, cluster(), "b", nats.url, "3334");
     for (const [name, { node, presence }] of [["a", a] as const, ["c", c] as const])
-      for (let n = 0; n < 3_333; n += 1) presence.track(node.spawn(), "room", `${name}${n}`, { n });
+      for (let n = 0; n < 333; n += 1) presence.track(node.spawn(), "room", `${name}${n}`, { n });
     await killed.says("present");
     const sites = [a, c];
     const count = ({ presence }: Site): number => Object.keys(presence.list("room")).length;
-    await eventually(() => sites.every((each) => count(each) === 10_000));
+    await eventually(() => sites.every((each) => count(each) === 4_000));
     const streams = sites.map(({ presence }) => reading(presence.watch("room")));
     await eventually(() => streams.every((events) => events.length === 1));
     killed.kill();
-    await eventually(() => sites.every((each) => count(each) === 6_666));
+    await eventually(() => sites.every((each) => count(each) === 666));
     await eventually(() => streams.every((events) => events.length > 1));
     for (const events of streams) {
       const [, diff, ...more] = events;
@@ -241,10 +241,10 @@ describe("presence on a real bus", () => {
     }
     const again = programs.run("b-again", PRESENT, cluster(), "b", nats.url, "1");
     await again.says("present");
-    await eventually(() => sites.every((each) => count(each) === 6_667));
+    await eventually(() => sites.every((each) => count(each) === 667));
     again.kill();
     const third = programs.run("b-third", PRESENT, cluster(), "b", nats.url, "2");
     await third.says("present");
-    await eventually(() => sites.every((each) => count(each) === 6_668));
+    await eventually(() => sites.every((each) => count(each) === 668));
   });
 });

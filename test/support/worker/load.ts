@@ -2,6 +2,8 @@ import { type ClusterNode, type Pid, type Process, RollcallError } from "../../.
 
 /** Registrations under way at once. */
 const AT_ONCE = 8;
+/** After each registration. Without it, the load takes a whole processor for as long as a test waits for a timeout. */
+const PAUSE_MS = 25;
 const GROUPS = 4;
 /** Every so many members, one of the earlier ones ends. */
 const EXIT_EVERY = 5;
@@ -15,7 +17,7 @@ export interface LoadReport {
   readonly joined: Readonly<Record<string, readonly Pid[]>>;
 }
 
-/** Registers names of its own and joins groups, as fast as it is answered, until it is told to stop. */
+/** Registers names of its own and joins groups, at a steady pace, until it is told to stop. */
 export class Load {
   readonly #node: ClusterNode;
   readonly #prefix: string;
@@ -62,7 +64,7 @@ export class Load {
         const code = error instanceof RollcallError ? error.code : String(error);
         this.#refused[code] = (this.#refused[code] ?? 0) + 1;
       }
-      await new Promise((resolve) => void setTimeout(resolve, 1));
+      await new Promise((resolve) => void setTimeout(resolve, PAUSE_MS));
     }
   }
 

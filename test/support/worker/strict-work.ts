@@ -13,9 +13,10 @@ export interface StrictWorkOptions {
 
 /** How long a name is held: mostly for so long at most, and one time in five for up to the second. */
 const HOLD_MS = { short: 60, long: 2_000 } as const;
-/** Between two writes of a holder, and between two lookups of a name. */
-const WRITE_EVERY_MS = 10;
-const LOOK_EVERY_MS = 60;
+/** Writes of all holders together, and lookups of one node: more names do not take more processor time. */
+const PER_SECOND = { writes: 300, lookups: 50 } as const;
+/** Between two counts of the names that are held. */
+const COUNT_EVERY_MS = 10;
 /** Before somebody whose attempt came to nothing tries again. */
 const RETRY_MS = 40;
 const TIMES = { register: 8_000, atOnce: 2_000, lookup: 2_000, call: 10_000 } as const;
@@ -28,6 +29,9 @@ export class StrictWork {
   readonly #node: ClusterNode;
   readonly #witness: WitnessClient;
   readonly #sureMs: number;
+  /** Between two writes of a holder, on average, and between two lookups of a name. */
+  readonly #writeEveryMs: number;
+  readonly #lookEveryMs: number;
   readonly #ending = new AbortController();
   readonly #loops: readonly Promise<void>[];
   /** How many names are held. */
@@ -39,6 +43,8 @@ export class StrictWork {
     this.#node = node;
     this.#witness = witness;
     this.#sureMs = sureMs;
+    this.#writeEveryMs = (1_000 * names.length) / PER_SECOND.writes;
+    this.#lookEveryMs = (1_000 * names.length) / PER_SECOND.lookups;
     this.#loops = names.flatMap((name) => [
       this.#contend(name, new SeededRandom(`${seed} ${node.id} ${name}`)),
       this.#lookAtIt(name),
@@ -53,7 +59,7 @@ export class StrictWork {
   async keep(names: number, withinMs: number): Promise<void> {
     this.#isKeeping = true;
     const endsMs = machineMs() + withinMs;
-    while (this.#holding < names && machineMs() < endsMs) await pause(WRITE_EVERY_MS);
+    while (this.#holding < names && machineMs() < endsMs) await pause(COUNT_EVERY_MS);
   }
 
   /** Goes on as before `keep`. */
@@ -120,7 +126,8 @@ export class StrictWork {
     const holdMs = (fraction(random) < 0.2 ? HOLD_MS.long : HOLD_MS.short) * fraction(random);
     const endsMs = machineMs() + holdMs;
     const isToHold = (): boolean => !this.#isEnding && (this.#isKeeping || machineMs() < endsMs);
-    while (isToHold() && (await this.#callToWrite(lease))) await pause(WRITE_EVERY_MS * 2 * fraction(random));
+    while (isToHold() && (await this.#callToWrite(lease)))
+      await pause(this.#writeEveryMs * 2 * fraction(random));
     const beganMs = machineMs();
     if (!lease.isHeld()) return;
     const token = Number(lease.token);
@@ -183,7 +190,7 @@ export class StrictWork {
       } catch {
         // Nobody can tell now.
       }
-      await pause(LOOK_EVERY_MS);
+      await pause(this.#lookEveryMs);
     }
   }
 

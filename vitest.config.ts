@@ -90,8 +90,12 @@ export default defineConfig({
           pool: "forks",
           execArgv: [...CROWDED],
           isolate: false,
-          // Debian puts servers where the PATH of an ordinary user does not look.
-          env: { PATH: `${process.env["PATH"] ?? ""}:/usr/sbin:/usr/local/bin:/usr/local/sbin` },
+          env: {
+            // Debian puts servers where the PATH of an ordinary user does not look.
+            PATH: `${process.env["PATH"] ?? ""}:/usr/sbin:/usr/local/bin:/usr/local/sbin`,
+            // Each Node.js process would parse these at its start, for 70 ms. Tests bring their own certificates.
+            NODE_EXTRA_CA_CERTS: "",
+          },
           ...PATIENCE,
         },
       },

@@ -8,3 +8,8 @@ const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 export function programOf(source: URL): string {
   return `${inject("programs")}/${relative(ROOT, fileURLToPath(source)).replace(/\.ts$/, ".js")}`;
 }
+
+/** The bundled copy of a program in `dist`, such as `cli/main.js`. It starts in half the time. */
+export function shippedProgram(path: string): string {
+  return `${inject("programs")}/dist/${path}`;
+}

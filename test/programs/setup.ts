@@ -1,6 +1,7 @@
-import { cpSync, readFileSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
-import { build } from "vite";
+import { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join, relative } from "node:path";
+import { fileURLToPath, pathToFileURL } from "node:url";
+import { build, type Plugin } from "vite";
 import type { TestProject } from "vitest/node";
 import { compile } from "../../scripts/compile.ts";
 
@@ -11,11 +12,24 @@ declare module "vitest" {
   }
 }
 
+const DIST = fileURLToPath(new URL("../../dist", import.meta.url));
+
 const STARTED_OFTEN = [
-  "test/support/worker.js",
-  "test/support/ledger-host.js",
-  "examples/phoenix-like-pubsub/site-process.js",
+  "test/support/worker",
+  "test/support/ledger-host",
+  "test/support/channels-server",
+  "test/support/singleton-program",
+  "test/real/bus/fixtures/embedded-process",
+  "test/real/bus/fixtures/waiting-process",
+  "examples/ap-and-cp/main",
+  "examples/phoenix-like-pubsub/main",
+  "examples/phoenix-like-pubsub/site-process",
+  "examples/todo-lists/main",
+  "examples/todo-lists/site",
 ];
+
+/** The programs in `dist`. `package.test.ts` runs them unbundled. */
+const SHIPPED = ["cli/main", "cli/watchdog", "tools/sim/cli/main", "tools/demo/main", "tools/demo/node"];
 
 /** Compiles these programs once for all tests: a process that has to compile its sources first takes three times as long to start. */
 export default async function setup(project: TestProject): Promise<() => void> {
@@ -25,17 +39,34 @@ export default async function setup(project: TestProject): Promise<() => void> {
   writeFileSync(join(compiled.folder, "package.json"), manifest.replaceAll("./dist/", "./src/"));
   for (const page of ["examples/phoenix-like-pubsub/page", "examples/todo-lists/page"])
     cpSync(page, join(compiled.folder, page), { recursive: true });
-  for (const program of STARTED_OFTEN) await bundle(join(compiled.folder, program));
+  await bundle(STARTED_OFTEN, compiled.folder, compiled.folder);
+  // Most test files can run without a build.
+  if (existsSync(join(DIST, ".built-of"))) await bundle(SHIPPED, DIST, join(compiled.folder, "dist"));
   project.provide("programs", compiled.folder);
   return () => compiled[Symbol.dispose]();
 }
 
-/** Makes one file of a program and all that it imports: hundreds of them take longer to find than to run. */
-async function bundle(program: string): Promise<void> {
+/** Bundles programs with all that they import: hundreds of modules take longer to find than to run. */
+async function bundle(programs: readonly string[], from: string, to: string): Promise<void> {
+  const input = Object.fromEntries(programs.map((program) => [program, join(from, `${program}.js`)]));
   await build({
     configFile: false,
     logLevel: "error",
-    ssr: { noExternal: true },
-    build: { ssr: program, outDir: dirname(program), emptyOutDir: false, target: "node20" },
+    ssr: { noExternal: true, external: ["pg"] },
+    plugins: [keepModuleUrls(from, to)],
+    build: { ssr: true, outDir: to, emptyOutDir: false, target: "node20", rolldownOptions: { input } },
   });
+}
+
+/** Modules find files and other programs relative to their own URL, which must not become that of a chunk. */
+function keepModuleUrls(from: string, to: string): Plugin {
+  const urlOf = (id: string): string => JSON.stringify(pathToFileURL(join(to, relative(from, id))).href);
+  return {
+    name: "keep-module-urls",
+    transform: {
+      filter: { code: "import.meta.url" },
+      handler: (code, id) =>
+        id.startsWith(from) ? code.replaceAll("import.meta.url", () => urlOf(id)) : null,
+    },
+  };
 }

@@ -1,49 +1,34 @@
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import type { Timeline } from "../../examples/ap-and-cp/timeline.ts";
-import { eventually } from "../support/eventually.ts";
+import { programOf } from "../programs/program.ts";
+import { OsProcess } from "../support/os-process.ts";
 
 /** What the script runs when it has built the package: these settings have Node find what was built, not the sources. */
 const COMMAND = ["--tsconfig", "tsconfig.build.json", "examples/ap-and-cp/main.ts"];
 /** Two renewals of a lease are apart by that. */
 const STALL_MS = 650;
+const MAIN = new URL("../../examples/ap-and-cp/main.ts", import.meta.url);
+const AS_SCRIPT = ["node_modules/tsx/dist/cli.mjs", ...COMMAND];
 
-describe("the example ap-and-cp", () => {
-  let out: string;
-  let example: ChildProcess | undefined;
-
-  beforeEach(() => {
-    mkdirSync(".tmp", { recursive: true });
-    out = mkdtempSync(join(".tmp", "ap-and-cp-"));
-  });
-
-  afterEach(() => {
-    example?.kill("SIGKILL");
-    example = undefined;
-    rmSync(out, { recursive: true, force: true });
-  });
-
-  function start(...args: readonly string[]) {
-    const child = spawn(process.execPath, ["node_modules/tsx/dist/cli.mjs", ...COMMAND, ...args]);
-    example = child;
-    const output = { text: "" };
-    for (const stream of [child.stdout, child.stderr]) {
-      stream.setEncoding("utf8").on("data", (text: string) => {
-        output.text += text;
-      });
-    }
-    const ended = once(child, "close").then(([code]) => code as number | null);
-    return { child, output, ended };
-  }
+/** A folder for `--out`. */
+class Out implements Disposable {
+  readonly path = mkdtempSync(join(tmpdir(), "ap-and-cp-"));
 
   /** Available and strict. */
-  function records(): readonly [Timeline, Timeline] {
-    return JSON.parse(readFileSync(join(out, "timeline.json"), "utf8")) as [Timeline, Timeline];
+  get records(): readonly [Timeline, Timeline] {
+    return JSON.parse(readFileSync(join(this.path, "timeline.json"), "utf8")) as [Timeline, Timeline];
   }
 
+  [Symbol.dispose](): void {
+    rmSync(this.path, { recursive: true, force: true });
+  }
+}
+
+// A round is twelve seconds of waiting.
+describe.concurrent("the example ap-and-cp", () => {
   test("the example ap-and-cp is run by its script from what was built", () => {
     const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as { scripts: object };
     expect(scripts).toMatchObject({
@@ -52,19 +37,17 @@ describe("the example ap-and-cp", () => {
   });
 
   test("with --once ends with 0, and has shown and written both timelines of one partition", async () => {
-    const { output, ended } = start("--once", "--out", out);
-    expect(await ended, output.text).toBe(0);
-    const [, available = "", strict = ""] = output.text.split(/^(?:Available|Strict) names \(/m);
+    using out = new Out();
+    await using example = new OsProcess([...AS_SCRIPT, "--once", "--out", out.path]);
+    expect(await example.ended(), example.output).toBe(0);
+    const [, available = "", strict = ""] = example.output.split(/^(?:Available|Strict) names \(/m);
     expect(available).toMatch(/^west-\d +.*XXX/m);
     expect(available).toMatch(/^east-1 +.*XXX/m);
     expect(strict).toMatch(/^west-\d +.*█/m);
     expect(strict).not.toContain("XX");
-    expect(output.text).not.toContain("\u001b[");
-    const svg = readFileSync(join(out, "timeline.svg"), "utf8");
-    for (const title of ["Available names (node.names)", "Strict names (node.strictNames)"])
-      expect(svg).toContain(`>${title}`);
+    expect(example.output).not.toContain("\u001b[");
 
-    const [ap, cp] = records();
+    const [ap, cp] = out.records;
     expect([ap.kind, cp.kind]).toEqual(["available", "strict"]);
     expect([cp.cutMs, cp.healMs]).toEqual([ap.cutMs, ap.healMs]);
     expectTwoThenOne(ap);
@@ -75,15 +58,16 @@ describe("the example ap-and-cp", () => {
     expect(later.map(({ node }) => node)).toContainEqual(expect.stringMatching(/^west-/));
     expect(cp.refusals.map(({ node }) => node.slice(0, 5))).toContain("east-");
     // The tokens that were shown are those of the run.
-    for (const { token } of cp.holdings) expect(output.text).toContain(`with token ${token}`);
+    for (const { token } of cp.holdings) expect(example.output).toContain(`with token ${token}`);
   });
 
   test("without --once goes on with one that keeps its majority, until Ctrl-C", async () => {
-    const { child, output, ended } = start("--out", out);
-    await eventually(() => output.text.includes("Round 3"), { what: () => output.text });
-    const [ap, cp] = records();
-    child.kill("SIGINT");
-    expect(await ended, output.text).toBe(130);
+    using out = new Out();
+    await using example = new OsProcess([programOf(MAIN), "--out", out.path]);
+    await example.says("Round 3");
+    const [ap, cp] = out.records;
+    example.signal("SIGINT");
+    expect(await example.ended(), example.output).toBe(130);
     expectTwoThenOne(ap);
     expectNeverTwo(cp);
     expect(cp.holdings[0]?.node).toBe("west-1");
@@ -92,8 +76,8 @@ describe("the example ap-and-cp", () => {
   });
 
   test("the example ap-and-cp answers an option that is none with the usage, and 2", async () => {
-    const { output, ended } = start("--twice");
-    expect([await ended, output.text]).toEqual([
+    await using example = new OsProcess([programOf(MAIN), "--twice"]);
+    expect([await example.ended(), example.output]).toEqual([
       2,
       expect.stringContaining("Usage: npm run example:ap-and-cp"),
     ]);

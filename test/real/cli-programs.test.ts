@@ -2,13 +2,16 @@ import { readFileSync } from "node:fs";
 import { constants } from "node:os";
 import { expect, test } from "vitest";
 import type { Summary } from "../../tools/sim/summary.ts";
+import { shippedProgram } from "../programs/program.ts";
 import { eventually } from "../support/eventually.ts";
+import { STDERR_AS_TERMINAL } from "../support/node-flags.ts";
 import { OsProcess } from "../support/os-process.ts";
 
 /** `rollcall sim` with more to do than it is given time for, in a group of processes of its own, as a terminal has it. */
 class LongSimulation extends OsProcess {
-  constructor() {
-    super(["dist/cli/main.js", "sim", "--seeds", "10000000", "--jobs", "1", "--json"], { detached: true });
+  constructor(flags: readonly string[] = []) {
+    const words = ["sim", "--seeds", "10000000", "--jobs", "1", "--json"];
+    super([...flags, shippedProgram("cli/main.js"), ...words], { detached: true });
   }
 
   /** Until it hands signals on. It begins to with all of them at once, and no other program of ours catches this one. */
@@ -38,10 +41,13 @@ class LongSimulation extends OsProcess {
   }
 }
 
-test.each(["it alone", "its whole group"] as const)(
+test.each([
+  ["it alone", []],
+  ["its whole group", STDERR_AS_TERMINAL],
+] as const)(
   "SIGINT to %s ends the simulator in good order, once: it tells what it has found",
-  async (to) => {
-    await using simulation = new LongSimulation();
+  async (to, flags) => {
+    await using simulation = new LongSimulation(flags);
     await simulation.runs();
     if (to === "it alone") simulation.signal("SIGINT");
     else simulation.signalGroup("SIGINT");

@@ -1,10 +1,9 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { fileURLToPath } from "node:url";
 import { afterEach, expect, test } from "vitest";
+import { shippedProgram } from "../programs/program.ts";
 import { eventually } from "../support/eventually.ts";
-
-const DEMO = fileURLToPath(new URL("../../dist/tools/demo/main.js", import.meta.url));
+import { SHORT_LIVED } from "../support/node-flags.ts";
 
 const started: ChildProcess[] = [];
 const nodes = new Set<number>();
@@ -57,7 +56,9 @@ test("an option that is none is answered with the usage, and 2", async () => {
 
 function startDemo(args: readonly string[]) {
   const { NATS_URL: _, ...environment } = process.env;
-  const demo = spawn(process.execPath, [DEMO, ...args], { env: environment });
+  const demo = spawn(process.execPath, [...SHORT_LIVED, shippedProgram("tools/demo/main.js"), ...args], {
+    env: environment,
+  });
   started.push(demo);
   const output = { text: "" };
   for (const stream of [demo.stdout, demo.stderr]) {

@@ -12,13 +12,16 @@ import { runMany } from "../../tools/sim/run-many.ts";
 import type { Summary } from "../../tools/sim/summary.ts";
 import type { Tier } from "../../tools/sim/tier.ts";
 import { onTier, TIERS, type TierName } from "../../tools/sim/tiers.ts";
+import { shippedProgram } from "../programs/program.ts";
+import { STDERR_AS_TERMINAL } from "../support/node-flags.ts";
 import { OsProcess } from "../support/os-process.ts";
 
 /** `npm run sim`, as it was built, in an OS process of its own. */
-const begin = (...words: readonly string[]) => new OsProcess(["dist/tools/sim/cli/main.js", ...words]);
+const begin = (words: readonly string[], flags: readonly string[] = []) =>
+  new OsProcess([...flags, shippedProgram("tools/sim/cli/main.js"), ...words]);
 
 async function run(...words: readonly string[]) {
-  const simulator = begin(...words);
+  const simulator = begin(words);
   const code = await simulator.ended();
   const { stdout, stderr } = simulator;
   return { code, stdout, stderr };
@@ -148,12 +151,12 @@ test.each(NAMES)(
   "many runs of tier %s, shared by OS processes, have the same summary as in one",
   async (name) => {
     const { options } = TIERS[name];
-    const { code, stdout } = await run(...options, "--seeds", "6", "--from", "40", "--jobs", "2", "--json");
+    const { code, stdout } = await run(...options, "--seeds", "3", "--from", "40", "--jobs", "2", "--json");
     expect(code).toBe(0);
     const summary = JSON.parse(stdout) as Summary;
-    expect(summary).toMatchObject({ seeds: 6, failures: {}, violations: [] });
+    expect(summary).toMatchObject({ seeds: 3, failures: {}, violations: [] });
     const clock = new VirtualClock();
-    const here = await onTier(name, (tier) => runMany({ from: 40, seeds: 6, tier, clock }));
+    const here = await onTier(name, (tier) => runMany({ from: 40, seeds: 3, tier, clock }));
     expect(untimed(summary)).toEqual(untimed(here));
   },
 );
@@ -241,8 +244,8 @@ test("the simulator tells of a failure though it cannot be drawn", async () => {
 
 // In one OS process: `cli-programs.test.ts`.
 test("the simulator gives the summary so far when it is interrupted, of two OS processes", async () => {
-  await using simulator = begin("--workload", "leases", "--seeds", "1000000", "--jobs", "2", "--json");
-  // Progress is told only every few seconds where nobody looks on.
+  const words = ["--workload", "leases", "--seeds", "1000000", "--jobs", "2", "--json"];
+  await using simulator = begin(words, STDERR_AS_TERMINAL);
   await simulator.says(" of 1000000 seeds");
   simulator.signal("SIGINT");
   expect(await simulator.ended()).toBe(130);

@@ -1,3 +1,4 @@
+import { shippedProgram } from "../programs/program.ts";
 import { OsProcess } from "./os-process.ts";
 
 export interface ServeOptions {
@@ -11,7 +12,7 @@ export class ServiceProcess extends OsProcess {
 
   private constructor({ env, flags = [] }: ServeOptions) {
     const { HOME = "", PATH = "" } = process.env;
-    super(["dist/cli/main.js", "serve", "--port", "0", ...flags], { env: { HOME, PATH, ...env } });
+    super([shippedProgram("cli/main.js"), "serve", "--port", "0", ...flags], { env: { HOME, PATH, ...env } });
   }
 
   static async start(options: ServeOptions): Promise<ServiceProcess> {

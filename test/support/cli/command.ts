@@ -1,8 +1,6 @@
-import { fileURLToPath } from "node:url";
+import { shippedProgram } from "../../programs/program.ts";
 import { OsProcess } from "../os-process.ts";
 
-/** What was built: with sources to be compiled first, a watchdog would take longer to begin than some leases last. */
-const MAIN = fileURLToPath(new URL("../../../dist/cli/main.js", import.meta.url));
 /** Variables that would reach the commands under test from whoever runs the tests. */
 const FOREIGN = /^(?:ROLLCALL_|NATS_|REDIS_URLS$|LOG_LEVEL$)/;
 
@@ -23,7 +21,7 @@ export function environmentOf(variables: Variables): NodeJS.ProcessEnv {
 /** `rollcall …`, in an OS process of its own. */
 export class Cli extends OsProcess {
   constructor(words: readonly string[], variables: Variables = {}) {
-    super([MAIN, ...words], { env: environmentOf(variables) });
+    super([shippedProgram("cli/main.js"), ...words], { env: environmentOf(variables) });
   }
 }
 

@@ -5,7 +5,6 @@ import type { Logger } from "rollcall";
 import { type Options, readOptions, USAGE, UsageError } from "./options.ts";
 import { playRound } from "./round.ts";
 import { stallNote } from "./story.ts";
-import { drawSvg } from "./svg.ts";
 import { drawComparison, drawLegend, drawTimeline, type Paper } from "./terminal.ts";
 import type { Timeline } from "./timeline.ts";
 import { shortcomings } from "./verdict.ts";
@@ -71,13 +70,9 @@ function show(timelines: readonly Timeline[]): void {
 }
 
 async function keep(timelines: readonly Timeline[], out: string): Promise<void> {
-  const files = [
-    { name: "timeline.svg", text: drawSvg(timelines) },
-    { name: "timeline.json", text: `${JSON.stringify(timelines, undefined, 2)}\n` },
-  ];
-  for (const { name, text } of files) await writeFile(join(out, name), text);
-  const [svg, json] = files.map(({ name }) => relative(process.cwd(), join(out, name)));
-  say(`\nSaved as a picture (${svg}) and as data (${json}).`);
+  const file = join(out, "timeline.json");
+  await writeFile(file, `${JSON.stringify(timelines, undefined, 2)}\n`);
+  say(`\nSaved as data (${relative(process.cwd(), file)}).`);
 }
 
 /** Colour is for terminals, and for nobody who said NO_COLOR (see no-color.org). */

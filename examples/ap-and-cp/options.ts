@@ -6,7 +6,7 @@ Runs a program on available and on strict names during a network split, and show
 
   --once     stop after one round of about 12 s, with exit code 0 if all went as expected. Otherwise, rounds
              repeat until Ctrl-C, and the first node changes sides each time
-  --out DIR  where to write timeline.svg and timeline.json of the latest round (default: out, in the example)
+  --out DIR  where to write timeline.json of the latest round (default: out, in the example)
   --help     show this help`;
 
 export interface Options {

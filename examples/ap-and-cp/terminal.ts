@@ -196,7 +196,7 @@ class Drawing {
 }
 
 /** Whole seconds to write beneath a timeline: about six of them. */
-export function axisSeconds(endMs: number): readonly number[] {
+function axisSeconds(endMs: number): readonly number[] {
   const step = Math.max(1, Math.round(endMs / 1_000 / 6));
   return Array.from({ length: Math.floor(endMs / 1_000 / step) + 1 }, (_, index) => index * step);
 }

@@ -8,6 +8,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { findProgram } from "../../scripts/optional-programs.ts";
 import { freePort } from "../support/free-port.ts";
 import { NatsServer } from "../support/nats-server.ts";
+import { SHORT_LIVED } from "../support/node-flags.ts";
 import { describeWith } from "../support/optional.ts";
 import { PostgresServer } from "../support/postgres-server.ts";
 import { RedisServer } from "../support/redis-server.ts";
@@ -157,6 +158,14 @@ describe("the command", () => {
     expect(stdout).toContain("Usage: rollcall");
   });
 
+  test("the command runs the simulator and the demo", async () => {
+    const sim = await rollcall(program, "sim", "--seeds", "1", "--jobs", "1", "--json");
+    expect(JSON.parse(sim.stdout)).toMatchObject({ seeds: 1, violations: [] });
+    expect(await rollcall(program, "demo", "--help")).toMatchObject({
+      stdout: expect.stringContaining("Usage: npm run demo"),
+    });
+  });
+
   test("the command loads what a command needs when that is run, and not for help, its version and typing errors", async () => {
     const bare = await install(["commander", "picocolors"]);
     expect(await rollcall(bare, "--version")).toMatchObject({ stdout: `${manifest.version}\n` });
@@ -216,7 +225,7 @@ export async function typed(node: ClusterNode): Promise<string> {
       const words = ["--noEmit", "--strict", "--target", "es2022", "--lib", "es2023,esnext.disposable,dom"];
       const { stdout } = await run(
         join(BIN, "tsc"),
-        [...words, "--types", "node", "--module", module, file],
+        [...words, "--skipDefaultLibCheck", "--singleThreaded", "--types", "node", "--module", module, file],
         {
           cwd: program,
         },
@@ -230,7 +239,13 @@ export async function typed(node: ClusterNode): Promise<string> {
     const { stdout } = await run(join(BIN, "publint"), ["run", own, "--pack", "false", "--strict"]);
     expect(stdout).toContain("All good!");
     // Whoever requires it gets an ES module: Node.js can do that, older versions of TypeScript do not know.
-    await run(join(BIN, "attw"), [tarball, "--profile", "esm-only"]);
+    await run(process.execPath, [
+      "--single-threaded-gc",
+      join(BIN, "attw"),
+      tarball,
+      "--profile",
+      "esm-only",
+    ]);
   });
 });
 
@@ -247,7 +262,7 @@ describe.concurrent("in use", () => {
     const options = { cwd: program, env, timeout: PROGRAM_MS, killSignal: "SIGKILL" } as const;
     return JSON.parse((await run(command, words, options)).stdout);
   }
-  const node = (...words: readonly string[]) => resultOf(process.execPath, ...words);
+  const node = (...words: readonly string[]) => resultOf(process.execPath, ...SHORT_LIVED, ...words);
 
   test("every sub-path is imported by one of these programs", async () => {
     const names = await readdir(new URL("package", import.meta.url));

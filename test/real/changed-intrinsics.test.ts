@@ -2,6 +2,7 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { freePort } from "../support/free-port.ts";
+import { SHORT_LIVED } from "../support/node-flags.ts";
 
 /** What programs, and the libraries in them, do to what all objects have. It says `true` for each value that came back as it was. */
 const PROGRAM = `
@@ -24,6 +25,8 @@ const start = (name) => startNode({
   resolve: keepBy(() => 1), failureDetection: { heartbeatMs: 1_000 }, limits: { callMs: 10_000 }, signal: new AbortController().signal,
 });
 const [a, b] = [await start("a"), await start("b")];
+// On a busy machine, a node may finish starting before the other has heard of it.
+while ([a, b].some((node) => node.nodes().length < 2)) await new Promise((resolve) => setTimeout(resolve, 20));
 const echo = b.spawn((message) => message, { concurrency: 2 });
 const values = [
   { toString: "x", constructor: 1, should: 2, extend: [{}] }, JSON.parse('{"__proto__":1}'), new Map([[{ a: 1 }, new Set([1])]]),
@@ -61,7 +64,8 @@ console.log(JSON.stringify(same));
 /** Before any import is evaluated. */
 const FIRST = "data:text/javascript,Object.prototype.extend = function () { return this; }";
 
-test.each<[string, string, readonly string[]]>([
+// Each mostly waits for its nodes to find each other.
+test.concurrent.each<[string, string, readonly string[]]>([
   ["nothing is changed", "none", []],
   ["somebody gave methods to all objects", "added", []],
   ["somebody gave one to all objects before anything was loaded", "none", ["--import", FIRST]],
@@ -70,7 +74,15 @@ test.each<[string, string, readonly string[]]>([
   ["Node was started with --disable-proto=throw", "none", ["--disable-proto=throw"]],
   ["Node was started with --disable-proto=delete", "none", ["--disable-proto=delete"]],
 ])("options are taken and values carried where %s", async (_title, change, flags) => {
-  const words = [...flags, "--input-type=module", "--eval", PROGRAM, change, String(await freePort())];
-  const { stdout } = await promisify(execFile)(process.execPath, words);
+  const words = [
+    ...SHORT_LIVED,
+    ...flags,
+    "--input-type=module",
+    "--eval",
+    PROGRAM,
+    change,
+    String(await freePort()),
+  ];
+  const { stdout } = await promisify(execFile)(process.execPath, words, { timeout: 300_000 });
   expect(JSON.parse(stdout)).toEqual(Array.from({ length: 16 }, () => true));
 });

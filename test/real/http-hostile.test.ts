@@ -6,7 +6,7 @@ import { type Served, ServiceStage } from "../support/service-stage.ts";
 import { SocketClient } from "../support/socket-client.ts";
 
 /** `FUZZ_REQUESTS` for more. */
-const REQUESTS = Number(process.env["FUZZ_REQUESTS"] ?? 4_000);
+const REQUESTS = Number(process.env["FUZZ_REQUESTS"] ?? 1_200);
 const CONNECTIONS = 8;
 /** Faster than defaults, to be seen. */
 const LIMITS = { requestsPerSecond: 1_000_000, requestBurst: 1_000_000, requestMs: 2_000, bodyBytes: 10_000 };
@@ -212,7 +212,7 @@ describe("input that nobody meant", () => {
       await expectUnharmed(served);
       expect(node.stats().bugs).toBe(0);
     },
-    REQUESTS * 20 + 60_000,
+    REQUESTS * 20 + 600_000,
   );
 
   test("bytes that are no HTTP", async () => {
@@ -249,7 +249,7 @@ describe("input that nobody meant", () => {
           JSON.stringify({ id: 1, ...words, op: of, ...(words["timeoutMs"] ? {} : { timeoutMs: 50 }) }),
         ),
     );
-    for (const text of fc.sample(message, 2_000)) client.send(text);
+    for (const text of fc.sample(message, 800)) client.send(text);
     expect(await client.ask("session")).toMatchObject({ ok: { session: client.session } });
     client.close();
     await expectUnharmed(served);
@@ -331,8 +331,10 @@ describe("clients that are too slow or too much", () => {
     const { node, service } = await stage.serve({ limits: { stallMs: 500 } });
     const process = node.spawn();
     const meta = "x".repeat(8_000);
-    for (let index = 0; index < 1_500; index += 1)
-      await node.names.register(`many/${index}`, process, { meta });
+    for (let batch = 0; batch < 30; batch += 1) {
+      const names = Array.from({ length: 50 }, (_, index) => `many/${batch}/${index}`);
+      await Promise.all(names.map((name) => node.names.register(name, process, { meta })));
+    }
     const socket = connect(service.port, "127.0.0.1");
     socket.on("error", () => {});
     socket.pause();

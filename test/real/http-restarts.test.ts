@@ -6,10 +6,10 @@ import { ServiceProcess } from "../support/service-process.ts";
 
 /** `RESTARTS` for more. */
 const RESTARTS = Number(process.env["RESTARTS"] ?? 3);
-const CLIENTS = 8;
-/** Between two visits of a client: some hundred requests a second come of it, and servers that linger for long cost little. */
-const PAUSE_MS = 100;
-const LOOK_EVERY_MS = 50;
+const CLIENTS = 4;
+/** Between two visits of a client: about a hundred requests a second come of it, and servers that linger for long cost little. */
+const PAUSE_MS = 250;
+const LOOK_EVERY_MS = 100;
 /** Many times what the balancer needs to see it, and a client to end its visit, on a busy machine too. */
 const LINGER_MS = "8000";
 

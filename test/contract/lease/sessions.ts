@@ -69,10 +69,12 @@ export function describeSessions(get: Get): void {
     const { harness, ttlMs } = get();
     if (harness.store.servers.length === 1) return;
     const [a, b] = [await get().member("a"), await get().member("b")];
-    await get().pass(0.8 * ttlMs);
+    // The ttl of both starts here, however long the second took to connect.
+    await Promise.all([a.renew(), b.renew()]);
+    await get().pass(0.6 * ttlMs);
     await a.take("x");
     expect(await b.confirm("y", 200, "attach")).toBe("stored");
-    await get().pass(0.8 * ttlMs);
+    await get().pass(0.6 * ttlMs);
     expect(await a.read("x")).toMatchObject({ kind: "vote" });
     expect(await a.read("y")).toMatchObject({ kind: "vote" });
   });

@@ -1,10 +1,10 @@
-import { readVariable, type Variables } from "../kernel/variables.ts";
+import { type EnvVariables, readVariable } from "../kernel/variables.ts";
 import { embeddedBus } from "./embedded/bus.ts";
 import { natsBus } from "./nats.ts";
 import type { Bus } from "./port.ts";
 
 /** Buses created by default, without any configuration. `startNode` warns about them if the cluster may span several machines. */
-const unchosen = new WeakSet<Bus>();
+const defaultBuses = new WeakSet<Bus>();
 
 /**
  * Creates a bus from the same environment variables as the command line: `NATS_URL` (servers, separated by commas) and
@@ -13,7 +13,7 @@ const unchosen = new WeakSet<Bus>();
  *
  * @throws InvalidArgumentError for an invalid address or port, or an unreadable file
  */
-export function busFromEnvironment(environment: Variables = process.env): Bus {
+export function busFromEnvironment(environment: EnvVariables = process.env): Bus {
   const servers = listOf(readVariable(environment, "NATS_URL"));
   const port = readVariable(environment, "ROLLCALL_BUS_PORT");
   if (servers.length === 0) return port === undefined ? defaultBus() : embeddedBus({ port: Number(port) });
@@ -24,13 +24,13 @@ export function busFromEnvironment(environment: Variables = process.env): Bus {
 /** Returns the bus for a node that was given none. */
 export function defaultBus(): Bus {
   const bus = embeddedBus();
-  unchosen.add(bus);
+  defaultBuses.add(bus);
   return bus;
 }
 
 /** True if this bus is the default, not one that the user chose. */
-export function isUnchosen(bus: Bus): boolean {
-  return unchosen.has(bus);
+export function isDefaultBus(bus: Bus): boolean {
+  return defaultBuses.has(bus);
 }
 
 function listOf(text: string | undefined): readonly string[] {

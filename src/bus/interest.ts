@@ -3,10 +3,10 @@
  * subscription change clears the cache, since changes are rare compared to messages. The limit is needed because reply subjects
  * never repeat.
  */
-const REMEMBERED_SUBJECTS = 4_096;
+const MAX_CACHED_SUBJECTS = 4_096;
 
 /** Maximum total number of subscribers in the match cache: 8 MiB, enough for 1,000 nodes that each broadcast to all others. */
-const REMEMBERED_MATCHES = 1_048_576;
+const MAX_CACHED_MATCHES = 1_048_576;
 
 interface Wildcard<S> {
   readonly tokens: readonly string[];
@@ -14,14 +14,14 @@ interface Wildcard<S> {
 }
 
 /** Maps subjects to their subscribers. `*` matches one token, and a final `>` matches one or more. */
-export class Interest<S> {
+export class SubscriberIndex<S> {
   readonly #exact = new Map<string, Set<S>>();
   readonly #wildcards = new Map<string, Wildcard<S>>();
-  readonly #remembered = new Map<string, readonly S[]>();
-  #rememberedMatches = 0;
+  readonly #cache = new Map<string, readonly S[]>();
+  #cachedMatches = 0;
 
   add(pattern: string, subscriber: S): void {
-    this.#forget();
+    this.#clearCache();
     if (hasWildcard(pattern)) {
       const wildcard = this.#wildcards.get(pattern) ?? {
         tokens: pattern.split("."),
@@ -37,7 +37,7 @@ export class Interest<S> {
   }
 
   remove(pattern: string, subscriber: S): void {
-    this.#forget();
+    this.#clearCache();
     const exact = this.#exact.get(pattern);
     if (exact?.delete(subscriber) && exact.size === 0) this.#exact.delete(pattern);
     const wildcard = this.#wildcards.get(pattern);
@@ -54,8 +54,8 @@ export class Interest<S> {
 
   /** Returns every subscriber of the subject, once for each of its patterns that matches. */
   match(subject: string): readonly S[] {
-    const remembered = this.#remembered.get(subject);
-    if (remembered !== undefined) return remembered;
+    const cached = this.#cache.get(subject);
+    if (cached !== undefined) return cached;
     const found: S[] = [...(this.#exact.get(subject) ?? [])];
     if (this.#wildcards.size > 0) {
       const tokens = subject.split(".");
@@ -65,21 +65,21 @@ export class Interest<S> {
         for (const subscriber of wildcard.subscribers) found.push(subscriber);
       }
     }
-    this.#remember(subject, found);
+    this.#addToCache(subject, found);
     return found;
   }
 
-  #remember(subject: string, found: readonly S[]): void {
-    if (found.length > REMEMBERED_MATCHES) return;
-    const isFull = this.#remembered.size >= REMEMBERED_SUBJECTS;
-    if (isFull || this.#rememberedMatches + found.length > REMEMBERED_MATCHES) this.#forget();
-    this.#remembered.set(subject, found);
-    this.#rememberedMatches += found.length;
+  #addToCache(subject: string, found: readonly S[]): void {
+    if (found.length > MAX_CACHED_MATCHES) return;
+    const isFull = this.#cache.size >= MAX_CACHED_SUBJECTS;
+    if (isFull || this.#cachedMatches + found.length > MAX_CACHED_MATCHES) this.#clearCache();
+    this.#cache.set(subject, found);
+    this.#cachedMatches += found.length;
   }
 
-  #forget(): void {
-    this.#remembered.clear();
-    this.#rememberedMatches = 0;
+  #clearCache(): void {
+    this.#cache.clear();
+    this.#cachedMatches = 0;
   }
 }
 

@@ -1,7 +1,7 @@
 /** Many small writes share one buffer of this size, because allocating a buffer takes longer than filling it. */
-const LEAST_BYTES = 16_384;
+const MIN_BUFFER_BYTES = 16_384;
 /** A buffer that has grown beyond this size in a burst is discarded. */
-const KEPT_BYTES = 262_144;
+const MAX_RETAINED_BYTES = 262_144;
 const CR = 13;
 const LF = 10;
 
@@ -42,13 +42,13 @@ export class WriteBuffer {
   take(): Buffer {
     const taken = this.#buffer.subarray(this.#start, this.#end);
     this.#start = this.#end;
-    if (this.#buffer.length > KEPT_BYTES) this.#moveTo(LEAST_BYTES);
+    if (this.#buffer.length > MAX_RETAINED_BYTES) this.#moveTo(MIN_BUFFER_BYTES);
     return taken;
   }
 
   #reserve(bytes: number): void {
     if (this.#end + bytes > this.#buffer.length)
-      this.#moveTo(Math.max(LEAST_BYTES, 2 * (this.length + bytes)));
+      this.#moveTo(Math.max(MIN_BUFFER_BYTES, 2 * (this.length + bytes)));
   }
 
   #moveTo(size: number): void {

@@ -2,9 +2,9 @@
 export function anyAborted(...signals: readonly AbortSignal[]): AbortSignal {
   const controller = new AbortController();
   for (const signal of signals) {
-    const hand = (): void => controller.abort(signal.reason);
-    if (signal.aborted) hand();
-    else signal.addEventListener("abort", hand, { once: true });
+    const forward = (): void => controller.abort(signal.reason);
+    if (signal.aborted) forward();
+    else signal.addEventListener("abort", forward, { once: true });
   }
   return controller.signal;
 }

@@ -1,8 +1,8 @@
 import type { Command } from "commander";
 import { InvalidArgumentError } from "../kernel/errors.ts";
-import type { CommonFlags, Visit, VisitOptions } from "./visit.ts";
+import type { CommandContext, CommonFlags, RunOptions } from "./visit.ts";
 
-export type { CommonFlags, Visit } from "./visit.ts";
+export type { CommandContext as Visit, CommonFlags } from "./visit.ts";
 
 /**
  * Adds a command, or several related commands, to the program. Each file in `commands` exports one such function.
@@ -23,7 +23,7 @@ export function withCommonFlags(command: Command): Command {
   return withClusterFlags(command).option("--scope <name>", "the scope (default: `default`)");
 }
 
-export function examples(command: Command, lines: readonly string[]): Command {
+export function addExamples(command: Command, lines: readonly string[]): Command {
   const indented = lines.map((line) => `  $ rollcall ${line}`).join("\n");
   return command.addHelpText("after", `\nExamples:\n${indented}`);
 }
@@ -34,12 +34,12 @@ export function flagsOf<F extends CommonFlags>(command: Command): F {
 }
 
 /** Joins the cluster and runs `work`. The library is imported lazily, because help and usage errors do not need it. */
-export async function visit(
+export async function runInCluster(
   flags: CommonFlags,
-  options: VisitOptions,
-  work: (visit: Visit) => Promise<number>,
+  options: RunOptions,
+  work: (runInCluster: CommandContext) => Promise<number>,
 ): Promise<number> {
-  return (await import("./visit.ts")).visit(flags, options, work);
+  return (await import("./visit.ts")).runInCluster(flags, options, work);
 }
 
 /** Resolves when the signal aborts. */
@@ -51,10 +51,10 @@ export function untilAborted(signal: AbortSignal): Promise<void> {
 }
 
 /** Returns a parser for an integer flag. The parser throws InvalidArgumentError unless the value is an integer within the bounds. */
-export function parseWhole(flag: string, least: number, most: number): (text: string) => number {
+export function integerParser(flag: string, min: number, max: number): (text: string) => number {
   return (text) => {
     const value = Number(text);
-    if (/^\d+$/.test(text) && value >= least && value <= most) return value;
-    throw new InvalidArgumentError(flag, text, `a whole number from ${least} to ${most}`);
+    if (/^\d+$/.test(text) && value >= min && value <= max) return value;
+    throw new InvalidArgumentError(flag, text, `a whole number from ${min} to ${max}`);
   };
 }

@@ -1,7 +1,7 @@
 export type Shell = "bash" | "zsh" | "fish";
 
 /** A command and its options, as offered by shell completion. */
-interface CompletedCommand {
+interface CommandCompletion {
   readonly name: string;
   readonly description: string;
   readonly options: readonly {
@@ -12,7 +12,7 @@ interface CompletedCommand {
 }
 
 /** Returns the completion script for a shell to load at startup. */
-export function scriptFor(shell: Shell, commands: readonly CompletedCommand[]): string {
+export function scriptFor(shell: Shell, commands: readonly CommandCompletion[]): string {
   switch (shell) {
     case "bash":
       return bash(commands);
@@ -23,7 +23,7 @@ export function scriptFor(shell: Shell, commands: readonly CompletedCommand[]): 
   }
 }
 
-function bash(commands: readonly CompletedCommand[]): string {
+function bash(commands: readonly CommandCompletion[]): string {
   const names = commands.map(({ name }) => name);
   const cases = commands.map(
     ({ name, options }) => `    ${name}) words="${options.map(({ flag }) => flag).join(" ")}" ;;`,
@@ -43,7 +43,7 @@ complete -o default -F _rollcall rollcall
 `;
 }
 
-function zsh(commands: readonly CompletedCommand[]): string {
+function zsh(commands: readonly CommandCompletion[]): string {
   const names = commands.map(
     ({ description, name }) => `    ${quoted(`${name}:${description.replaceAll(":", "\\:")}`)}`,
   );
@@ -74,7 +74,7 @@ compdef _rollcall rollcall
 `;
 }
 
-function fish(commands: readonly CompletedCommand[]): string {
+function fish(commands: readonly CommandCompletion[]): string {
   const lines = commands.flatMap(({ description, name, options }) => [
     `complete -c rollcall -n __fish_use_subcommand -f -a ${name} -d ${quoted(description)}`,
     ...options.map(

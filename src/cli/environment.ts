@@ -2,8 +2,8 @@ import { z } from "zod";
 import { readRedisAddress } from "../clients/redis/address.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkNodeName } from "../kernel/ids.ts";
-import { readVariable, type Variables } from "../kernel/variables.ts";
-import { LEAST_ROOM } from "../lease/jetstream/limits.ts";
+import { type EnvVariables, readVariable } from "../kernel/variables.ts";
+import { MIN_STREAM_BYTES } from "../lease/jetstream/limits.ts";
 import { MAX_SERVERS } from "../lease/limits.ts";
 import {
   type ClusterVariables,
@@ -41,18 +41,18 @@ interface EnvironmentFlags {
 }
 
 const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
-const LONGEST_TTL_MS = 600_000;
+const MAX_TTL_MS = 600_000;
 
 /** The valid values of each variable, as described in error messages. */
-const TAKES = {
+const EXPECTED = {
   ROLLCALL_NODE: "1 to 128 letters, digits, dots, dashes and underscores",
   ROLLCALL_TOKEN: "any text",
   REDIS_URLS: `an odd number of different servers (up to ${MAX_SERVERS}), such as redis://:password@host:6379, separated by commas. Write a comma in a password as %2C`,
   ROLLCALL_LEASES: "redis (with REDIS_URLS) or jetstream (with NATS_URL)",
-  ROLLCALL_LEASE_TTL_MS: `a whole number of milliseconds from 50 to ${LONGEST_TTL_MS}`,
+  ROLLCALL_LEASE_TTL_MS: `a whole number of milliseconds from 50 to ${MAX_TTL_MS}`,
   ROLLCALL_LEASE_NAMESPACE: "1 to 64 letters, digits, dashes and underscores (with redis also dots)",
   ROLLCALL_LEASE_REPLICAS: "1, 3 or 5",
-  ROLLCALL_LEASE_MAX_BYTES: `a whole number of bytes from ${LEAST_ROOM}`,
+  ROLLCALL_LEASE_MAX_BYTES: `a whole number of bytes from ${MIN_STREAM_BYTES}`,
   LOG_LEVEL: LOG_LEVELS.join(", "),
 } as const;
 
@@ -61,7 +61,7 @@ const schema = z.object({
   ROLLCALL_TOKEN: z.string().optional(),
   REDIS_URLS: commaList.optional(),
   ROLLCALL_LEASES: z.enum(["redis", "jetstream"]).optional(),
-  ROLLCALL_LEASE_TTL_MS: wholeNumber(50, LONGEST_TTL_MS).optional(),
+  ROLLCALL_LEASE_TTL_MS: wholeNumber(50, MAX_TTL_MS).optional(),
   ROLLCALL_LEASE_NAMESPACE: z
     .string()
     .regex(/^[A-Za-z0-9._-]{1,64}$/)
@@ -70,16 +70,16 @@ const schema = z.object({
     .enum(["1", "3", "5"])
     .transform((text) => Number(text) as 1 | 3 | 5)
     .optional(),
-  ROLLCALL_LEASE_MAX_BYTES: wholeNumber(LEAST_ROOM, Number.MAX_SAFE_INTEGER).optional(),
+  ROLLCALL_LEASE_MAX_BYTES: wholeNumber(MIN_STREAM_BYTES, Number.MAX_SAFE_INTEGER).optional(),
   LOG_LEVEL: z.enum(LOG_LEVELS).optional(),
-} satisfies Record<keyof typeof TAKES, z.ZodType>);
+} satisfies Record<keyof typeof EXPECTED, z.ZodType>);
 
 /**
  * Reads and validates the configuration from environment variables and flags.
  *
  * @throws CommandError with the invalid variable or flag, its value unless that may be a secret, and the valid values
  */
-export function readEnvironment(variables: Variables, flags: EnvironmentFlags = {}): Environment {
+export function readEnvironment(variables: EnvVariables, flags: EnvironmentFlags = {}): Environment {
   const flagged = (name: string): string | undefined => {
     const flag = FLAGS[name];
     return flag === undefined ? undefined : flags[flag];
@@ -89,8 +89,8 @@ export function readEnvironment(variables: Variables, flags: EnvironmentFlags = 
   } catch (error) {
     if (!(error instanceof InvalidArgumentError)) throw error;
     const { message, path } = error;
-    const place = flagged(path) === undefined ? path : `--${FLAGS[path]}`;
-    throw new CommandError(EXIT.misused, place + message.slice(path.length));
+    const source = flagged(path) === undefined ? path : `--${FLAGS[path]}`;
+    throw new CommandError(EXIT.usage, source + message.slice(path.length));
   }
 }
 
@@ -102,19 +102,19 @@ const FLAGS: Readonly<Record<string, keyof EnvironmentFlags>> = {
 
 function parseEnvironment(read: (name: string) => string | undefined): Environment {
   const cluster = readClusterVariables(read);
-  const parsed = parseVariables(schema, TAKES, read);
-  const fault = parsed.REDIS_URLS === undefined ? undefined : faultOfServers(parsed.REDIS_URLS);
+  const parsed = parseVariables(schema, EXPECTED, read);
+  const fault = parsed.REDIS_URLS === undefined ? undefined : validateRedisUrls(parsed.REDIS_URLS);
   if (fault !== undefined)
     throw invalidVariable(
       "REDIS_URLS",
       read("REDIS_URLS"),
-      `${TAKES.REDIS_URLS}. ${fault.replace(/\.$/, "")}`,
+      `${EXPECTED.REDIS_URLS}. ${fault.replace(/\.$/, "")}`,
     );
   if (
     (parsed.ROLLCALL_LEASES === "redis" && parsed.REDIS_URLS === undefined) ||
     (parsed.ROLLCALL_LEASES === "jetstream" && cluster.nats === undefined)
   )
-    throw invalidVariable("ROLLCALL_LEASES", parsed.ROLLCALL_LEASES, TAKES.ROLLCALL_LEASES);
+    throw invalidVariable("ROLLCALL_LEASES", parsed.ROLLCALL_LEASES, EXPECTED.ROLLCALL_LEASES);
   return {
     ...cluster,
     node: parsed.ROLLCALL_NODE,
@@ -137,13 +137,13 @@ function isNodeName(text: string): boolean {
   }
 }
 
-function faultOfServers(urls: readonly string[]): string | undefined {
-  const places = new Set<string>();
+function validateRedisUrls(urls: readonly string[]): string | undefined {
+  const addresses = new Set<string>();
   for (const [index, url] of urls.entries()) {
     const address = readRedisAddress(url);
     if ("wrong" in address) return `Server ${index + 1}: ${address.wrong}`;
-    if (places.has(address.text)) return `Server ${index + 1} is listed twice: ${address.text}`;
-    places.add(address.text);
+    if (addresses.has(address.text)) return `Server ${index + 1} is listed twice: ${address.text}`;
+    addresses.add(address.text);
   }
   if (urls.length % 2 === 1 && urls.length <= MAX_SERVERS) return undefined;
   return `You gave ${urls.length}`;

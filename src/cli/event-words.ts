@@ -1,58 +1,58 @@
 import type { GroupEvent, Member, NameEvent, NodeEvent, NodeView, Registration } from "../index.ts";
-import { shownText, shownValue } from "./shown.ts";
+import { escapeText, formatValue } from "./shown.ts";
 
 /** Formats a name event as human-readable lines: `+` added, `-` removed, `~` changed, `=` current state. */
-export function wordsOfName(event: NameEvent): readonly string[] {
+export function formatNameEvent(event: NameEvent): readonly string[] {
   switch (event.kind) {
     case "state":
     case "resync":
       return [
         ...resyncLine(event.kind),
-        ...event.registrations.map((registration) => `= name ${nameWords(registration)}`),
+        ...event.registrations.map((registration) => `= name ${formatName(registration)}`),
       ];
     case "registered":
-      return [`+ name ${nameWords(event.registration)}`];
+      return [`+ name ${formatName(event.registration)}`];
     case "updated":
-      return [`~ name ${nameWords(event.registration)}`];
+      return [`~ name ${formatName(event.registration)}`];
     case "unregistered":
-      return [`- name ${nameWords(event.registration)}  (${reasonWords(event.reason)})`];
+      return [`- name ${formatName(event.registration)}  (${formatReason(event.reason)})`];
     case "clash": {
       const kept = event.verdict.keep === "none" ? "no process keeps it" : `${event.verdict.keep} keeps it`;
-      return [`! name ${shownText(event.name)}  ${event.contenders.length} processes held it, ${kept}`];
+      return [`! name ${escapeText(event.name)}  ${event.contenders.length} processes held it, ${kept}`];
     }
   }
 }
 
-export function wordsOfGroup(event: GroupEvent): readonly string[] {
+export function formatGroupEvent(event: GroupEvent): readonly string[] {
   switch (event.kind) {
     case "state":
     case "resync":
       return [
         ...resyncLine(event.kind),
         ...[...event.groups].flatMap(([group, members]) =>
-          members.map((member) => `= group ${memberWords(group, member)}`),
+          members.map((member) => `= group ${formatMember(group, member)}`),
         ),
       ];
     case "joined":
-      return [`+ group ${memberWords(event.group, event.member)}`];
+      return [`+ group ${formatMember(event.group, event.member)}`];
     case "updated":
-      return [`~ group ${memberWords(event.group, event.member)}`];
+      return [`~ group ${formatMember(event.group, event.member)}`];
     case "left":
-      return [`- group ${memberWords(event.group, event.member)}  (${reasonWords(event.reason)})`];
+      return [`- group ${formatMember(event.group, event.member)}  (${formatReason(event.reason)})`];
   }
 }
 
-export function wordsOfNode(event: NodeEvent): readonly string[] {
+export function formatNodeEvent(event: NodeEvent): readonly string[] {
   switch (event.kind) {
     case "state":
     case "resync":
-      return [...resyncLine(event.kind), ...event.nodes.map((node) => `= node ${nodeWords(node)}`)];
+      return [...resyncLine(event.kind), ...event.nodes.map((node) => `= node ${formatNode(node)}`)];
     case "up":
-      return [`+ node ${nodeWords(event.node)}`];
+      return [`+ node ${formatNode(event.node)}`];
     case "suspect":
-      return [`~ node ${nodeWords(event.node)}`];
+      return [`~ node ${formatNode(event.node)}`];
     case "down":
-      return [`- node ${event.node.id}  (${reasonWords(event.reason)})`];
+      return [`- node ${event.node.id}  (${formatReason(event.reason)})`];
   }
 }
 
@@ -62,22 +62,22 @@ function resyncLine(kind: "state" | "resync"): readonly string[] {
     : [];
 }
 
-function nameWords({ meta, name, pid }: Registration): string {
-  return `${shownText(name)}  ${pid}${metaWords(meta)}`;
+function formatName({ meta, name, pid }: Registration): string {
+  return `${escapeText(name)}  ${pid}${formatMeta(meta)}`;
 }
 
-function memberWords(group: string, { meta, pid }: Member): string {
-  return `${shownText(group)}  ${pid}${metaWords(meta)}`;
+function formatMember(group: string, { meta, pid }: Member): string {
+  return `${escapeText(group)}  ${pid}${formatMeta(meta)}`;
 }
 
-function nodeWords({ id, state }: NodeView): string {
+function formatNode({ id, state }: NodeView): string {
   return `${id}  ${state}`;
 }
 
-function metaWords(meta: unknown): string {
-  return meta === undefined ? "" : `  ${shownValue(meta)}`;
+function formatMeta(meta: unknown): string {
+  return meta === undefined ? "" : `  ${formatValue(meta)}`;
 }
 
-function reasonWords(reason: { readonly kind: string; readonly cause?: string }): string {
+function formatReason(reason: { readonly kind: string; readonly cause?: string }): string {
   return reason.cause === undefined ? reason.kind : `${reason.kind}, ${reason.cause}`;
 }

@@ -18,11 +18,11 @@ import {
 export const EXIT = {
   ok: 0,
   failed: 1,
-  misused: 2,
+  usage: 2,
   /** No process holds the name, or the group is empty. */
-  nobody: 3,
+  noTarget: 3,
   /** The bus, a majority of the lease servers, or the called process did not respond. */
-  outOfReach: 4,
+  unreachable: 4,
   /** Another process holds the name. */
   nameLost: 5,
   /** The command to run is not executable, or was not found. Shells use the same codes. */
@@ -31,7 +31,7 @@ export const EXIT = {
 } as const;
 
 /** By shell convention, a process that is ended by a signal exits with 128 plus the signal's number. */
-const SIGNALLED = 128;
+const SIGNAL_EXIT_BASE = 128;
 /** An error that the CLI prints as one line, with the exit code to use. */
 export class CommandError extends Error {
   constructor(
@@ -43,11 +43,11 @@ export class CommandError extends Error {
   }
 }
 
-const BY_CLASS = [
-  [EXIT.misused, [InvalidArgumentError, NoLeasesError]],
-  [EXIT.nobody, [NoSuchNameError, NoSuchProcessError]],
+const EXIT_CODE_BY_ERROR = [
+  [EXIT.usage, [InvalidArgumentError, NoLeasesError]],
+  [EXIT.noTarget, [NoSuchNameError, NoSuchProcessError]],
   [
-    EXIT.outOfReach,
+    EXIT.unreachable,
     [BusClosedError, IndeterminateError, NodeDownError, NoQuorumError, TimeoutError, UnauthorizedError],
   ],
   [EXIT.nameLost, [NameTakenError, LeaseLostError]],
@@ -55,10 +55,10 @@ const BY_CLASS = [
 
 export function exitCodeOf(error: unknown): number {
   if (error instanceof CommandError) return error.exitCode;
-  const found = BY_CLASS.find(([, classes]) => classes.some((oneOf) => error instanceof oneOf));
+  const found = EXIT_CODE_BY_ERROR.find(([, classes]) => classes.some((oneOf) => error instanceof oneOf));
   return found?.[0] ?? EXIT.failed;
 }
 
 export function exitCodeOfSignal(signal: NodeJS.Signals): number {
-  return SIGNALLED + constants.signals[signal];
+  return SIGNAL_EXIT_BASE + constants.signals[signal];
 }

@@ -1,7 +1,7 @@
 import { exitCodeOfSignal } from "./exit-codes.ts";
 
 /** Signals that ask a program to terminate, as opposed to those caused by its own faults. */
-const ENDING = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+const TERMINATION_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
 /**
  * Handles Ctrl-C and the termination signals of service managers and closing terminals. The first signal requests a graceful
@@ -9,14 +9,14 @@ const ENDING = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
  */
 export class Interrupts {
   readonly #controller = new AbortController();
-  #onAnother: ((signal: NodeJS.Signals) => void) | undefined;
+  #repeatHandler: ((signal: NodeJS.Signals) => void) | undefined;
   #caught: NodeJS.Signals | undefined;
 
   constructor() {
-    for (const signal of ENDING) {
+    for (const signal of TERMINATION_SIGNALS) {
       process.on(signal, () => {
         if (this.#caught !== undefined) {
-          if (this.#onAnother !== undefined) this.#onAnother(signal);
+          if (this.#repeatHandler !== undefined) this.#repeatHandler(signal);
           else process.exit(exitCodeOfSignal(signal));
         }
         this.#caught ??= signal;
@@ -34,8 +34,8 @@ export class Interrupts {
   }
 
   /** Sets the handler for every signal after the first. */
-  again(run: (signal: NodeJS.Signals) => void): void {
-    this.#onAnother = run;
+  onRepeat(run: (signal: NodeJS.Signals) => void): void {
+    this.#repeatHandler = run;
   }
 
   /** The conventional shell exit code for the caught signal, or undefined if none was caught. */
@@ -44,7 +44,7 @@ export class Interrupts {
   }
 
   /** Removes the signal handlers, so that other code can handle these signals. */
-  handOver(): void {
-    for (const signal of ENDING) process.removeAllListeners(signal);
+  removeHandlers(): void {
+    for (const signal of TERMINATION_SIGNALS) process.removeAllListeners(signal);
   }
 }

@@ -27,19 +27,19 @@ export async function openLeases(
   const kind = leaseKindOf(environment);
   if (kind === undefined) return undefined;
   try {
-    return kind === "redis" ? await onRedis(environment) : await onJetstream(environment);
+    return kind === "redis" ? await openRedis(environment) : await openJetstream(environment);
   } catch (error) {
-    throw explain(error, environment, kind);
+    throw toCommandError(error, environment, kind);
   }
 }
 
-async function onRedis({ leaseNamespace, leaseTtlMs, redis }: Environment): Promise<LeaseStore> {
+async function openRedis({ leaseNamespace, leaseTtlMs, redis }: Environment): Promise<LeaseStore> {
   // Imported lazily, because only Redis users have installed its package.
   const { redisLeases } = await import("../redis.ts");
   return redisLeases(redis ?? [], { ttlMs: leaseTtlMs, namespace: leaseNamespace });
 }
 
-async function onJetstream(environment: Environment): Promise<LeaseStore> {
+async function openJetstream(environment: Environment): Promise<LeaseStore> {
   const { jetstreamLeases } = await import("../jetstream.ts");
   return jetstreamLeases({
     servers: environment.nats,
@@ -51,7 +51,7 @@ async function onJetstream(environment: Environment): Promise<LeaseStore> {
   });
 }
 
-const OPTIONS = [
+const VARIABLE_BY_OPTION = [
   [/\.namespace$|\.bucket$/, "ROLLCALL_LEASE_NAMESPACE"],
   [/^redisLeases\.servers/, "REDIS_URLS"],
   [/\.credentialsFile$/, "NATS_CREDS"],
@@ -59,14 +59,14 @@ const OPTIONS = [
 ] as const;
 
 /** Rewrites the library's errors about options to name the corresponding environment variables. */
-function explain(error: unknown, environment: Environment, kind: LeaseKind): unknown {
+function toCommandError(error: unknown, environment: Environment, kind: LeaseKind): unknown {
   if ((error as NodeJS.ErrnoException).code === "ERR_MODULE_NOT_FOUND" && kind === "redis") {
-    return new CommandError(EXIT.misused, "REDIS_URLS needs the package ioredis. Run npm install ioredis.", {
+    return new CommandError(EXIT.usage, "REDIS_URLS needs the package ioredis. Run npm install ioredis.", {
       cause: error,
     });
   }
   if (!(error instanceof InvalidArgumentError)) return error;
-  const variable = OPTIONS.find(([path]) => path.test(error.path))?.[1];
+  const variable = VARIABLE_BY_OPTION.find(([path]) => path.test(error.path))?.[1];
   if (variable === undefined) return error;
   const value = variable === "ROLLCALL_LEASE_TTL_MS" ? environment.leaseTtlMs : error.value;
   return invalidVariable(variable, value, error.expected);

@@ -5,13 +5,13 @@
  */
 import { realClock } from "../runtime/real-clock.ts";
 
-const LAST_WORDS_MS = 2_000;
+const FORCE_EXIT_MS = 2_000;
 
 try {
   const { run } = await import("./program.ts");
   process.exitCode = await run(process.argv.slice(2));
   // Force an exit in case a connection to a hung server is still open. Output is flushed by then, unless it is not being read.
-  realClock.after(LAST_WORDS_MS, () => process.exit());
+  realClock.after(FORCE_EXIT_MS, () => process.exit());
 } catch (error) {
   if ((error as NodeJS.ErrnoException).code !== "ERR_MODULE_NOT_FOUND") throw error;
   process.stderr.write(

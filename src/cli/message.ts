@@ -2,10 +2,10 @@ import { decodeText } from "../kernel/decode-text.ts";
 import { JsonLossError, readJson } from "../kernel/json.ts";
 import { quote } from "../kernel/quote.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
-import { shownText } from "./shown.ts";
+import { escapeText } from "./shown.ts";
 
 /** Maximum size of standard input, far above any message size limit. */
-const LONGEST_INPUT = 64 * 1_024 * 1_024;
+const MAX_INPUT_BYTES = 64 * 1_024 * 1_024;
 
 /**
  * Returns a command's MESSAGE: the argument, or standard input if the argument is omitted.
@@ -16,11 +16,11 @@ export async function readMessage(argument: string | undefined): Promise<unknown
   if (argument !== undefined) return parseMessage(argument);
   if (process.stdin.isTTY)
     throw new CommandError(
-      EXIT.misused,
+      EXIT.usage,
       "The message is missing. Add it to the command, or pipe it to standard input.",
     );
   const text = toText(await readInput());
-  if (text === "") throw new CommandError(EXIT.misused, "The message is missing. Standard input is empty.");
+  if (text === "") throw new CommandError(EXIT.usage, "The message is missing. Standard input is empty.");
   // Strip the final line break, as `$(…)` does in a shell.
   return parseMessage(text.replace(/\r?\n$/, ""));
 }
@@ -34,10 +34,10 @@ function parseMessage(text: string): unknown {
   try {
     return readJson(withoutBom(text), "message");
   } catch (error) {
-    if (error instanceof JsonLossError) throw new CommandError(EXIT.misused, error.message);
+    if (error instanceof JsonLossError) throw new CommandError(EXIT.usage, error.message);
     if (looksLikeJson(text))
       process.stderr.write(
-        `rollcall: The message is not valid JSON and is sent as text: ${shownText((error as Error).message)}\n`,
+        `rollcall: The message is not valid JSON and is sent as text: ${escapeText((error as Error).message)}\n`,
       );
     return text;
   }
@@ -79,9 +79,9 @@ export function parseMeta(text: string | undefined): unknown {
   try {
     return readJson(withoutBom(text), "--meta");
   } catch (error) {
-    if (error instanceof JsonLossError) throw new CommandError(EXIT.misused, error.message);
+    if (error instanceof JsonLossError) throw new CommandError(EXIT.usage, error.message);
     throw new CommandError(
-      EXIT.misused,
+      EXIT.usage,
       `--meta must be valid JSON, such as '{"shard":3}'. You gave ${quote(text)}.`,
     );
   }
@@ -92,10 +92,10 @@ async function readInput(): Promise<Buffer> {
   let length = 0;
   for await (const chunk of process.stdin as AsyncIterable<Buffer>) {
     length += chunk.length;
-    if (length > LONGEST_INPUT)
+    if (length > MAX_INPUT_BYTES)
       throw new CommandError(
-        EXIT.misused,
-        `Standard input is too long. A message has at most ${LONGEST_INPUT} bytes.`,
+        EXIT.usage,
+        `Standard input is too long. A message has at most ${MAX_INPUT_BYTES} bytes.`,
       );
     chunks.push(chunk);
   }
@@ -106,6 +106,6 @@ function toText(bytes: Buffer): string {
   try {
     return decodeText(bytes);
   } catch {
-    throw new CommandError(EXIT.misused, "Standard input must be UTF-8 or UTF-16.");
+    throw new CommandError(EXIT.usage, "Standard input must be UTF-8 or UTF-16.");
   }
 }

@@ -14,7 +14,7 @@ export const OBJECT_FLAG = ["--object <type>", "the name is the key of an object
  */
 export function objectAddress({ groups }: ClusterNode, type: string, key: string): ObjectAddress {
   if (type === "" || groups.count(groupOf(type)) === 0)
-    throw new CommandError(EXIT.nobody, `No node hosts objects of type ${JSON.stringify(type)}.`);
+    throw new CommandError(EXIT.noTarget, `No node hosts objects of type ${JSON.stringify(type)}.`);
   return { object: type, key: keyOf(key) };
 }
 

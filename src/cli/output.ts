@@ -1,6 +1,6 @@
 import { spawn } from "node:child_process";
 import { fstatSync } from "node:fs";
-import { jsonDocument, shownJson, shownText } from "./shown.ts";
+import { escapeText, formatJson, jsonDocument } from "./shown.ts";
 
 /** A command's output. Results go to standard output, and everything else to standard error. */
 export class Output {
@@ -25,7 +25,7 @@ export class Output {
    * Detects that the reader of the stdout pipe is gone even while nothing is written. Node.js cannot do that, but GNU `tail` can,
    * and then exits. With any other `tail`, the next write detects it.
    */
-  watchReader(): void {
+  detectClosedPipe(): void {
     if (!fstatSync(process.stdout.fd).isFIFO()) return;
     const tail = spawn("tail", [`--pid=${process.pid}`, "-f", "/dev/null"], {
       stdio: ["ignore", "inherit", "ignore"],
@@ -50,7 +50,7 @@ export class Output {
   }
 
   /** Writes, then waits for stdout to drain. With this backpressure, new events wait in the watch's bounded queue. */
-  async flowing(write: () => void): Promise<void> {
+  async writeAndDrain(write: () => void): Promise<void> {
     write();
     const { stdout } = process;
     if (!stdout.writableNeedDrain || this.#closed.signal.aborted) return;
@@ -72,7 +72,7 @@ export class Output {
 
   /** Prints a value as one line of JSON, for streams of values. */
   jsonLine(value: unknown): void {
-    this.line(shownJson(value));
+    this.line(formatJson(value));
   }
 
   /** Prints rows in aligned columns. */
@@ -81,8 +81,8 @@ export class Output {
   }
 
   /** Prints a message for the user on standard error. */
-  say(text: string): void {
-    if (!this.#closed.signal.aborted) process.stderr.write(`${shownText(text)}\n`);
+  notice(text: string): void {
+    if (!this.#closed.signal.aborted) process.stderr.write(`${escapeText(text)}\n`);
   }
 }
 

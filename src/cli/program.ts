@@ -20,7 +20,7 @@ import { addTop } from "./commands/top.ts";
 import { addWatch } from "./commands/watch.ts";
 import { addWhereis } from "./commands/whereis.ts";
 import { CommandError, EXIT, exitCodeOf } from "./exit-codes.ts";
-import { shownText } from "./shown.ts";
+import { escapeText } from "./shown.ts";
 
 /** All commands, in the order in which the help lists them. This is the only place where a new command must be added. */
 const COMMANDS: readonly AddCommand[] = [
@@ -42,7 +42,7 @@ const COMMANDS: readonly AddCommand[] = [
   addCompletion,
 ];
 
-const AFTER = `
+const HELP_FOOTER = `
 A MESSAGE is JSON or plain text. Without one, the command reads it from standard input. Each command joins
 the cluster as a node of its own, and leaves when it is done.
 
@@ -56,7 +56,7 @@ export function makeProgram(done: (exitCode: number) => void): Command {
     .version(readVersion(), "-V, --version")
     // Flags after a command belong to that command, because `sim` has flags with the same names as the global ones.
     .enablePositionalOptions()
-    .addHelpText("after", AFTER)
+    .addHelpText("after", HELP_FOOTER)
     .exitOverride()
     .showSuggestionAfterError();
   withClusterFlags(program).option("--json", "machine-readable output");
@@ -65,20 +65,20 @@ export function makeProgram(done: (exitCode: number) => void): Command {
 }
 
 /** @returns the exit code */
-export async function run(words: readonly string[]): Promise<number> {
+export async function run(args: readonly string[]): Promise<number> {
   let code: number = EXIT.ok;
   try {
-    checkWords(words);
+    checkArgsEncoding(args);
     await makeProgram((result) => {
       code = result;
-    }).parseAsync(words, { from: "user" });
+    }).parseAsync(args, { from: "user" });
     return code;
   } catch (error) {
     // Commander has already printed its message.
-    if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.misused;
+    if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
     // `main` prints a readable message for a missing package.
     if ((error as NodeJS.ErrnoException).code === "ERR_MODULE_NOT_FOUND") throw error;
-    process.stderr.write(`rollcall: ${shownText(messageOf(error))}\n`);
+    process.stderr.write(`rollcall: ${escapeText(messageOf(error))}\n`);
     if (readVariable(process.env, "LOG_LEVEL") === "debug" && error instanceof Error)
       process.stderr.write(`${error.stack}\n`);
     return exitCodeOf(error);
@@ -86,12 +86,12 @@ export async function run(words: readonly string[]): Promise<number> {
 }
 
 /** Rejects arguments that are not valid UTF-8, which Node.js marks with U+FFFD. Arguments after `--` are for another program. */
-function checkWords(words: readonly string[]): void {
-  const end = words.indexOf("--");
-  const garbled = words.slice(0, end === -1 ? undefined : end).find((word) => word.includes("\ufffd"));
+function checkArgsEncoding(args: readonly string[]): void {
+  const end = args.indexOf("--");
+  const garbled = args.slice(0, end === -1 ? undefined : end).find((word) => word.includes("\ufffd"));
   if (garbled !== undefined)
     throw new CommandError(
-      EXIT.misused,
+      EXIT.usage,
       `An argument is not valid UTF-8: ${garbled}. Check LANG and the terminal.`,
     );
 }

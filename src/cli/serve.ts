@@ -25,7 +25,7 @@ export async function serve(flags: ServeFlags): Promise<number> {
   const environment = readEnvironment(process.env, flags);
   const interrupts = new Interrupts();
   // A second signal exits immediately.
-  interrupts.again((signal) => process.exit(exitCodeOfSignal(signal)));
+  interrupts.onRepeat((signal) => process.exit(exitCodeOfSignal(signal)));
   const { signal } = interrupts;
   let started: Started;
   try {
@@ -36,14 +36,14 @@ export async function serve(flags: ServeFlags): Promise<number> {
     throw error;
   }
   const { node, service } = started;
-  welcome(service, node, environment);
+  printWelcome(service, node, environment);
   await Promise.race([node.closed, untilAborted(signal)]);
   if (interrupts.exitCode === undefined) {
     await service.close();
     const { error } = await node.closed;
     throw error ?? new CommandError(EXIT.failed, "The node has stopped.");
   }
-  await leave(service, node, flags, interrupts);
+  await shutDown(service, node, flags, interrupts);
   return EXIT.ok;
 }
 
@@ -52,7 +52,7 @@ interface Started {
   readonly service: Service;
 }
 
-/** Starts the node and the service. If the signal aborts during startup, cleans up and rejects. A later abort is left to `leave`. */
+/** Starts the node and the service. If the signal aborts during startup, cleans up and rejects. A later abort is left to `shutDown`. */
 async function start(environment: Environment, flags: ServeFlags, signal: AbortSignal): Promise<Started> {
   const tokens = tokensOf(environment);
   const starting = new AbortController();
@@ -77,7 +77,7 @@ async function start(environment: Environment, flags: ServeFlags, signal: AbortS
       throw signal.reason;
     } catch (error) {
       await node.stop();
-      throw inWords(error, flags);
+      throw explainListenError(error, flags);
     }
   } finally {
     signal.removeEventListener("abort", giveUp);
@@ -85,7 +85,7 @@ async function start(environment: Environment, flags: ServeFlags, signal: AbortS
 }
 
 /** Shuts down gracefully: reports not ready, keeps serving for a while, closes the service, then drains and stops the node. */
-async function leave(
+async function shutDown(
   service: Service,
   node: ClusterNode,
   flags: ServeFlags,
@@ -111,7 +111,7 @@ function tokensOf({ token }: Environment) {
   }
 }
 
-function inWords(error: unknown, { host, port }: ServeFlags): unknown {
+function explainListenError(error: unknown, { host, port }: ServeFlags): unknown {
   const { code } = error as NodeJS.ErrnoException;
   if (code === "EADDRINUSE")
     return new CommandError(
@@ -127,18 +127,18 @@ function inWords(error: unknown, { host, port }: ServeFlags): unknown {
 }
 
 /** Prints the startup message, with suggestions for what to try next. */
-function welcome({ port, url }: Service, node: ClusterNode, { nats }: Environment): void {
+function printWelcome({ port, url }: Service, node: ClusterNode, { nats }: Environment): void {
   const bus = nats === undefined ? "the embedded bus" : "NATS";
-  const tries = [
+  const suggestions = [
     [`open ${url}/ in a browser`, "a live view of nodes, names and groups"],
     [`curl -s -X POST ${url}/v1/sessions`, "opens a session, which can register names and receive messages"],
     [`curl -sN ${url}/v1/watch/names`, "all names, then every change"],
     [`npm start -- --port ${port + 1}`, "a second node on this machine, with the same names"],
   ] as const;
-  const width = Math.max(...tries.map(([what]) => what.length));
+  const width = Math.max(...suggestions.map(([what]) => what.length));
   const lines = [
     `Node ${node.name} of cluster ${node.cluster} is running at ${url} over ${bus}. To stop it, press Ctrl-C or end process ${process.pid}. Try in another terminal:`,
-    ...tries.map(([what, why]) => `  ${what.padEnd(width)}    ${why}`),
+    ...suggestions.map(([what, why]) => `  ${what.padEnd(width)}    ${why}`),
   ];
   process.stdout.write(`${lines.join("\n")}\n`);
 }

@@ -1,4 +1,4 @@
-import { Repeats } from "../kernel/repeats.ts";
+import { ExpansionBudget } from "../kernel/repeats.ts";
 
 /*
  * Formats cluster values for a terminal. Any node can choose names, metadata and messages, so characters that could move the
@@ -9,60 +9,63 @@ import { Repeats } from "../kernel/repeats.ts";
 const UNSAFE = /[\p{Cc}\p{Zl}\p{Zp}\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff]/gu;
 
 /** Escapes unsafe characters, so that the text prints safely on one line. */
-export function shownText(text: string): string {
+export function escapeText(text: string): string {
   return text.replace(UNSAFE, escaped);
 }
 
 /** Formats a message or metadata: strings as plain text, everything else as JSON. */
-export function shownValue(value: unknown): string {
-  return typeof value === "string" ? shownText(value) : shownJson(value);
+export function formatValue(value: unknown): string {
+  return typeof value === "string" ? escapeText(value) : formatJson(value);
 }
 
 /** Formats any value as one line of JSON. */
-export function shownJson(value: unknown): string {
-  return shownText(JSON.stringify(plain(value, outside())) ?? "null");
+export function formatJson(value: unknown): string {
+  return escapeText(JSON.stringify(toPlain(value, rootContext())) ?? "null");
 }
 
 /** Formats a value as indented JSON, for both humans and programs. */
 export function jsonDocument(value: unknown): string {
   // Escape line by line: raw line breaks are only indentation, because JSON escapes those inside strings.
-  return (JSON.stringify(plain(value, outside()), null, 2) ?? "null").split("\n").map(shownText).join("\n");
+  return (JSON.stringify(toPlain(value, rootContext()), null, 2) ?? "null")
+    .split("\n")
+    .map(escapeText)
+    .join("\n");
 }
 
 function escaped(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 }
 
-interface Around {
+interface ConvertContext {
   readonly parents: readonly unknown[];
   /** True inside an object that has already been written once. */
-  readonly isAgain: boolean;
-  readonly repeats: Repeats;
+  readonly isRepeat: boolean;
+  readonly budget: ExpansionBudget;
 }
 
 /** Replaces a repeated reference whose expansion would make the output too large. */
-const LARGE = "(large)";
+const TOO_LARGE = "(large)";
 
-function outside(): Around {
-  return { parents: [], isAgain: false, repeats: new Repeats() };
+function rootContext(): ConvertContext {
+  return { parents: [], isRepeat: false, budget: new ExpansionBudget() };
 }
 
 /**
  * Converts a value to JSON-compatible data. Bigints become strings, maps with non-string keys become lists of pairs, and bytes
  * become base64.
  */
-function plain(value: unknown, { parents, repeats, ...around }: Around): unknown {
-  if (typeof value === "bigint") return plain(String(value), { parents, repeats, ...around });
-  if (typeof value === "string") return around.isAgain && !repeats.hasRoomForText(value) ? LARGE : value;
+function toPlain(value: unknown, { parents, budget, ...context }: ConvertContext): unknown {
+  if (typeof value === "bigint") return toPlain(String(value), { parents, budget, ...context });
+  if (typeof value === "string") return context.isRepeat && !budget.hasRoomForText(value) ? TOO_LARGE : value;
   if (typeof value !== "object" || value === null) return value;
   if (parents.includes(value)) return "(circular)";
-  const isAgain = repeats.isAgain(value) || around.isAgain;
-  if (!repeats.hasRoomFor(value, isAgain)) return LARGE;
-  return plainObject(value, { parents: [...parents, value], isAgain, repeats });
+  const isRepeat = budget.isRepeat(value) || context.isRepeat;
+  if (!budget.hasRoomFor(value, isRepeat)) return TOO_LARGE;
+  return plainObject(value, { parents: [...parents, value], isRepeat, budget });
 }
 
-function plainObject(value: object, within: Around): unknown {
-  const inside = (part: unknown): unknown => plain(part, within);
+function plainObject(value: object, within: ConvertContext): unknown {
+  const inside = (part: unknown): unknown => toPlain(part, within);
   if (value instanceof Date) return Number.isNaN(value.getTime()) ? null : value.toISOString();
   if (value instanceof RegExp) return String(value);
   if (value instanceof Error) return plainError(value, inside);

@@ -16,7 +16,7 @@ export interface CommonFlags {
 }
 
 /** The context that a command runs in: its node, configuration and output. */
-export interface Visit {
+export interface CommandContext {
   readonly node: ClusterNode;
   /** The tables of the scope selected with `--scope`. */
   readonly scope: Pick<Scope, "groups" | "names" | "strictNames">;
@@ -27,7 +27,7 @@ export interface Visit {
   readonly signal: AbortSignal;
 }
 
-export interface VisitOptions {
+export interface RunOptions {
   readonly needsLeases?: boolean;
   /** Suppresses the hint that no other node was found, for long-running commands that may start alone. */
   readonly mayBeAlone?: boolean;
@@ -41,10 +41,10 @@ export interface VisitOptions {
  *
  * @returns the exit code
  */
-export async function visit(
+export async function runInCluster(
   flags: CommonFlags,
-  options: VisitOptions,
-  work: (visit: Visit) => Promise<number>,
+  options: RunOptions,
+  work: (runInCluster: CommandContext) => Promise<number>,
 ): Promise<number> {
   const environment = readEnvironment(process.env, flags);
   const output = new Output();
@@ -92,7 +92,7 @@ function hintIfAlone(node: ClusterNode, environment: Environment, output: Output
     "ROLLCALL_CLUSTER or --cluster",
     ...(secrets.length === 0 ? ["ROLLCALL_SECRET"] : []),
   ];
-  output.say(
+  output.notice(
     `Found no other node of cluster ${JSON.stringify(cluster)} ${where}. If there should be one, check ${missing.join(", ")}.`,
   );
 }

@@ -15,14 +15,14 @@ import { systemNow } from "./singleton/system-clock.ts";
  */
 
 /** The file descriptor of the pipe to the runner, and of the go-ahead pipe in the command's wrapper shell. */
-const PIPE = 3;
+const PIPE_FD = 3;
 
 /**
  * A wrapper shell that waits for a line on descriptor 3, then execs the command. So the command does not start until the runner
  * knows its process group and can kill it without the watchdog. If the watchdog exits first, the command never starts. A command
  * that is missing or not executable exits with 127 or 126, as in any shell.
  */
-const GATE = 'read -r _ <&3 || exit 1; exec 3<&-; exec "$@"';
+const WRAPPER_SCRIPT = 'read -r _ <&3 || exit 1; exec 3<&-; exec "$@"';
 
 class Watchdog {
   readonly #runner: Socket;
@@ -33,7 +33,7 @@ class Watchdog {
   constructor(runner: Socket, setup: Extract<ToWatchdog, { kind: "setup" }>) {
     this.#runner = runner;
     this.#guard = new Guard(setup.times, setup.deadline);
-    this.#child = spawn("/bin/sh", ["-c", GATE, "rollcall", ...setup.command], {
+    this.#child = spawn("/bin/sh", ["-c", WRAPPER_SCRIPT, "rollcall", ...setup.command], {
       stdio: ["inherit", "inherit", "inherit", "pipe"],
       // Start a new process group, so that it can be signalled as a whole.
       detached: true,
@@ -43,47 +43,47 @@ class Watchdog {
       if (this.#child.pid === undefined) this.feed({ kind: "ended", code: EXIT.cannotRun, signal: null });
     });
     this.#child.once("exit", (code, signal) => this.feed({ kind: "ended", code, signal }));
-    this.#gate?.on("error", () => undefined);
-    if (this.#child.pid !== undefined) this.#tell({ kind: "started", group: this.#child.pid });
+    this.#goAheadPipe?.on("error", () => undefined);
+    if (this.#child.pid !== undefined) this.#sendToRunner({ kind: "started", group: this.#child.pid });
   }
 
   feed(input: GuardInput): void {
-    if (this.#guard.isOver) return;
-    for (const effect of this.#guard.step(input, systemNow())) this.#carryOut(effect);
+    if (this.#guard.isFinished) return;
+    for (const effect of this.#guard.step(input, systemNow())) this.#execute(effect);
     this.#cancel();
-    if (this.#guard.isOver) return;
-    this.#cancel = realClock.after(this.#guard.nextLookMs(systemNow()), () => {
+    if (this.#guard.isFinished) return;
+    this.#cancel = realClock.after(this.#guard.nextTickMs(systemNow()), () => {
       // Timers run before I/O, and after a stall the pipe may hold a later deadline. Read it before the tick.
       realClock.endOfTurn(() => this.feed({ kind: "tick" }));
     });
   }
 
-  #carryOut(effect: GuardEffect): void {
+  #execute(effect: GuardEffect): void {
     switch (effect.kind) {
       case "open":
-        this.#gate?.end("go\n");
+        this.#goAheadPipe?.end("go\n");
         return;
       case "signal":
         if (this.#child.pid !== undefined) signalGroup(this.#child.pid, effect.signal);
         return;
       case "report":
-        this.#tell({ kind: "ended", ...effect.end });
+        this.#sendToRunner({ kind: "ended", ...effect.end });
         // This process exits once the message is flushed.
         this.#runner.end();
     }
   }
 
-  get #gate(): Writable | undefined {
-    return (this.#child.stdio[PIPE] as Writable | null | undefined) ?? undefined;
+  get #goAheadPipe(): Writable | undefined {
+    return (this.#child.stdio[PIPE_FD] as Writable | null | undefined) ?? undefined;
   }
 
-  #tell(message: FromWatchdog): void {
+  #sendToRunner(message: FromWatchdog): void {
     writeLine(this.#runner, message);
   }
 }
 
 /** Creates the watchdog. Spawning the shell can throw, for example with too many arguments or no memory. */
-function begin(setup: Extract<ToWatchdog, { kind: "setup" }>): Watchdog | undefined {
+function startWatchdog(setup: Extract<ToWatchdog, { kind: "setup" }>): Watchdog | undefined {
   try {
     return new Watchdog(runner, setup);
   } catch (error) {
@@ -94,13 +94,13 @@ function begin(setup: Extract<ToWatchdog, { kind: "setup" }>): Watchdog | undefi
   }
 }
 
-const runner = new Socket({ fd: PIPE });
+const runner = new Socket({ fd: PIPE_FD });
 let watchdog: Watchdog | undefined;
 readLines<ToWatchdog>(
   runner,
   (message) => {
     if (message.kind !== "setup") watchdog?.feed(message);
-    else watchdog = begin(message);
+    else watchdog = startWatchdog(message);
   },
   () => watchdog?.feed({ kind: "runnerGone" }),
 );

@@ -1,24 +1,24 @@
 import type { z } from "zod";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { invalidOption } from "../kernel/options.ts";
-import { withoutCommon } from "../kernel/strict-object.ts";
+import { withoutPollution } from "../kernel/strict-object.ts";
 
 /**
  * Validates the options of a bus or store. Throws the first problem as an `InvalidArgumentError` whose path starts with `owner`.
  *
- * @param takes describes the valid values of each option, for error messages
+ * @param expectations describes the valid values of each option, for error messages
  * @param secret options whose values must not be shown, not even in an error
  */
 export function checkBusOptions<T>(
   owner: string,
   schema: z.ZodType<T>,
   options: unknown,
-  takes: Readonly<Record<string, string>>,
+  expectations: Readonly<Record<string, string>>,
   secret: ReadonlySet<string> = new Set(),
 ): T {
-  const result = schema.safeParse(withoutCommon(options, Object.keys(takes)));
-  if (result.success) return withoutCommon(result.data);
-  const known = Object.keys(takes);
+  const result = schema.safeParse(withoutPollution(options, Object.keys(expectations)));
+  if (result.success) return withoutPollution(result.data);
+  const known = Object.keys(expectations);
   const [issue] = result.error.issues;
   if (issue?.code !== "unrecognized_keys" && issue?.path[0] === undefined) {
     const expected = `an object with the options ${known.join(", ")}`;
@@ -29,7 +29,7 @@ export function checkBusOptions<T>(
   throw invalidOption(options, issue, {
     owner: `${owner}()`,
     known: () => known,
-    expected: ([option = ""]) => takes[option],
+    expected: ([option = ""]) => expectations[option],
     // The value of an unknown option may be a password under a wrong name.
     isSecret: ([option = ""], value) =>
       issue.code === "unrecognized_keys" || secret.has(option) || mayHoldPassword(value),

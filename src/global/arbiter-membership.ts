@@ -4,32 +4,32 @@ import type { NameContext } from "./context.ts";
 import { RETRY_MS } from "./limits.ts";
 import type { ArbiterMembershipMessage } from "./messages.ts";
 
-type Standing = "joining" | "active" | "leaving";
+type ArbiterStatus = "joining" | "active" | "leaving";
 
 /** State of the join and leave handshakes with one peer in this scope. */
 interface Peer {
   readonly id: NodeId;
   readonly hash: number;
   /** A joining peer may not yet know the names granted without it, so it is never the only arbiter asked. */
-  standing: Standing;
+  status: ArbiterStatus;
   /** The view in which the peer joined or began to leave. Claims from older views do not take that into account. */
   view: number;
   /** Session of the peer's `joinAsk`, to be acknowledged once the claims from older views have ended. */
-  owed: number | undefined;
+  joinAckDue: number | undefined;
   /** Session of the last `joinAsk` that this node acknowledged. Messages about earlier sessions are stale. */
-  answered: number | undefined;
+  ackedSession: number | undefined;
   /** Session of the first `joinAsk` sent to the peer since it came up. */
-  readonly since: number;
-  owesLeave: boolean;
+  readonly firstSession: number;
+  leaveAckDue: boolean;
   /** The log position in the peer's `joinAck`. By then, none of its open claims bypassed this node. */
-  ackedAt: number | undefined;
+  joinAckPosition: number | undefined;
   /** True once this node has sent `active` to the peer. */
-  toldActive: boolean;
+  activeSent: boolean;
   askedAtMs: number;
-  leaveAckedAt: number | undefined;
+  leaveAckPosition: number | undefined;
   leaveSynced: boolean;
   /** Log positions that the leaving peer asked this node to apply and confirm. */
-  leaveWants: readonly { readonly node: NodeId; readonly position: number }[] | undefined;
+  leaveSyncPositions: readonly { readonly node: NodeId; readonly position: number }[] | undefined;
 }
 
 /**
@@ -54,7 +54,7 @@ export class ArbiterMembership {
   #leaving = false;
   #syncSentAtMs = Number.NEGATIVE_INFINITY;
   /** True while a handshake message is still to be sent. Usually false, which lets `review` return at once. */
-  #unsettled = false;
+  #needsReview = false;
 
   /** @param oldestOpenView returns the oldest view of this node's open claims, or Infinity if there are none */
   constructor(context: NameContext, oldestOpenView: () => number) {
@@ -78,7 +78,7 @@ export class ArbiterMembership {
 
   /** True if the peer has reported that it knows every name that was granted without it. */
   isActive(node: NodeId): boolean {
-    return this.#peers.get(node)?.standing === "active";
+    return this.#peers.get(node)?.status === "active";
   }
 
   /** True once all unsuspected peers have acknowledged this node, and their logs are applied up to the acknowledged positions. */
@@ -88,8 +88,8 @@ export class ArbiterMembership {
     }
     for (const peer of this.#peers.values()) {
       if (this.#context.node.isSuspect(peer.id)) continue;
-      if (peer.ackedAt === undefined || !this.#context.log.isSynced(peer.id)) return false;
-      if (this.#context.log.positionOf(peer.id) < peer.ackedAt) return false;
+      if (peer.joinAckPosition === undefined || !this.#context.log.isSynced(peer.id)) return false;
+      if (this.#context.log.positionOf(peer.id) < peer.joinAckPosition) return false;
     }
     return true;
   }
@@ -99,7 +99,7 @@ export class ArbiterMembership {
     const waiting = [...this.#peers.values()].filter((peer) =>
       this.#leaving
         ? !peer.leaveSynced
-        : peer.ackedAt === undefined || this.#context.log.positionOf(peer.id) < peer.ackedAt,
+        : peer.joinAckPosition === undefined || this.#context.log.positionOf(peer.id) < peer.joinAckPosition,
     );
     return waiting.map((peer) => peer.id);
   }
@@ -122,7 +122,7 @@ export class ArbiterMembership {
    */
   arbitersOf(name: string, skipped: ReadonlySet<NodeId>): readonly NodeId[] {
     const nameHash = hashText(name);
-    if (skipped.size === 0 && this.#everyoneIsActive()) return [this.#heaviest(nameHash)];
+    if (skipped.size === 0 && this.#everyoneIsActive()) return [this.#highestWeightNode(nameHash)];
     const candidates: { id: NodeId; weight: number; active: boolean }[] = [
       {
         id: this.#context.node.self,
@@ -135,7 +135,7 @@ export class ArbiterMembership {
     for (const peer of this.#peers.values()) {
       if (skipped.has(peer.id)) continue;
       const weight = rendezvousWeight(nameHash, peer.hash);
-      const active = peer.standing === "active";
+      const active = peer.status === "active";
       const candidate = { id: peer.id, weight, active };
       if (active && (best === undefined || precedes(candidate, best))) best = candidate;
       candidates.push(candidate);
@@ -151,19 +151,19 @@ export class ArbiterMembership {
   #everyoneIsActive(): boolean {
     if (this.#leaving) return false;
     for (const peer of this.#peers.values()) {
-      if (peer.standing !== "active") return false;
+      if (peer.status !== "active") return false;
     }
     return true;
   }
 
-  #heaviest(nameHash: number): NodeId {
+  #highestWeightNode(nameHash: number): NodeId {
     let heaviest = this.#context.node.self;
-    let most = rendezvousWeight(nameHash, this.#selfHash);
+    let maxWeight = rendezvousWeight(nameHash, this.#selfHash);
     for (const peer of this.#peers.values()) {
       const weight = rendezvousWeight(nameHash, peer.hash);
-      if (weight < most || (weight === most && peer.id > heaviest)) continue;
+      if (weight < maxWeight || (weight === maxWeight && peer.id > heaviest)) continue;
       heaviest = peer.id;
-      most = weight;
+      maxWeight = weight;
     }
     return heaviest;
   }
@@ -171,26 +171,26 @@ export class ArbiterMembership {
   /** Starts the join handshake with a new or returning peer, and discards any earlier state for it. */
   peerUp(node: NodeId, nowMs: number): void {
     this.#view += 1;
-    this.#unsettled = true;
+    this.#needsReview = true;
     this.#unknown.delete(node);
     const peer: Peer = {
       id: node,
       hash: hashText(node),
-      standing: "joining",
+      status: "joining",
       view: this.#view,
-      owed: undefined,
-      answered: undefined,
-      since: this.#session + 1,
-      owesLeave: false,
-      ackedAt: undefined,
-      toldActive: false,
+      joinAckDue: undefined,
+      ackedSession: undefined,
+      firstSession: this.#session + 1,
+      leaveAckDue: false,
+      joinAckPosition: undefined,
+      activeSent: false,
       askedAtMs: nowMs,
-      leaveAckedAt: undefined,
+      leaveAckPosition: undefined,
       leaveSynced: false,
-      leaveWants: undefined,
+      leaveSyncPositions: undefined,
     };
     this.#peers.set(node, peer);
-    this.#ask(peer, nowMs);
+    this.#sendJoinAsk(peer, nowMs);
     if (this.#leaving) this.#context.send(node, { kind: "leaving", scope: this.#context.log.scope });
   }
 
@@ -204,13 +204,13 @@ export class ArbiterMembership {
 
   /** Forces a review, because joins and leaves do not wait for suspected peers. */
   suspicionChanged(): void {
-    this.#unsettled = true;
+    this.#needsReview = true;
   }
 
   leave(nowMs: number): void {
     if (this.#leaving) return;
     this.#leaving = true;
-    this.#unsettled = true;
+    this.#needsReview = true;
     this.#view += 1;
     for (const peer of this.#peers.values()) {
       peer.askedAtMs = nowMs;
@@ -221,37 +221,37 @@ export class ArbiterMembership {
   message(from: NodeId, message: ArbiterMembershipMessage, nowMs: number): void {
     const peer = this.#peers.get(from);
     if (peer === undefined) return;
-    this.#unsettled = true;
+    this.#needsReview = true;
     const { scope } = this.#context.log;
     switch (message.kind) {
       case "joinAsk":
-        peer.owed = message.session;
+        peer.joinAckDue = message.session;
         break;
       case "joinAck":
-        this.#acked(peer, message);
+        this.#onJoinAck(peer, message);
         break;
       case "active":
-        if (peer.answered === undefined || message.session < peer.answered) return;
-        if (peer.standing === "joining") peer.standing = "active";
+        if (peer.ackedSession === undefined || message.session < peer.ackedSession) return;
+        if (peer.status === "joining") peer.status = "active";
         break;
       case "activeAsk":
-        if (peer.toldActive && this.joined)
+        if (peer.activeSent && this.joined)
           this.#context.send(from, { kind: "active", scope, session: message.session });
         break;
       case "leaving":
-        if (peer.standing !== "leaving") {
-          peer.standing = "leaving";
+        if (peer.status !== "leaving") {
+          peer.status = "leaving";
           this.#view += 1;
           peer.view = this.#view;
         }
-        peer.owesLeave = true;
+        peer.leaveAckDue = true;
         break;
       case "leaveAck":
-        peer.leaveAckedAt = message.position;
+        peer.leaveAckPosition = message.position;
         this.#sendLeaveSync(nowMs);
         break;
       case "leaveSync":
-        peer.leaveWants = message.positions;
+        peer.leaveSyncPositions = message.positions;
         break;
       case "leaveSynced":
         peer.leaveSynced = true;
@@ -262,53 +262,58 @@ export class ArbiterMembership {
 
   /** Sends the acknowledgements that open claims and log positions now allow. Called whenever either may have changed. */
   review(): void {
-    if (!this.#unsettled) return;
-    this.#payOwed();
-    if (this.joined) this.#tellActive();
-    this.#unsettled = false;
+    if (!this.#needsReview) return;
+    this.#sendDueAcks();
+    if (this.joined) this.#announceActive();
+    this.#needsReview = false;
     for (const peer of this.#peers.values()) {
-      if (peer.owed !== undefined || peer.owesLeave || peer.leaveWants !== undefined || !peer.toldActive)
-        this.#unsettled = true;
+      if (
+        peer.joinAckDue !== undefined ||
+        peer.leaveAckDue ||
+        peer.leaveSyncPositions !== undefined ||
+        !peer.activeSent
+      )
+        this.#needsReview = true;
     }
   }
 
-  #payOwed(): void {
+  #sendDueAcks(): void {
     const oldest = this.#oldestOpenView();
     const { scope } = this.#context.log;
     const { self } = this.#context.node;
     for (const peer of this.#peers.values()) {
       if (oldest >= peer.view) {
         const position = this.#context.log.positionOf(self);
-        if (peer.owed !== undefined) {
+        if (peer.joinAckDue !== undefined) {
           const others = [...this.#peers.values()].filter(
             (other) => other !== peer && !this.#context.node.isSuspect(other.id),
           );
-          const peers = others.filter((other) => other.standing !== "leaving").map((other) => other.id);
-          this.#context.send(peer.id, { kind: "joinAck", scope, session: peer.owed, position, peers });
-          peer.answered = peer.owed;
-          peer.owed = undefined;
+          const peers = others.filter((other) => other.status !== "leaving").map((other) => other.id);
+          this.#context.send(peer.id, { kind: "joinAck", scope, session: peer.joinAckDue, position, peers });
+          peer.ackedSession = peer.joinAckDue;
+          peer.joinAckDue = undefined;
         }
-        if (peer.owesLeave) {
+        if (peer.leaveAckDue) {
           this.#context.send(peer.id, { kind: "leaveAck", scope, position });
-          peer.owesLeave = false;
+          peer.leaveAckDue = false;
         }
       }
-      const wants = peer.leaveWants;
+      const wants = peer.leaveSyncPositions;
       if (
         wants?.every(
           ({ node, position }) => !this.has(node) || this.#context.log.positionOf(node) >= position,
         )
       ) {
         this.#context.send(peer.id, { kind: "leaveSynced", scope });
-        peer.leaveWants = undefined;
+        peer.leaveSyncPositions = undefined;
       }
     }
   }
 
-  #tellActive(): void {
+  #announceActive(): void {
     for (const peer of this.#peers.values()) {
-      if (peer.toldActive || peer.ackedAt === undefined) continue;
-      peer.toldActive = true;
+      if (peer.activeSent || peer.joinAckPosition === undefined) continue;
+      peer.activeSent = true;
       this.#context.send(peer.id, { kind: "active", scope: this.#context.log.scope, session: this.#session });
     }
   }
@@ -317,15 +322,16 @@ export class ArbiterMembership {
     for (const peer of this.#peers.values()) {
       if (nowMs - peer.askedAtMs < RETRY_MS) continue;
       peer.askedAtMs = nowMs;
-      if (peer.ackedAt === undefined || this.#namedUnknown(peer.id)) this.#ask(peer, nowMs);
-      if (peer.standing === "joining") {
+      if (peer.joinAckPosition === undefined || this.#reportedUnknownNode(peer.id))
+        this.#sendJoinAsk(peer, nowMs);
+      if (peer.status === "joining") {
         this.#context.send(peer.id, {
           kind: "activeAsk",
           scope: this.#context.log.scope,
           session: this.#session,
         });
       }
-      if (this.#leaving && peer.leaveAckedAt === undefined) {
+      if (this.#leaving && peer.leaveAckPosition === undefined) {
         this.#context.send(peer.id, { kind: "leaving", scope: this.#context.log.scope });
       }
     }
@@ -333,22 +339,22 @@ export class ArbiterMembership {
     this.review();
   }
 
-  #namedUnknown(node: NodeId): boolean {
+  #reportedUnknownNode(node: NodeId): boolean {
     for (const namedBy of this.#unknown.values()) {
       if (namedBy === node) return true;
     }
     return false;
   }
 
-  #ask(peer: Peer, nowMs: number): void {
+  #sendJoinAsk(peer: Peer, nowMs: number): void {
     this.#session += 1;
     peer.askedAtMs = nowMs;
     this.#context.send(peer.id, { kind: "joinAsk", scope: this.#context.log.scope, session: this.#session });
   }
 
-  #acked(peer: Peer, message: Extract<ArbiterMembershipMessage, { kind: "joinAck" }>): void {
-    if (message.session < peer.since) return;
-    peer.ackedAt ??= message.position;
+  #onJoinAck(peer: Peer, message: Extract<ArbiterMembershipMessage, { kind: "joinAck" }>): void {
+    if (message.session < peer.firstSession) return;
+    peer.joinAckPosition ??= message.position;
     for (const [unknown, namedBy] of this.#unknown) {
       if (namedBy === peer.id) this.#unknown.delete(unknown);
     }
@@ -363,7 +369,7 @@ export class ArbiterMembership {
     if (nowMs - this.#syncSentAtMs < RETRY_MS) return;
     const acked: { node: NodeId; position: number }[] = [];
     for (const peer of this.#peers.values()) {
-      if (peer.leaveAckedAt !== undefined) acked.push({ node: peer.id, position: peer.leaveAckedAt });
+      if (peer.leaveAckPosition !== undefined) acked.push({ node: peer.id, position: peer.leaveAckPosition });
       else if (!this.#context.node.isSuspect(peer.id)) return;
     }
     this.#syncSentAtMs = nowMs;

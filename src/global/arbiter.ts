@@ -1,7 +1,7 @@
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { NameContext } from "./context.ts";
-import { RETRY_MS, WAITING_CLAIMS } from "./limits.ts";
+import { MAX_WAITING_CLAIMS, RETRY_MS } from "./limits.ts";
 import type { ClaimMessage } from "./messages.ts";
 import { type EntryRef, pidOf, sameRegistration } from "./name-entry.ts";
 import type { Superseded } from "./name-ops.ts";
@@ -25,9 +25,9 @@ interface ClaimQueue {
   /** Waiting claims, in order of arrival. */
   readonly claims: Claim[];
   /** When a claim last arrived. Waiting claimers resend their claims periodically. */
-  askedAtMs: number;
+  lastClaimAtMs: number;
   /** Pending `confirm` request to the node whose registration or grant blocks the queue. */
-  asked:
+  pendingConfirm:
     | {
         readonly owner: NodeId;
         readonly id: number;
@@ -40,7 +40,7 @@ interface ClaimQueue {
    * The queue waits until this log is applied up to this position. By then the blocking registration is gone, as its owner
    * reported, or the registration to be taken over is known here.
    */
-  awaited: { readonly owner: NodeId; readonly position: number; readonly sinceMs: number } | undefined;
+  awaitedLog: { readonly owner: NodeId; readonly position: number; readonly sinceMs: number } | undefined;
 }
 
 /**
@@ -53,9 +53,9 @@ export class Arbiter {
   readonly #isOpen: (claim: number) => boolean;
   readonly #queues = new HashTable<string, ClaimQueue>();
   /** Names whose queues wait for a log to be applied further. */
-  readonly #awaiting = new Set<string>();
+  readonly #namesAwaitingLog = new Set<string>();
   /** Number of waiting claims, over all names. */
-  #waiting = 0;
+  #waitingCount = 0;
 
   /** @param isOpen returns whether a claim made by this node is still open */
   constructor(context: NameContext, isOpen: (claim: number) => boolean) {
@@ -68,34 +68,34 @@ export class Arbiter {
     return this.#queues.size;
   }
 
-  ask(claim: Claim, nowMs: number): void {
+  handleClaim(claim: Claim, nowMs: number): void {
     const queue = this.#queueOf(claim.name);
-    queue.askedAtMs = nowMs;
+    queue.lastClaimAtMs = nowMs;
     const granted = queue.granted;
     if (granted !== undefined && sameClaim(granted, claim)) {
-      this.#grant(queue, claim);
+      this.#sendGrant(queue, claim);
       return;
     }
-    if (granted === undefined && queue.claims.length === 0 && this.#isPlainlyFree(claim)) {
-      this.#give(queue, claim, nowMs);
+    if (granted === undefined && queue.claims.length === 0 && this.#isKnownFree(claim)) {
+      this.#grantClaim(queue, claim, nowMs);
       return;
     }
-    const place = queue.claims.findIndex((waiting) => sameClaim(waiting, claim));
-    if (place >= 0) {
+    const index = queue.claims.findIndex((waiting) => sameClaim(waiting, claim));
+    if (index >= 0) {
       // Use the newer copy. A holder that the old copy listed may have gone down with a node that this arbiter never met.
-      queue.claims[place] = claim;
+      queue.claims[index] = claim;
     } else {
-      if (this.#waiting >= WAITING_CLAIMS) {
-        this.#close(claim.name, queue);
+      if (this.#waitingCount >= MAX_WAITING_CLAIMS) {
+        this.#deleteIfEmpty(claim.name, queue);
         return;
       }
       queue.claims.push(claim);
-      this.#waiting += 1;
+      this.#waitingCount += 1;
     }
-    this.#review(claim.name, queue, nowMs);
+    this.#processQueue(claim.name, queue, nowMs);
     // If the node we are waiting for is unresponsive, send no "queued" reply, so the claimer times out and tries the next
     // arbiter.
-    const waiting = queue.asked ?? queue.awaited;
+    const waiting = queue.pendingConfirm ?? queue.awaitedLog;
     const blocked = waiting !== undefined && nowMs - waiting.sinceMs > 2 * RETRY_MS;
     if (!blocked && queue.claims.some((waiting) => sameClaim(waiting, claim))) {
       this.#context.send(claim.from, { kind: "queued", scope: this.#context.log.scope, claim: claim.claim });
@@ -108,54 +108,56 @@ export class Arbiter {
     if (queue === undefined) return;
     if (queue.granted?.from === from && queue.granted.claim === claim) queue.granted = undefined;
     this.#remove(queue, (waiting) => waiting.from === from && waiting.claim === claim);
-    this.#review(name, queue, nowMs);
+    this.#processQueue(name, queue, nowMs);
   }
 
   /** Ends the grant of a registration that was just applied. This cannot wait for the next review: it may be gone by then. */
-  written(owner: NodeId, name: string, claim: number): void {
+  registrationApplied(owner: NodeId, name: string, claim: number): void {
     const queue = this.#queues.get(name);
     if (queue?.granted?.from !== owner || queue.granted.claim !== claim) return;
     queue.granted = undefined;
     // Refuse the waiting claims: the name was held at some point while they were pending.
     if (queue.claims.length > 0) this.#refuseAll(queue, name);
-    else this.#close(name, queue);
+    else this.#deleteIfEmpty(name, queue);
   }
 
   /** True if claims are waiting for the name. */
-  isWanted(name: string): boolean {
-    return this.#waiting > 0 && this.#queues.has(name);
+  hasWaitingClaims(name: string): boolean {
+    return this.#waitingCount > 0 && this.#queues.has(name);
   }
 
   /** Re-examines the name's queue after a table change, since the blocking registration may be gone. */
   nameTouched(name: string, nowMs: number): void {
     const queue = this.#queues.get(name);
-    if (queue !== undefined) this.#review(name, queue, nowMs);
+    if (queue !== undefined) this.#processQueue(name, queue, nowMs);
   }
 
   confirmed(from: NodeId, message: Extract<ClaimMessage, { kind: "confirmed" }>, nowMs: number): void {
     const queue = this.#queues.get(message.name);
-    const asked = queue?.asked;
+    const asked = queue?.pendingConfirm;
     if (queue === undefined || asked === undefined) return;
     if (asked.owner !== from || asked.id !== message.id || asked.claim !== message.claim) return;
-    queue.asked = undefined;
+    queue.pendingConfirm = undefined;
     if (!message.stands) {
-      this.#await(message.name, queue, { owner: from, position: message.position, sinceMs: nowMs });
-      if (this.#context.log.positionOf(from) >= message.position) this.#arrived(message.name, queue, nowMs);
+      this.#awaitLog(message.name, queue, { owner: from, position: message.position, sinceMs: nowMs });
+      if (this.#context.log.positionOf(from) >= message.position)
+        this.#onLogCaughtUp(message.name, queue, nowMs);
     } else {
       if (message.claim === 0) this.#refuseAll(queue, message.name);
       else queue.grantedAtMs = nowMs;
-      this.#review(message.name, queue, nowMs);
+      this.#processQueue(message.name, queue, nowMs);
     }
   }
 
   /** Resumes the queues that were waiting for the log of `owner` to reach `position`. */
-  advanced(owner: NodeId, position: number, nowMs: number): void {
-    if (this.#awaiting.size === 0) return;
-    for (const name of this.#awaiting) {
+  logAdvanced(owner: NodeId, position: number, nowMs: number): void {
+    if (this.#namesAwaitingLog.size === 0) return;
+    for (const name of this.#namesAwaitingLog) {
       const queue = this.#queues.get(name);
-      const awaited = queue?.awaited;
-      if (queue === undefined || awaited === undefined) this.#awaiting.delete(name);
-      else if (awaited.owner === owner && position >= awaited.position) this.#arrived(name, queue, nowMs);
+      const awaited = queue?.awaitedLog;
+      if (queue === undefined || awaited === undefined) this.#namesAwaitingLog.delete(name);
+      else if (awaited.owner === owner && position >= awaited.position)
+        this.#onLogCaughtUp(name, queue, nowMs);
     }
   }
 
@@ -163,29 +165,30 @@ export class Arbiter {
   peerDown(node: NodeId, nowMs: number): void {
     for (const [name, queue] of this.#queues.entries()) {
       if (queue.granted?.from === node) queue.granted = undefined;
-      if (queue.asked?.owner === node) queue.asked = undefined;
-      if (queue.awaited?.owner === node) queue.awaited = undefined;
+      if (queue.pendingConfirm?.owner === node) queue.pendingConfirm = undefined;
+      if (queue.awaitedLog?.owner === node) queue.awaitedLog = undefined;
       this.#remove(queue, (waiting) => waiting.from === node);
-      this.#review(name, queue, nowMs);
+      this.#processQueue(name, queue, nowMs);
     }
   }
 
   tick(nowMs: number): void {
     if (this.#queues.size === 0) return;
     for (const [name, queue] of this.#queues.entries()) {
-      const asked = queue.asked;
+      const asked = queue.pendingConfirm;
       if (asked === undefined) {
-        this.#doubtGrant(name, queue, nowMs);
+        this.#verifyOldGrant(name, queue, nowMs);
       } else if (asked.claim === 0 && nowMs - asked.sinceMs >= this.#context.limits.arbiterTimeoutMs) {
         // The holder's node is unresponsive. Its registration is valid until it is declared down, so refuse instead of waiting.
-        queue.asked = undefined;
+        queue.pendingConfirm = undefined;
         this.#refuseAll(queue, name);
-        this.#review(name, queue, nowMs);
+        this.#processQueue(name, queue, nowMs);
       } else if (nowMs - asked.atMs >= RETRY_MS) {
         asked.atMs = nowMs;
         this.#sendConfirm(name, asked);
       }
-      if (nowMs - queue.askedAtMs >= this.#context.limits.arbiterTimeoutMs) this.#forgetWaiting(name, queue);
+      if (nowMs - queue.lastClaimAtMs >= this.#context.limits.arbiterTimeoutMs)
+        this.#dropStaleClaims(name, queue);
     }
   }
 
@@ -193,54 +196,54 @@ export class Arbiter {
    * Drops waiting claims that are no longer resent, because their release was lost. They may be waiting for a log that never
    * arrives, from a node that this one never meets.
    */
-  #forgetWaiting(name: string, queue: ClaimQueue): void {
+  #dropStaleClaims(name: string, queue: ClaimQueue): void {
     const { self } = this.#context.node;
     this.#remove(queue, ({ from, claim }) => from !== self || !this.#isOpen(claim));
-    this.#close(name, queue);
+    this.#deleteIfEmpty(name, queue);
   }
 
   /** Asks the claimer whether an old grant is still in use. If its release was lost, the grant could otherwise stay for ever. */
-  #doubtGrant(name: string, queue: ClaimQueue, nowMs: number): void {
+  #verifyOldGrant(name: string, queue: ClaimQueue, nowMs: number): void {
     const { granted, grantedAtMs } = queue;
     if (granted === undefined || nowMs - grantedAtMs < this.#context.limits.arbiterTimeoutMs) return;
-    this.#askOwner(name, queue, granted.from, 0, granted.claim, nowMs);
-    this.#close(name, queue);
+    this.#requestConfirm(name, queue, granted.from, 0, granted.claim, nowMs);
+    this.#deleteIfEmpty(name, queue);
   }
 
-  #await(name: string, queue: ClaimQueue, awaited: NonNullable<ClaimQueue["awaited"]>): void {
-    queue.awaited = awaited;
-    this.#awaiting.add(name);
+  #awaitLog(name: string, queue: ClaimQueue, awaited: NonNullable<ClaimQueue["awaitedLog"]>): void {
+    queue.awaitedLog = awaited;
+    this.#namesAwaitingLog.add(name);
   }
 
-  #arrived(name: string, queue: ClaimQueue, nowMs: number): void {
-    const awaited = queue.awaited;
-    queue.awaited = undefined;
-    this.#awaiting.delete(name);
+  #onLogCaughtUp(name: string, queue: ClaimQueue, nowMs: number): void {
+    const awaited = queue.awaitedLog;
+    queue.awaitedLog = undefined;
+    this.#namesAwaitingLog.delete(name);
     // The claimer reported that the claim is closed, and everything it wrote before that is now applied here.
     if (awaited !== undefined && queue.granted?.from === awaited.owner) queue.granted = undefined;
-    this.#review(name, queue, nowMs);
+    this.#processQueue(name, queue, nowMs);
   }
 
   /** Grants or refuses claims from the front of the queue until one has to wait. */
-  #review(name: string, queue: ClaimQueue, nowMs: number): void {
+  #processQueue(name: string, queue: ClaimQueue, nowMs: number): void {
     for (;;) {
       const first = queue.claims[0];
       if (first === undefined) break;
       if (queue.granted !== undefined) {
-        this.#askOwner(name, queue, queue.granted.from, 0, queue.granted.claim, nowMs);
+        this.#requestConfirm(name, queue, queue.granted.from, 0, queue.granted.claim, nowMs);
         break;
       }
       const visible = this.#context.table.visible(name);
       const [holder] = visible;
-      const ahead = this.#ahead(first);
-      if (first.takeover ? this.#mayTake(first, visible) : holder === undefined && ahead === undefined) {
+      const ahead = this.#findUnapplied(first);
+      if (first.takeover ? this.#mayTakeOver(first, visible) : holder === undefined && ahead === undefined) {
         this.#remove(queue, (waiting) => waiting === first);
-        this.#give(queue, first, nowMs);
+        this.#grantClaim(queue, first, nowMs);
         continue;
       }
       if (ahead !== undefined && (first.takeover || holder === undefined)) {
-        if (queue.awaited?.owner !== ahead.owner || queue.awaited.position !== ahead.id) {
-          this.#await(name, queue, { owner: ahead.owner, position: ahead.id, sinceMs: nowMs });
+        if (queue.awaitedLog?.owner !== ahead.owner || queue.awaitedLog.position !== ahead.id) {
+          this.#awaitLog(name, queue, { owner: ahead.owner, position: ahead.id, sinceMs: nowMs });
         }
         break;
       }
@@ -249,17 +252,17 @@ export class Arbiter {
         this.#remove(queue, (waiting) => waiting === first);
         continue;
       }
-      this.#askOwner(name, queue, holder.owner, holder.id, 0, nowMs);
+      this.#requestConfirm(name, queue, holder.owner, holder.id, 0, nowMs);
       break;
     }
-    this.#close(name, queue);
+    this.#deleteIfEmpty(name, queue);
   }
 
   /**
    * Returns a registration that the claimer knows of but this node has not applied yet. That happens just after a join or while a
    * partition heals, when even the owner may be unknown here. Granting the name now would take it from its holder.
    */
-  #ahead(claim: Claim): EntryRef | undefined {
+  #findUnapplied(claim: Claim): EntryRef | undefined {
     const known = claim.takeover ? (claim.expect === undefined ? [] : [claim.expect]) : claim.seen;
     return known.find(
       ({ owner, id }) => !this.#context.node.isGone(owner) && this.#context.log.positionOf(owner) < id,
@@ -267,26 +270,33 @@ export class Arbiter {
   }
 
   /** Fast path for most claims: true if neither the claimer nor this node knows of a holder. */
-  #isPlainlyFree({ name, takeover, seen }: Claim): boolean {
+  #isKnownFree({ name, takeover, seen }: Claim): boolean {
     return !takeover && seen.length === 0 && this.#context.table.holder(name) === undefined;
   }
 
-  #mayTake(claim: Claim, visible: readonly EntryRef[]): boolean {
+  #mayTakeOver(claim: Claim, visible: readonly EntryRef[]): boolean {
     const expected = claim.expect;
     return expected === undefined || visible.some((entry) => sameRegistration(entry, expected));
   }
 
-  #askOwner(name: string, queue: ClaimQueue, owner: NodeId, id: number, claim: number, nowMs: number): void {
+  #requestConfirm(
+    name: string,
+    queue: ClaimQueue,
+    owner: NodeId,
+    id: number,
+    claim: number,
+    nowMs: number,
+  ): void {
     if (owner === this.#context.node.self) {
       if (claim !== 0 && !this.#isOpen(claim)) queue.granted = undefined;
       return;
     }
-    if (queue.awaited?.owner === owner) return;
-    const asked = queue.asked;
+    if (queue.awaitedLog?.owner === owner) return;
+    const asked = queue.pendingConfirm;
     if (asked !== undefined && asked.owner === owner && asked.id === id && asked.claim === claim) return;
-    queue.asked = { owner, id, claim, atMs: nowMs, sinceMs: nowMs };
+    queue.pendingConfirm = { owner, id, claim, atMs: nowMs, sinceMs: nowMs };
     // A fresh grant needs no confirmation, since its registration is on the way. `tick` asks only if that takes long.
-    if (claim === 0) this.#sendConfirm(name, queue.asked);
+    if (claim === 0) this.#sendConfirm(name, queue.pendingConfirm);
   }
 
   #sendConfirm(name: string, asked: { owner: NodeId; id: number; claim: number }): void {
@@ -299,20 +309,20 @@ export class Arbiter {
     });
   }
 
-  #give(queue: ClaimQueue, claim: Claim, nowMs: number): void {
+  #grantClaim(queue: ClaimQueue, claim: Claim, nowMs: number): void {
     queue.granted = claim;
     queue.grantedAtMs = nowMs;
-    this.#grant(queue, claim);
+    this.#sendGrant(queue, claim);
   }
 
-  #grant(queue: ClaimQueue, claim: Claim): void {
-    queue.asked = undefined;
-    queue.awaited = undefined;
+  #sendGrant(queue: ClaimQueue, claim: Claim): void {
+    queue.pendingConfirm = undefined;
+    queue.awaitedLog = undefined;
     const { table } = this.#context;
     const current: Superseded[] = [];
     for (const { owner, id } of table.visible(claim.name)) current.push({ owner, id, how: "takenOver" });
-    for (const superseded of table.supersededUnder(claim.name)) current.push(superseded);
-    for (const { owner, id } of table.endedUnder(claim.name)) {
+    for (const superseded of table.supersededFor(claim.name)) current.push(superseded);
+    for (const { owner, id } of table.recentEndsFor(claim.name)) {
       if (owner !== claim.from) current.push({ owner, id, how: "ended" });
     }
     this.#context.send(claim.from, {
@@ -341,11 +351,11 @@ export class Arbiter {
     });
   }
 
-  #remove(queue: ClaimQueue, leaves: (claim: Claim) => boolean): void {
+  #remove(queue: ClaimQueue, shouldRemove: (claim: Claim) => boolean): void {
     for (let index = queue.claims.length - 1; index >= 0; index -= 1) {
-      if (!leaves(queue.claims[index] as Claim)) continue;
+      if (!shouldRemove(queue.claims[index] as Claim)) continue;
       queue.claims.splice(index, 1);
-      this.#waiting -= 1;
+      this.#waitingCount -= 1;
     }
   }
 
@@ -356,19 +366,19 @@ export class Arbiter {
         granted: undefined,
         grantedAtMs: 0,
         claims: [],
-        askedAtMs: 0,
-        asked: undefined,
-        awaited: undefined,
+        lastClaimAtMs: 0,
+        pendingConfirm: undefined,
+        awaitedLog: undefined,
       };
       this.#queues.set(name, queue);
     }
     return queue;
   }
 
-  #close(name: string, queue: ClaimQueue): void {
+  #deleteIfEmpty(name: string, queue: ClaimQueue): void {
     if (queue.granted !== undefined || queue.claims.length > 0) return;
     this.#queues.delete(name);
-    if (this.#awaiting.size > 0) this.#awaiting.delete(name);
+    if (this.#namesAwaitingLog.size > 0) this.#namesAwaitingLog.delete(name);
   }
 }
 

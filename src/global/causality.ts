@@ -1,11 +1,11 @@
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import { ENDS_REMEMBERED, ENDS_REMEMBERED_PER_NAME } from "./limits.ts";
+import { MAX_RECENT_ENDS, MAX_RECENT_ENDS_PER_NAME } from "./limits.ts";
 import { type EntryRef, type NameEntry, sameRegistration } from "./name-entry.ts";
 import type { Superseded } from "./name-ops.ts";
 
 /** What a log entry declares about other registrations of the same name. */
-interface Superseding {
+interface SupersededSplit {
   /** Registrations that some node might still show as the holder unless they are superseded. */
   readonly supersedes: readonly Superseded[];
   /** Registrations that their own nodes have ended, and that no longer need superseding. Sent once; undefined if there are none. */
@@ -13,18 +13,18 @@ interface Superseding {
 }
 
 /** The part of `NameContext` that describes other nodes' registrations. */
-interface Known {
+interface CausalContext {
   readonly log: { follows(node: NodeId): boolean };
-  readonly table: { isOpen(ref: EntryRef, name: string): boolean };
+  readonly table: { mayBeLive(ref: EntryRef, name: string): boolean };
 }
 
-const NONE: Superseding = { supersedes: [], ended: undefined };
+const NONE: SupersededSplit = { supersedes: [], ended: undefined };
 
 /**
  * Lists all registrations that a new one replaces: those the arbiters reported, those superseded or ended on this node (a newly
  * joined arbiter may not know them), and those being taken over.
  */
-export function allOver(
+export function collectSuperseded(
   current: readonly Superseded[],
   known: readonly Superseded[],
   ended: readonly EntryRef[],
@@ -40,22 +40,22 @@ export function allOver(
 }
 
 /** Merges the superseded list of this node's previous entry with newly superseded registrations, without duplicates. */
-export function unitedWith(
+export function mergeSuperseded(
   kept: readonly Superseded[],
   since: readonly Superseded[],
   self: NodeId,
 ): readonly Superseded[] {
-  const over = new Map<string, Superseded>(kept.map((each) => [`${each.owner}:${each.id}`, each]));
+  const merged = new Map<string, Superseded>(kept.map((each) => [`${each.owner}:${each.id}`, each]));
   for (const each of since) {
     const key = `${each.owner}:${each.id}`;
     // A clash reason wins over "takenOver", so that a loser learns of the clash even if the winner was taken over since.
-    if (each.owner !== self && (each.how !== "takenOver" || !over.has(key))) over.set(key, each);
+    if (each.owner !== self && (each.how !== "takenOver" || !merged.has(key))) merged.set(key, each);
   }
-  return [...over.values()];
+  return [...merged.values()];
 }
 
 /** Returns the entry's superseded list, extended by the registrations that the entries it replaces had superseded. */
-export function inheriting(entry: NameEntry, others: readonly Superseded[]): readonly Superseded[] {
+export function inheritSuperseded(entry: NameEntry, others: readonly Superseded[]): readonly Superseded[] {
   const all = [...entry.supersedes];
   for (const ref of others) {
     if (ref.owner !== entry.owner && !all.some((known) => sameRegistration(known, ref))) all.push(ref);
@@ -64,7 +64,11 @@ export function inheriting(entry: NameEntry, others: readonly Superseded[]): rea
 }
 
 /** Splits registrations into those that must still be superseded and those that have ended. */
-export function superseding({ log, table }: Known, name: string, before: readonly Superseded[]): Superseding {
+export function splitSuperseded(
+  { log, table }: CausalContext,
+  name: string,
+  before: readonly Superseded[],
+): SupersededSplit {
   if (before.length === 0) return NONE;
   const supersedes: Superseded[] = [];
   const ended: EntryRef[] = [];
@@ -76,7 +80,7 @@ export function superseding({ log, table }: Known, name: string, before: readonl
     // Omit registrations of down nodes. They are gone here, but must not be declared ended: another node may still reach the
     // owner.
     if (!log.follows(ref.owner)) continue;
-    if (table.isOpen(ref, name)) supersedes.push(ref);
+    if (table.mayBeLive(ref, name)) supersedes.push(ref);
     else ended.push({ owner: ref.owner, id: ref.id });
   }
   return { supersedes, ended: ended.length === 0 ? undefined : ended };
@@ -91,7 +95,7 @@ export function superseding({ log, table }: Known, name: string, before: readonl
  * Each record is kept until this node has applied the end itself. Logs are applied in order and snapshots never go back, so the
  * registration cannot reappear after that.
  */
-export class Ended {
+export class EndedRegistrations {
   /** The highest ended registration id, by owner and name. The owner's earlier registrations of the name have ended too. */
   readonly #ids = new Map<NodeId, Map<string, number>>();
 
@@ -120,7 +124,7 @@ export class Ended {
   }
 
   /** Drops the record once the owner's log has been applied past the registration's end. */
-  passed(owner: NodeId, name: string, id: number): void {
+  endApplied(owner: NodeId, name: string, id: number): void {
     const ids = this.#ids.get(owner);
     if (ids === undefined || (ids.get(name) ?? 0) > id) return;
     ids.delete(name);
@@ -128,9 +132,9 @@ export class Ended {
   }
 
   /** Drops the records made redundant by a snapshot of the owner's log at position `upTo`. */
-  replaced(owner: NodeId, upTo: number, idOf: (name: string) => number | undefined): void {
+  snapshotApplied(owner: NodeId, upTo: number, idOf: (name: string) => number | undefined): void {
     for (const [name, id] of this.#ids.get(owner) ?? []) {
-      if (id <= upTo && idOf(name) !== id) this.passed(owner, name, id);
+      if (id <= upTo && idOf(name) !== id) this.endApplied(owner, name, id);
     }
   }
 
@@ -161,13 +165,13 @@ export class RecentEnds {
     const before = this.of(name);
     const ref = { owner, id };
     const others = before.length === 0 ? before : before.filter((other) => other.owner !== owner);
-    if (this.#recent.size >= ENDS_REMEMBERED) {
+    if (this.#recent.size >= MAX_RECENT_ENDS) {
       this.#older = this.#recent;
       this.#recent = new HashTable();
     }
     this.#recent.set(
       name,
-      others.length === 0 ? [ref] : [ref, ...others.slice(0, ENDS_REMEMBERED_PER_NAME - 1)],
+      others.length === 0 ? [ref] : [ref, ...others.slice(0, MAX_RECENT_ENDS_PER_NAME - 1)],
     );
   }
 }

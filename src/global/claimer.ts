@@ -1,16 +1,16 @@
-import { forgetOldest } from "../kernel/forget-oldest.ts";
+import { evictOldest } from "../kernel/forget-oldest.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Arbiter } from "./arbiter.ts";
 import type { ArbiterMembership } from "./arbiter-membership.ts";
-import { hasWaitedOut, type NameContext } from "./context.ts";
-import { RETRY_MS, UNMET_HOLDERS_KEPT } from "./limits.ts";
+import { hasTimedOutOn, type NameContext } from "./context.ts";
+import { MAX_UNKNOWN_HOLDERS, RETRY_MS } from "./limits.ts";
 import type { ClaimMessage } from "./messages.ts";
 import { type EntryRef, pidOf } from "./name-entry.ts";
 import type { Superseded } from "./name-ops.ts";
 
 /** How a claim ended. */
-export type ClaimEnd =
+export type ClaimResult =
   /** The registration may be written now. `current` lists the registrations that the arbiters saw, and those they superseded. */
   | { readonly kind: "granted"; readonly claim: number; readonly current: readonly Superseded[] }
   | { readonly kind: "refused"; readonly holder: Pid | undefined };
@@ -29,22 +29,22 @@ export interface OpenClaim<T> {
   /** The arbiters to ask, in order. Empty while the claim waits for the log of a holder that this node has not met. */
   arbiters: readonly NodeId[];
   /** Number of arbiters that have granted, which is also the index of the arbiter being asked. */
-  granted: number;
+  grantCount: number;
   current: readonly Superseded[];
   /** Arbiters that did not answer in time. */
   skipped: ReadonlySet<NodeId>;
-  askedAtMs: number;
+  sentAtMs: number;
   /** When the current arbiter last replied about this claim. */
-  heardAtMs: number;
+  lastReplyAtMs: number;
 }
 
 /** A name's new holder, as reported by its previous holder, on a node that this node has not met yet. */
-interface UnmetHolder extends EntryRef {
+interface UnknownHolder extends EntryRef {
   readonly untilMs: number;
 }
 
-const NOBODY: ReadonlySet<NodeId> = new Set();
-const NOTHING: readonly Superseded[] = [];
+const NO_NODES: ReadonlySet<NodeId> = new Set();
+const NO_SUPERSEDED: readonly Superseded[] = [];
 
 /**
  * Runs this node's claims. Each claim asks its arbiters in order, and releases its grants if any of them refuses.
@@ -55,25 +55,25 @@ export class Claimer<T extends { readonly sinceMs: number }> {
   readonly #context: NameContext;
   readonly #membership: ArbiterMembership;
   readonly #arbiter: Arbiter;
-  readonly #ended: (subject: T, end: ClaimEnd) => boolean;
+  readonly #onEnded: (subject: T, end: ClaimResult) => boolean;
   /** Open claims by their current wire number, oldest membership view first. */
   readonly #open = new HashTable<number, OpenClaim<T>>();
-  readonly #unmet = new Map<string, UnmetHolder>();
+  readonly #unknownHolders = new Map<string, UnknownHolder>();
   /** When each peer last left a claim unanswered for `arbiterTimeoutMs`. */
   readonly #timedOutAtMs = new Map<NodeId, number>();
-  #last = 0;
+  #lastClaimId = 0;
 
   /** @param ended called when a claim ends. On a grant it writes the registration before returning, or returns false. */
   constructor(
     context: NameContext,
     membership: ArbiterMembership,
     arbiter: Arbiter,
-    ended: (subject: T, end: ClaimEnd) => boolean,
+    ended: (subject: T, end: ClaimResult) => boolean,
   ) {
     this.#context = context;
     this.#membership = membership;
     this.#arbiter = arbiter;
-    this.#ended = ended;
+    this.#onEnded = ended;
   }
 
   get size(): number {
@@ -98,21 +98,21 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     expect: EntryRef | undefined,
     nowMs: number,
   ): OpenClaim<T> {
-    this.#last += 1;
+    this.#lastClaimId += 1;
     const open: OpenClaim<T> = {
       subject,
-      claim: this.#last,
+      claim: this.#lastClaimId,
       name,
       takeover,
       expect,
       sinceMs: subject.sinceMs,
       view: 0,
       arbiters: [],
-      granted: 0,
-      current: NOTHING,
+      grantCount: 0,
+      current: NO_SUPERSEDED,
       skipped: this.#timedOutSince(subject.sinceMs),
-      askedAtMs: nowMs,
-      heardAtMs: nowMs,
+      sentAtMs: nowMs,
+      lastReplyAtMs: nowMs,
     };
     this.#open.set(open.claim, open);
     if (!this.#refuseIfHolderHangs(open, nowMs)) this.#start(open, nowMs);
@@ -122,7 +122,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
   /** Withdraws a claim, unless it has already ended. */
   withdraw(open: OpenClaim<T>, nowMs: number): void {
     if (!this.#open.delete(open.claim)) return;
-    this.#giveBack(open, nowMs);
+    this.#releaseGrants(open, nowMs);
   }
 
   /**
@@ -131,27 +131,27 @@ export class Claimer<T extends { readonly sinceMs: number }> {
    * 1. A partition heals. Each side has a holder; one loses, and its log names the winner. 2. Another node on the loser's side
    * has not met the winner yet. It would see the name as free, and cause a second clash.
    */
-  heldBy(name: string, holder: EntryRef, nowMs: number): void {
+  noteUnknownHolder(name: string, holder: EntryRef, nowMs: number): void {
     const { owner, id } = holder;
-    this.#unmet.set(name, { owner, id, untilMs: nowMs + this.#context.limits.arbiterTimeoutMs });
-    forgetOldest(this.#unmet, UNMET_HOLDERS_KEPT);
+    this.#unknownHolders.set(name, { owner, id, untilMs: nowMs + this.#context.limits.arbiterTimeoutMs });
+    evictOldest(this.#unknownHolders, MAX_UNKNOWN_HOLDERS);
   }
 
   /** Handles an arbiter's reply. */
   message(from: NodeId, message: ClaimMessage, nowMs: number): void {
     if (message.kind !== "granted" && message.kind !== "refused" && message.kind !== "queued") return;
     const open = this.#open.get(message.claim);
-    if (open === undefined || open.arbiters[open.granted] !== from) {
+    if (open === undefined || open.arbiters[open.grantCount] !== from) {
       // Release a late grant, for a claim that has ended or has moved on to another arbiter.
-      if (message.kind === "granted") this.#returnLate(from, message.claim, message.name, open);
+      if (message.kind === "granted") this.#releaseLateGrant(from, message.claim, message.name, open);
       return;
     }
-    open.heardAtMs = nowMs;
+    open.lastReplyAtMs = nowMs;
     switch (message.kind) {
       case "queued":
         return;
       case "granted":
-        open.granted += 1;
+        open.grantCount += 1;
         open.current = open.current.length === 0 ? message.current : [...open.current, ...message.current];
         // An active arbiter knows every name that was granted without it, so the remaining arbiters need not be asked.
         if (this.#membership.isActive(from)) this.#complete(open, nowMs);
@@ -167,12 +167,13 @@ export class Claimer<T extends { readonly sinceMs: number }> {
   peerDown(node: NodeId, nowMs: number): void {
     this.#timedOutAtMs.delete(node);
     for (const open of this.#open.values()) {
-      if (open.arbiters.includes(node)) this.#again(open, nowMs);
+      if (open.arbiters.includes(node)) this.#restart(open, nowMs);
     }
   }
 
   tick(nowMs: number): void {
-    for (const name of this.#unmet.keys()) if (!this.#isHeldByUnmet(name, nowMs)) this.#unmet.delete(name);
+    for (const name of this.#unknownHolders.keys())
+      if (!this.#hasUnknownHolder(name, nowMs)) this.#unknownHolders.delete(name);
     if (this.#open.size === 0) return;
     for (const open of this.#open.values()) {
       if (this.#refuseIfHolderHangs(open, nowMs)) continue;
@@ -181,12 +182,12 @@ export class Claimer<T extends { readonly sinceMs: number }> {
         this.#open.set(open.claim, open);
         this.#start(open, nowMs);
       }
-      const asked = open.arbiters[open.granted];
+      const asked = open.arbiters[open.grantCount];
       if (asked === undefined || asked === this.#context.node.self) continue;
-      if (nowMs - open.heardAtMs >= this.#context.limits.arbiterTimeoutMs) {
-        this.#skip(open, asked, nowMs);
-      } else if (nowMs - open.askedAtMs >= RETRY_MS) {
-        open.askedAtMs = nowMs;
+      if (nowMs - open.lastReplyAtMs >= this.#context.limits.arbiterTimeoutMs) {
+        this.#skipArbiter(open, asked, nowMs);
+      } else if (nowMs - open.sentAtMs >= RETRY_MS) {
+        open.sentAtMs = nowMs;
         this.#sendClaim(open, asked);
       }
     }
@@ -200,50 +201,50 @@ export class Claimer<T extends { readonly sinceMs: number }> {
   #refuseIfHolderHangs(open: OpenClaim<T>, nowMs: number): boolean {
     if (open.takeover || open.sinceMs === nowMs || !this.#open.has(open.claim)) return false;
     const holder = this.#context.table.holder(open.name);
-    if (holder === undefined || !hasWaitedOut(this.#context, holder.owner, open.sinceMs)) return false;
+    if (holder === undefined || !hasTimedOutOn(this.#context, holder.owner, open.sinceMs)) return false;
     this.#refuse(open, pidOf(holder), nowMs);
     return true;
   }
 
   #refuse(open: OpenClaim<T>, holder: Pid | undefined, nowMs: number): void {
     this.#open.delete(open.claim);
-    this.#giveBack(open, nowMs);
-    this.#ended(open.subject, { kind: "refused", holder });
+    this.#releaseGrants(open, nowMs);
+    this.#onEnded(open.subject, { kind: "refused", holder });
   }
 
   /** Returns the arbiters that timed out after `sinceMs`. A command queued since then has already waited for them. */
   #timedOutSince(sinceMs: number): ReadonlySet<NodeId> {
-    if (this.#timedOutAtMs.size === 0) return NOBODY;
+    if (this.#timedOutAtMs.size === 0) return NO_NODES;
     const nodes = new Set<NodeId>();
     for (const [node, atMs] of this.#timedOutAtMs) if (atMs > sinceMs) nodes.add(node);
     return nodes;
   }
 
   /** Retries the claim without the arbiter that timed out. All other suspected nodes are skipped too, to avoid further waits. */
-  #skip(open: OpenClaim<T>, silent: NodeId, nowMs: number): void {
+  #skipArbiter(open: OpenClaim<T>, silent: NodeId, nowMs: number): void {
     this.#timedOutAtMs.set(silent, nowMs);
     const skipped = new Set(open.skipped).add(silent);
     for (const peer of this.#membership.peers) {
       if (this.#context.node.isSuspect(peer) || !this.#context.node.busConnected()) skipped.add(peer);
     }
     open.skipped = skipped;
-    this.#again(open, nowMs);
+    this.#restart(open, nowMs);
   }
 
-  #again(open: OpenClaim<T>, nowMs: number): void {
-    this.#giveBack(open, nowMs);
+  #restart(open: OpenClaim<T>, nowMs: number): void {
+    this.#releaseGrants(open, nowMs);
     this.#open.delete(open.claim);
-    this.#last += 1;
-    open.claim = this.#last;
+    this.#lastClaimId += 1;
+    open.claim = this.#lastClaimId;
     this.#open.set(open.claim, open);
     this.#start(open, nowMs);
   }
 
   #start(open: OpenClaim<T>, nowMs: number): void {
     open.view = this.#membership.view;
-    open.granted = 0;
-    open.current = NOTHING;
-    if (!open.takeover && this.#isHeldByUnmet(open.name, nowMs)) {
+    open.grantCount = 0;
+    open.current = NO_SUPERSEDED;
+    if (!open.takeover && this.#hasUnknownHolder(open.name, nowMs)) {
       open.arbiters = [];
       return;
     }
@@ -251,40 +252,40 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     this.#askNext(open, nowMs);
   }
 
-  #isHeldByUnmet(name: string, nowMs: number): boolean {
-    const holder = this.#unmet.size === 0 ? undefined : this.#unmet.get(name);
+  #hasUnknownHolder(name: string, nowMs: number): boolean {
+    const holder = this.#unknownHolders.size === 0 ? undefined : this.#unknownHolders.get(name);
     return (
       holder !== undefined && nowMs < holder.untilMs && this.#context.log.positionOf(holder.owner) < holder.id
     );
   }
 
   #askNext(open: OpenClaim<T>, nowMs: number): void {
-    const next = open.arbiters[open.granted];
+    const next = open.arbiters[open.grantCount];
     if (next === undefined) {
       this.#complete(open, nowMs);
       return;
     }
-    open.askedAtMs = nowMs;
-    open.heardAtMs = nowMs;
+    open.sentAtMs = nowMs;
+    open.lastReplyAtMs = nowMs;
     if (next === this.#context.node.self) this.#askSelf(open, nowMs);
     else this.#sendClaim(open, next);
   }
 
   #complete(open: OpenClaim<T>, nowMs: number): void {
     this.#open.delete(open.claim);
-    const end: ClaimEnd = { kind: "granted", claim: open.claim, current: open.current };
-    if (!this.#ended(open.subject, end)) this.#giveBack(open, nowMs);
+    const end: ClaimResult = { kind: "granted", claim: open.claim, current: open.current };
+    if (!this.#onEnded(open.subject, end)) this.#releaseGrants(open, nowMs);
   }
 
   #askSelf(open: OpenClaim<T>, nowMs: number): void {
     const { claim, name, takeover, expect } = open;
-    const seen = takeover ? [] : this.#seen(name);
-    this.#arbiter.ask({ from: this.#context.node.self, claim, name, takeover, expect, seen }, nowMs);
+    const seen = takeover ? [] : this.#remoteHolders(name);
+    this.#arbiter.handleClaim({ from: this.#context.node.self, claim, name, takeover, expect, seen }, nowMs);
   }
 
   #sendClaim(open: OpenClaim<T>, to: NodeId): void {
     const { claim, name, takeover, expect } = open;
-    const seen = takeover ? [] : this.#seen(name);
+    const seen = takeover ? [] : this.#remoteHolders(name);
     this.#context.send(to, {
       kind: "claim",
       scope: this.#context.log.scope,
@@ -297,7 +298,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
   }
 
   /** Returns the visible registrations of the name that belong to other nodes. */
-  #seen(name: string): readonly EntryRef[] {
+  #remoteHolders(name: string): readonly EntryRef[] {
     const visible = this.#context.table.visible(name);
     if (visible.length === 0) return visible;
     const { self } = this.#context.node;
@@ -305,9 +306,9 @@ export class Claimer<T extends { readonly sinceMs: number }> {
   }
 
   /** Releases the claim at every arbiter that has granted it, and at the one being asked, whose grant may be in flight. */
-  #giveBack(open: OpenClaim<T>, nowMs: number): void {
+  #releaseGrants(open: OpenClaim<T>, nowMs: number): void {
     const { claim, name } = open;
-    for (let index = 0; index <= open.granted; index += 1) {
+    for (let index = 0; index <= open.grantCount; index += 1) {
       const arbiter = open.arbiters[index];
       if (arbiter === this.#context.node.self) this.#arbiter.release(arbiter, claim, name, nowMs);
       else if (arbiter !== undefined)
@@ -320,9 +321,9 @@ export class Claimer<T extends { readonly sinceMs: number }> {
    *
    * 1. A claim is resent because the reply is slow. 2. The first copy is refused. 3. The second copy finds the name free.
    */
-  #returnLate(from: NodeId, claim: number, name: string, open: OpenClaim<T> | undefined): void {
+  #releaseLateGrant(from: NodeId, claim: number, name: string, open: OpenClaim<T> | undefined): void {
     const counted =
-      open !== undefined && open.arbiters.indexOf(from) < open.granted && open.arbiters.includes(from);
+      open !== undefined && open.arbiters.indexOf(from) < open.grantCount && open.arbiters.includes(from);
     if (counted || this.#context.table.entryOf(this.#context.node.self, name)?.claim === claim) return;
     this.#context.send(from, { kind: "claimReleased", scope: this.#context.log.scope, claim, name });
   }

@@ -1,7 +1,7 @@
 import { compareText, type NodeId, type Pid } from "../kernel/ids.ts";
 import type { Value } from "../kernel/value.ts";
 import type { NameContext } from "./context.ts";
-import { PROMISE_MS, RETRY_MS } from "./limits.ts";
+import { PROMISE_TIMEOUT_MS, RETRY_MS } from "./limits.ts";
 import type { ClashMessage } from "./messages.ts";
 import { byAge, type EntryRef, type NameEntry, pidOf, sameRegistration, toContender } from "./name-entry.ts";
 import type { SettledClash } from "./name-ops.ts";
@@ -27,14 +27,14 @@ interface Decision {
   contenders: readonly NameEntry[];
   phase: "promising" | "resolving" | "pinning" | "waiting";
   /** Number of contenders whose owners have promised. */
-  promised: number;
+  promiseCount: number;
   /** Log positions that the promising nodes have applied. The resolver runs only after this node has applied them too. */
-  readonly known: LogPosition[];
+  readonly requiredPositions: LogPosition[];
   sinceMs: number;
   askedAtMs: number;
   verdict: Verdict | undefined;
   /** In the "waiting" phase, the time of the next attempt. */
-  againAtMs: number;
+  retryAtMs: number;
 }
 
 interface LogPosition {
@@ -42,7 +42,7 @@ interface LogPosition {
   readonly sequence: number;
 }
 
-interface Announced {
+interface CommittedVerdict {
   readonly clash: string;
   readonly losers: readonly EntryRef[];
   /** The winner's node. Its log contains the verdict from `position` on. */
@@ -70,8 +70,8 @@ export class ClashCoordinator {
   /** Decisions that are waiting for the resolver, by clash id. */
   readonly #resolving = new Map<string, Decision>();
   /** Committed verdicts, by name, that some loser's owner has not applied yet. Its promise stays in force until then. */
-  readonly #announced = new Map<string, readonly Announced[]>();
-  #last = 0;
+  readonly #committed = new Map<string, readonly CommittedVerdict[]>();
+  #lastClashId = 0;
 
   constructor(context: NameContext, owner: Owner, scopeResolver: () => number) {
     this.#context = context;
@@ -95,7 +95,7 @@ export class ClashCoordinator {
       return;
     }
     if (!ours && decision.phase === "pinning" && this.#isPinned(decision)) {
-      this.#announce(decision, 0, nowMs);
+      this.#recordCommit(decision, 0, nowMs);
       return;
     }
     if (!ours && decision.phase !== "resolving") {
@@ -106,7 +106,7 @@ export class ClashCoordinator {
       case "promising":
       case "waiting":
         if (!sameSet(decision.contenders, visible)) this.#restart(decision, visible, nowMs);
-        else if (decision.promised === decision.contenders.length) this.#runResolver(decision, nowMs);
+        else if (decision.promiseCount === decision.contenders.length) this.#runResolver(decision, nowMs);
         return;
       case "pinning":
         // The winner exited or moved before the commit. The remaining contenders still clash.
@@ -126,22 +126,22 @@ export class ClashCoordinator {
 
   /** Forgets verdicts whose losers went down with their nodes. A loser that ends in any other way triggers `nameTouched`. */
   sweep(): void {
-    for (const name of this.#announced.keys()) this.#sweepName(name);
+    for (const name of this.#committed.keys()) this.#sweepName(name);
   }
 
   message(from: NodeId, message: ClashMessage, nowMs: number): void {
     if (message.kind === "promiseCheck") {
       this.#sweepName(message.name);
       const open =
-        this.#announced.get(message.name)?.some(({ clash }) => clash === message.clash) === true ||
+        this.#committed.get(message.name)?.some(({ clash }) => clash === message.clash) === true ||
         this.#decisions.get(message.name)?.clash === message.clash;
-      if (!open) this.#letGo(from, message.clash, message.name);
+      if (!open) this.#releasePromise(from, message.clash, message.name);
       return;
     }
     const decision = this.#decisions.get(message.name);
     if (decision === undefined || decision.clash !== message.clash) {
       if (message.kind === "promised" && message.status.kind === "promised")
-        this.#letGo(from, message.clash, message.name);
+        this.#releasePromise(from, message.clash, message.name);
       return;
     }
     if (message.kind === "promised") this.#onPromised(decision, from, message, nowMs);
@@ -150,7 +150,7 @@ export class ClashCoordinator {
 
   resolved(clash: string, outcome: ResolverOutcome, nowMs: number): void {
     const decision = this.#resolving.get(clash);
-    if (decision !== undefined) this.#judge(decision, outcome, nowMs);
+    if (decision !== undefined) this.#applyOutcome(decision, outcome, nowMs);
   }
 
   tick(nowMs: number): void {
@@ -158,17 +158,17 @@ export class ClashCoordinator {
     for (const decision of [...this.#decisions.values()]) {
       switch (decision.phase) {
         case "waiting":
-          if (nowMs >= decision.againAtMs)
+          if (nowMs >= decision.retryAtMs)
             this.#restart(decision, this.#context.table.visible(decision.name), nowMs);
           break;
         case "promising":
-          if (nowMs - decision.sinceMs >= PROMISE_MS) this.#wait(decision, nowMs);
-          else if (nowMs - decision.askedAtMs >= RETRY_MS) this.#askNext(decision, nowMs);
+          if (nowMs - decision.sinceMs >= PROMISE_TIMEOUT_MS) this.#retryLater(decision, nowMs);
+          else if (nowMs - decision.askedAtMs >= RETRY_MS) this.#requestNextPromise(decision, nowMs);
           break;
         case "resolving":
           if (nowMs - decision.sinceMs < this.#context.limits.resolverMs) break;
           this.#context.counts.resolverTimeouts += 1;
-          this.#judge(decision, { kind: "failed" }, nowMs);
+          this.#applyOutcome(decision, { kind: "failed" }, nowMs);
           break;
         case "pinning":
           if (nowMs - decision.askedAtMs >= RETRY_MS) this.#sendPin(decision, nowMs);
@@ -178,21 +178,21 @@ export class ClashCoordinator {
   }
 
   #begin(name: string, visible: readonly NameEntry[], nowMs: number): void {
-    this.#last += 1;
+    this.#lastClashId += 1;
     const decision: Decision = {
-      clash: `${this.#context.node.self}:${this.#last}`,
+      clash: `${this.#context.node.self}:${this.#lastClashId}`,
       name,
       contenders: [...visible].sort((left, right) => compareText(pidOf(left), pidOf(right))),
       phase: "promising",
-      promised: 0,
-      known: [],
+      promiseCount: 0,
+      requiredPositions: [],
       sinceMs: nowMs,
       askedAtMs: nowMs,
       verdict: undefined,
-      againAtMs: 0,
+      retryAtMs: 0,
     };
     this.#decisions.set(name, decision);
-    this.#askNext(decision, nowMs);
+    this.#requestNextPromise(decision, nowMs);
   }
 
   #restart(decision: Decision, visible: readonly NameEntry[], nowMs: number): void {
@@ -203,22 +203,22 @@ export class ClashCoordinator {
 
   #end(decision: Decision): void {
     this.#decisions.delete(decision.name);
-    for (const entry of decision.contenders) this.#letGo(entry.owner, decision.clash, decision.name);
+    for (const entry of decision.contenders) this.#releasePromise(entry.owner, decision.clash, decision.name);
   }
 
-  #letGo(owner: NodeId, clash: string, name: string): void {
+  #releasePromise(owner: NodeId, clash: string, name: string): void {
     this.#context.send(owner, { kind: "unpromise", scope: this.#context.log.scope, clash, name });
   }
 
-  #wait(decision: Decision, nowMs: number): void {
-    for (const entry of decision.contenders) this.#letGo(entry.owner, decision.clash, decision.name);
+  #retryLater(decision: Decision, nowMs: number): void {
+    for (const entry of decision.contenders) this.#releasePromise(entry.owner, decision.clash, decision.name);
     decision.phase = "waiting";
-    decision.promised = 0;
-    decision.againAtMs = nowMs + RETRY_MS;
+    decision.promiseCount = 0;
+    decision.retryAtMs = nowMs + RETRY_MS;
   }
 
-  #askNext(decision: Decision, nowMs: number): void {
-    const next = decision.contenders[decision.promised];
+  #requestNextPromise(decision: Decision, nowMs: number): void {
+    const next = decision.contenders[decision.promiseCount];
     if (next === undefined) {
       this.#runResolver(decision, nowMs);
       return;
@@ -240,22 +240,22 @@ export class ClashCoordinator {
     message: Extract<ClashMessage, { kind: "promised" }>,
     nowMs: number,
   ): void {
-    const asked = decision.contenders[decision.promised];
+    const asked = decision.contenders[decision.promiseCount];
     if (decision.phase !== "promising" || asked?.owner !== from || asked.id !== message.id) return;
     if (message.status.kind === "gone") {
       // The contender has ended, and that log entry is on its way here. Retry later, since the others may still clash.
-      this.#wait(decision, nowMs);
+      this.#retryLater(decision, nowMs);
       return;
     }
     if (message.status.kind === "busy") {
-      this.#wait(decision, nowMs);
+      this.#retryLater(decision, nowMs);
       return;
     }
     // Apply everything the owner has applied before deciding. Keep its promise meanwhile: if asked again, it might always be
     // ahead.
-    decision.known.push({ owner: from, sequence: message.position }, ...message.known);
-    decision.promised += 1;
-    this.#askNext(decision, nowMs);
+    decision.requiredPositions.push({ owner: from, sequence: message.position }, ...message.known);
+    decision.promiseCount += 1;
+    this.#requestNextPromise(decision, nowMs);
   }
 
   /**
@@ -264,12 +264,12 @@ export class ClashCoordinator {
    * 1. n0 holds a name and loses its bus connection. 2. n2 takes the name over; n3 takes it over from n2. 3. n0 reconnects and
    * decides between itself and n3. Without first reading n2's log, it could end n3 in favor of a registration that has ended.
    */
-  #isUnheard({ owner, sequence }: LogPosition): boolean {
+  #isUnapplied({ owner, sequence }: LogPosition): boolean {
     return this.#context.log.follows(owner) && this.#context.log.positionOf(owner) < sequence;
   }
 
   #runResolver(decision: Decision, nowMs: number): void {
-    if (decision.known.some((position) => this.#isUnheard(position))) return;
+    if (decision.requiredPositions.some((position) => this.#isUnapplied(position))) return;
     const { table } = this.#context;
     const visible = table.visible(decision.name);
     if (!sameSet(decision.contenders, visible)) {
@@ -291,7 +291,7 @@ export class ClashCoordinator {
     });
   }
 
-  #judge(decision: Decision, outcome: ResolverOutcome, nowMs: number): void {
+  #applyOutcome(decision: Decision, outcome: ResolverOutcome, nowMs: number): void {
     const { name } = decision;
     this.#resolving.delete(decision.clash);
     const winner =
@@ -299,7 +299,7 @@ export class ClashCoordinator {
         ? decision.contenders.find((entry) => pidOf(entry) === outcome.winner)
         : undefined;
     if (outcome.kind === "none") {
-      this.#free(decision, outcome.notify, nowMs);
+      this.#commitKeepNone(decision, outcome.notify, nowMs);
       return;
     }
     if (winner === undefined) this.#context.counts.resolverFailures += 1;
@@ -316,7 +316,7 @@ export class ClashCoordinator {
     else this.#restart(decision, this.#context.table.visible(name), nowMs);
   }
 
-  #free(decision: Decision, notify: boolean, nowMs: number): void {
+  #commitKeepNone(decision: Decision, notify: boolean, nowMs: number): void {
     const { name } = decision;
     const entry = this.#owner.entry(name);
     const own = decision.contenders.find((contender) => contender.owner === this.#context.node.self);
@@ -327,7 +327,7 @@ export class ClashCoordinator {
     this.#decisions.delete(name);
     const losers = decision.contenders.filter((contender) => contender !== own);
     this.#context.counts.pins += 1;
-    this.#owner.free(entry, losers, notify, this.#settled(decision, undefined));
+    this.#owner.commitKeepNone(entry, losers, notify, this.#toSettledClash(decision, undefined));
   }
 
   #sendPin(decision: Decision, nowMs: number): void {
@@ -346,7 +346,7 @@ export class ClashCoordinator {
       losers: losers.map(({ owner, id }) => ({ owner, id })),
       how: { kind: verdict.losers },
       meta: verdict.meta,
-      contenders: this.#settled(decision, verdict).contenders,
+      contenders: this.#toSettledClash(decision, verdict).contenders,
       inherited: inherited.length === 0 ? undefined : inherited,
     });
   }
@@ -357,8 +357,8 @@ export class ClashCoordinator {
     nowMs: number,
   ): void {
     if (decision.phase !== "pinning") return;
-    if (done) this.#announce(decision, position, nowMs);
-    else this.#wait(decision, nowMs);
+    if (done) this.#recordCommit(decision, position, nowMs);
+    else this.#retryLater(decision, nowMs);
   }
 
   /**
@@ -367,29 +367,29 @@ export class ClashCoordinator {
    *
    * @param position the position from which the log of the winner's owner contains the verdict
    */
-  #announce(decision: Decision, position: number, nowMs: number): void {
+  #recordCommit(decision: Decision, position: number, nowMs: number): void {
     this.#decisions.delete(decision.name);
     const winner = decision.verdict?.winner;
     const losers = decision.contenders.filter((entry) => entry !== winner);
-    const before = this.#announced.get(decision.name) ?? [];
+    const before = this.#committed.get(decision.name) ?? [];
     if (winner !== undefined) {
       const announced = { clash: decision.clash, losers, winner: winner.owner, position };
-      this.#announced.set(decision.name, [...before, announced]);
+      this.#committed.set(decision.name, [...before, announced]);
     }
     this.#context.counts.pins += 1;
     this.nameTouched(decision.name, nowMs);
   }
 
   #sweepName(name: string): void {
-    const announced = this.#announced.get(name);
+    const announced = this.#committed.get(name);
     if (announced === undefined) return;
     const open = announced.filter(({ losers, winner, position }) => {
-      const isYetToCome =
+      const isVerdictInFlight =
         this.#context.log.follows(winner) && this.#context.log.positionOf(winner) < position;
-      return losers.some((loser) => this.#awaits(loser, name, isYetToCome));
+      return losers.some((loser) => this.#isLoserPending(loser, name, isVerdictInFlight));
     });
-    if (open.length > 0) this.#announced.set(name, open);
-    else this.#announced.delete(name);
+    if (open.length > 0) this.#committed.set(name, open);
+    else this.#committed.delete(name);
   }
 
   /**
@@ -398,12 +398,12 @@ export class ClashCoordinator {
    * 1. n1 wins, n0 loses, and n0 cannot hear n1. 2. n1 rewrites the name without superseding n0, which it considers down; or n1
    * goes down itself. 3. The nodes reconnect. Unless n0's promise is void by now, the clash is never decided.
    */
-  #awaits(loser: EntryRef, name: string, isYetToCome: boolean): boolean {
+  #isLoserPending(loser: EntryRef, name: string, isVerdictInFlight: boolean): boolean {
     const { table } = this.#context;
     return (
       this.#context.log.follows(loser.owner) &&
-      table.isOpen(loser, name) &&
-      (isYetToCome || table.superseder(loser, name) !== undefined)
+      table.mayBeLive(loser, name) &&
+      (isVerdictInFlight || table.superseder(loser, name) !== undefined)
     );
   }
 
@@ -418,7 +418,7 @@ export class ClashCoordinator {
     );
   }
 
-  #settled(decision: Decision, verdict: Verdict | undefined): SettledClash {
+  #toSettledClash(decision: Decision, verdict: Verdict | undefined): SettledClash {
     const contenders = [...decision.contenders].sort(byAge).map((entry) => ({
       pid: pidOf(entry),
       meta: entry.meta,

@@ -28,7 +28,7 @@ export class ClashParticipant {
   }
 
   /** Number of promises to coordinators that are down. Must be 0, or those registrations could never be promised again. */
-  get stray(): number {
+  get strayPromises(): number {
     const { self } = this.#context.node;
     const isHere = (node: NodeId) => node === self || this.#context.log.follows(node);
     return [...this.#promised.values()].filter(({ coordinator }) => !isHere(coordinator)).length;
@@ -76,7 +76,7 @@ export class ClashParticipant {
     } else {
       this.#promised.set(name, { coordinator: from, clash, id });
     }
-    const known = this.#context.table.entriesUnder(name).slice(0, MAX_CONTENDERS);
+    const known = this.#context.table.entriesForName(name).slice(0, MAX_CONTENDERS);
     this.#context.send(from, {
       kind: "promised",
       scope,

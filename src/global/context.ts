@@ -1,6 +1,6 @@
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
-import type { Surroundings } from "../monitor/surroundings.ts";
+import type { NodeContext } from "../monitor/surroundings.ts";
 import type { ScopeLog } from "../replication/scope-log.ts";
 import type { Clash } from "../resolve/types.ts";
 import type { NameMessage } from "./messages.ts";
@@ -41,7 +41,7 @@ export type ReadableNameTable = Omit<NameTable, "apply" | "reset" | "extend" | "
 
 /** State and services shared by all components of one scope's name machine. */
 export interface NameContext {
-  readonly node: Surroundings;
+  readonly node: NodeContext;
   readonly log: ScopeLog<NameOperation>;
   readonly limits: NameLimits;
   readonly table: ReadableNameTable;
@@ -54,6 +54,6 @@ export interface NameContext {
 }
 
 /** True if the peer is suspected and a command that started at `sinceMs` has already waited `arbiterTimeoutMs`. */
-export function hasWaitedOut({ limits, node, nowMs }: NameContext, peer: NodeId, sinceMs: number): boolean {
+export function hasTimedOutOn({ limits, node, nowMs }: NameContext, peer: NodeId, sinceMs: number): boolean {
   return nowMs - sinceMs >= limits.arbiterTimeoutMs && node.isSuspect(peer);
 }

@@ -1,18 +1,18 @@
-import { forgetOldest } from "../kernel/forget-oldest.ts";
+import { evictOldest } from "../kernel/forget-oldest.ts";
 import { nodeOfPid } from "../kernel/ids.ts";
-import { CLASHES_REMEMBERED } from "./limits.ts";
+import { MAX_REMEMBERED_CLASHES } from "./limits.ts";
 import type { SettledClash } from "./name-ops.ts";
 
 /** Deduplicates clash events. Several peers may report the same clash, but watchers must see it only once. */
-export class HeardClashes {
-  readonly #heard = new Map<string, true>();
+export class SeenClashes {
+  readonly #seen = new Map<string, true>();
 
   /** Records the clash, and returns true if it was not known before. */
-  isNews(settled: SettledClash): boolean {
+  addIfNew(settled: SettledClash): boolean {
     const key = keyOf(settled);
-    if (this.#heard.has(key)) return false;
-    this.#heard.set(key, true);
-    forgetOldest(this.#heard, CLASHES_REMEMBERED);
+    if (this.#seen.has(key)) return false;
+    this.#seen.set(key, true);
+    evictOldest(this.#seen, MAX_REMEMBERED_CLASHES);
     return true;
   }
 }

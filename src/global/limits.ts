@@ -1,53 +1,53 @@
 /** Maximum claims queued at one arbiter, over all names. Further claims get no reply, so their senders retry. */
-export const WAITING_CLAIMS = 100_000;
+export const MAX_WAITING_CLAIMS = 100_000;
 
 /** How long a node waits for a peer's reply before it resends the request. */
 export const RETRY_MS = 300;
 
 /** Maximum bytes of unanswered commands that are resent in one tick. The longest-waiting commands go first. */
-export const RESENT_BYTES = 128 * 1024;
+export const MAX_RESEND_BYTES = 128 * 1024;
 
 /**
  * Bytes that a command from another node counts against `limits.inboundBytes`, besides its name and metadata. It really uses a
  * quarter of that, because mailboxes may be full at the same time.
  */
-export const SERVED_BYTES = 4_096;
+export const REMOTE_COMMAND_BYTES = 4_096;
 
 /** Replies cached per requesting node, in case a reply is lost and the request is retried. */
-export const ANSWERS_KEPT = 4_096;
+export const MAX_CACHED_REPLIES = 4_096;
 
 /**
  * Number of down nodes for which abandoned requests and completed registrations are remembered, so that they can be withdrawn if
  * the node returns. Beyond this, the node that went down first is forgotten.
  */
-export const DOWN_NODES_KEPT = 64;
+export const MAX_DOWN_NODES = 64;
 
 /** Maximum names in the lookup cache. A full cache is cleared. */
-export const LOOKUPS_KEPT = 131_072;
+export const MAX_CACHED_LOOKUPS = 131_072;
 
 /**
  * Maximum names remembered as held on a node that this node has not met. Beyond this the oldest is forgotten, and registering
  * that name may cause a clash.
  */
-export const UNMET_HOLDERS_KEPT = 100_000;
+export const MAX_UNKNOWN_HOLDERS = 100_000;
 
 /** Maximum commands queued for one name on one node. */
-export const QUEUED_PER_NAME = 10_000;
+export const MAX_QUEUED_PER_NAME = 10_000;
 
 /** A coordinator that has not collected all promises within this time releases them and starts again. */
-export const PROMISE_MS = 2_000;
+export const PROMISE_TIMEOUT_MS = 2_000;
 
 /**
  * Number of names whose recently ended registrations are remembered, in each of two generations. At 100,000 ends a second this
  * covers at least 40 ms. A node whose copy of a log lags further may briefly show an ended registration.
  */
-export const ENDS_REMEMBERED = 4_096;
+export const MAX_RECENT_ENDS = 4_096;
 
 /** Ended registrations remembered per name: one for each of the nodes that held the name last. */
-export const ENDS_REMEMBERED_PER_NAME = 4;
+export const MAX_RECENT_ENDS_PER_NAME = 4;
 
 /**
  * Maximum clashes that a node remembers having reported, and maximum verdicts on its own names that it keeps for unreachable
  * nodes. Beyond this the oldest is forgotten, so some watchers miss that clash or see it twice.
  */
-export const CLASHES_REMEMBERED = 4_096;
+export const MAX_REMEMBERED_CLASHES = 4_096;

@@ -10,7 +10,7 @@ import { type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { quote } from "../kernel/quote.ts";
 import { SetsByKey } from "../kernel/sets-by-key.ts";
 import type { Value } from "../kernel/value.ts";
-import { hasWaitedOut, type NameContext } from "./context.ts";
+import { hasTimedOutOn, type NameContext } from "./context.ts";
 import type { Command, Outcome } from "./messages.ts";
 import { type NameEntry, pidOf, toRegistration } from "./name-entry.ts";
 import type { Owner } from "./owner.ts";
@@ -48,7 +48,7 @@ export type NameCommand =
     };
 
 /** A command that waits for the owner's reply, or for the owner's write to be applied here so that callers read their own writes. */
-class Pending {
+class PendingCommand {
   /** The local task to cancel if the command is abandoned. For a request to another node, `cancel` is set instead. */
   task: Task | undefined;
   cancel: (() => void) | undefined;
@@ -64,25 +64,25 @@ class Pending {
 }
 
 /** Error message for each limit that an owner can report. */
-const FULL: ReadonlyMap<string, string> = new Map([
+const LIMIT_MESSAGES: ReadonlyMap<string, string> = new Map([
   ["namesPerNode", "The node of this process has too many names"],
   ["tableBytes", "Names and group members take too much memory on the node of this process"],
   ["inboundBytes", "Too many name operations are waiting on the node of this process"],
 ]);
 
 /** Maximum number of times that a command is redirected because the name has moved to another node. */
-const MAX_TRIES = 16;
+const MAX_REDIRECTS = 16;
 
 /** Handles name commands from local callers. Each is routed to the node that owns the process, and answered exactly once. */
 export class LocalCommands {
   /** For each other node, the log position of its last write on this node's behalf. `settled` waits for these writes too. */
-  readonly written = new Map<NodeId, number>();
+  readonly remoteWrites = new Map<NodeId, number>();
   readonly #context: NameContext;
   readonly #owner: Owner;
   readonly #remoteCommands: RemoteCommands;
-  readonly #pending = new HashTable<number, Pending>();
+  readonly #pending = new HashTable<number, PendingCommand>();
   /** Commands that have their outcome and are waiting for it to become visible on this node. */
-  readonly #waiting = new HashTable<number, Pending>();
+  readonly #waiting = new HashTable<number, PendingCommand>();
   /** Requests waiting for another holder to go, by name. Thousands of takeovers can wait, so they are not checked on every step. */
   readonly #parked = new SetsByKey<string, number>();
 
@@ -96,12 +96,12 @@ export class LocalCommands {
     return this.#pending.size;
   }
 
-  isBusyBefore(request: number): boolean {
+  hasPendingBefore(request: number): boolean {
     // Request numbers increase in submission order.
     return (this.#pending.firstKey() ?? request) < request;
   }
 
-  give(command: NameCommand): void {
+  submit(command: NameCommand): void {
     const { request, name } = command;
     switch (command.kind) {
       case "register": {
@@ -163,7 +163,7 @@ export class LocalCommands {
     const { command, outcome, owner } = pending;
     // The registration was written, but the caller gave up waiting for an older contender to go. Undo it.
     if (owner === this.#context.node.self && command.kind === "register" && outcome?.kind === "registered")
-      this.#owner.giveBack(command.name, outcome.id);
+      this.#owner.undoRegistration(command.name, outcome.id);
   }
 
   /** Schedules the commands parked on this name for the next `review`. */
@@ -183,54 +183,55 @@ export class LocalCommands {
   review(): void {
     if (this.#waiting.size === 0) return;
     for (const [request, pending] of this.#waiting.entries()) {
-      if (pending.outcome !== undefined) this.#conclude(request, pending, pending.outcome);
+      if (pending.outcome !== undefined) this.#tryAnswer(request, pending, pending.outcome);
     }
   }
 
   #start(request: number, owner: NodeId, command: Command, resolver: number, tries = 0): void {
-    const pending = new Pending(command, owner, tries, this.#context.nowMs);
+    const pending = new PendingCommand(command, owner, tries, this.#context.nowMs);
     this.#pending.set(request, pending);
     const done = (outcome: Outcome) => {
       if (this.#pending.get(request) !== pending) return;
       pending.outcome = outcome;
       pending.outcomeAtMs = this.#context.nowMs;
       this.#noteWrite(pending, outcome);
-      this.#conclude(request, pending, outcome);
+      this.#tryAnswer(request, pending, outcome);
       if (this.#pending.get(request) === pending) this.#waiting.set(request, pending);
     };
     if (owner === this.#context.node.self) {
       pending.task = this.#owner.execute(command, resolver, done);
     } else if (this.#context.log.follows(owner)) {
-      pending.cancel = this.#remoteCommands.ask(owner, command, this.#context.nowMs, done);
+      pending.cancel = this.#remoteCommands.request(owner, command, this.#context.nowMs, done);
     } else {
       done({ kind: "nodeDown", node: owner, leaving: undefined });
     }
   }
 
-  #wroteAt(owner: NodeId, position: number): void {
+  #recordRemoteWrite(owner: NodeId, position: number): void {
     // Skip down nodes, whose entries are gone and which some peers never met, and this node, whose log position is known.
-    if (this.#context.log.follows(owner) && position > (this.written.get(owner) ?? 0))
-      this.written.set(owner, position);
+    if (this.#context.log.follows(owner) && position > (this.remoteWrites.get(owner) ?? 0))
+      this.remoteWrites.set(owner, position);
   }
 
-  #noteWrite(pending: Pending, outcome: Outcome): void {
-    if (outcome.kind === "registered") this.#wroteAt(pending.owner, outcome.position);
-    else if (outcome.kind === "elsewhere") this.#wroteAt(outcome.owner, outcome.position);
-    else if (outcome.kind === "flag" && outcome.value) this.#wroteAt(pending.owner, outcome.position);
+  #noteWrite(pending: PendingCommand, outcome: Outcome): void {
+    if (outcome.kind === "registered") this.#recordRemoteWrite(pending.owner, outcome.position);
+    else if (outcome.kind === "elsewhere") this.#recordRemoteWrite(outcome.owner, outcome.position);
+    else if (outcome.kind === "flag" && outcome.value)
+      this.#recordRemoteWrite(pending.owner, outcome.position);
   }
 
-  #conclude(request: number, pending: Pending, outcome: Outcome): void {
+  #tryAnswer(request: number, pending: PendingCommand, outcome: Outcome): void {
     const { command } = pending;
     switch (outcome.kind) {
       case "registered":
-        this.#registered(request, pending, pending.owner, outcome.id, outcome.position);
+        this.#answerRegistered(request, pending, pending.owner, outcome.id, outcome.position);
         return;
       case "elsewhere":
-        this.#registered(request, pending, outcome.owner, outcome.id, outcome.position);
+        this.#answerRegistered(request, pending, outcome.owner, outcome.id, outcome.position);
         return;
       case "flag":
         if (!this.#applied(pending.owner, outcome.position)) return;
-        if (!outcome.value && this.#follow(request, pending)) return;
+        if (!outcome.value && this.#redirect(request, pending)) return;
         this.#answer(request, { kind: "flag", value: outcome.value });
         return;
       case "conflict": {
@@ -238,7 +239,7 @@ export class LocalCommands {
         const now = this.#context.table.whereis(command.name);
         this.#answer(
           request,
-          now === undefined ? missing(command.name) : { kind: "conflict", registration: now },
+          now === undefined ? noSuchName(command.name) : { kind: "conflict", registration: now },
         );
         return;
       }
@@ -247,19 +248,21 @@ export class LocalCommands {
         this.#answer(
           request,
           holder === undefined
-            ? missing(command.name)
+            ? noSuchName(command.name)
             : { kind: "error", error: new NameTakenError(command.name, holder) },
         );
         return;
       }
       case "noSuchName":
-        if (!this.#follow(request, pending)) this.#answer(request, missing(command.name));
+        if (!this.#redirect(request, pending)) this.#answer(request, noSuchName(command.name));
         return;
       case "noSuchProcess": {
         const pid = command.kind === "transfer" ? command.to : "pid" in command ? command.pid : undefined;
         this.#answer(
           request,
-          pid === undefined ? missing(command.name) : { kind: "error", error: new NoSuchProcessError(pid) },
+          pid === undefined
+            ? noSuchName(command.name)
+            : { kind: "error", error: new NoSuchProcessError(pid) },
         );
         return;
       }
@@ -273,7 +276,8 @@ export class LocalCommands {
         return;
       case "limit": {
         const what =
-          FULL.get(outcome.limit) ?? `Too many operations are waiting for the name ${quote(command.name)}`;
+          LIMIT_MESSAGES.get(outcome.limit) ??
+          `Too many operations are waiting for the name ${quote(command.name)}`;
         this.#answer(request, {
           kind: "error",
           error: new LimitExceededError(outcome.limit, outcome.allowed, what),
@@ -284,9 +288,10 @@ export class LocalCommands {
   }
 
   /** Redirects the command if the name has moved to another node since it was sent. Returns true if it did. */
-  #follow(request: number, pending: Pending): boolean {
+  #redirect(request: number, pending: PendingCommand): boolean {
     const holder = this.#context.table.holder(pending.command.name);
-    if (holder === undefined || holder.owner === pending.owner || pending.tries >= MAX_TRIES) return false;
+    if (holder === undefined || holder.owner === pending.owner || pending.tries >= MAX_REDIRECTS)
+      return false;
     if (
       pending.command.kind === "register" ||
       pending.command.kind === "adopt" ||
@@ -300,12 +305,18 @@ export class LocalCommands {
   }
 
   /** Answers once the registration is visible here or has already ended, so that callers read their own writes. */
-  #registered(request: number, pending: Pending, owner: NodeId, id: number, position: number): void {
+  #answerRegistered(
+    request: number,
+    pending: PendingCommand,
+    owner: NodeId,
+    id: number,
+    position: number,
+  ): void {
     if (!this.#applied(owner, position)) return;
     const { name } = pending.command;
     const entry = this.#context.table.entryOf(owner, name);
-    const stands = entry !== undefined && entry.id === id && entry.serial !== 0;
-    if (stands && (this.#isBehindOlder(entry) || this.#isNewsToFormer(pending, entry))) {
+    const isLive = entry !== undefined && entry.id === id && entry.serial !== 0;
+    if (isLive && (this.#isHiddenByOlder(entry) || this.#awaitsPreviousHolder(pending, entry))) {
       this.#waiting.delete(request);
       this.#parked.add(name, request);
       return;
@@ -317,8 +328,8 @@ export class LocalCommands {
         : "pid" in command && command.pid !== undefined
           ? command.pid
           : undefined;
-    if (stands) this.#answer(request, { kind: "registration", registration: toRegistration(entry) });
-    else if (pid === undefined) this.#answer(request, missing(name));
+    if (isLive) this.#answer(request, { kind: "registration", registration: toRegistration(entry) });
+    else if (pid === undefined) this.#answer(request, noSuchName(name));
     else {
       const meta = "meta" in command ? command.meta.get() : undefined;
       this.#answer(request, {
@@ -329,7 +340,7 @@ export class LocalCommands {
   }
 
   /** True if an older holder is still shown. Either its release is in flight, or this is a clash that will be settled soon. */
-  #isBehindOlder(entry: NameEntry): boolean {
+  #isHiddenByOlder(entry: NameEntry): boolean {
     const { table } = this.#context;
     const { name } = entry;
     return (
@@ -345,14 +356,14 @@ export class LocalCommands {
    * 1. n2 takes the name over from n1, and releases it; n1 has seen neither. 2. The old holder on n1 registers it again, and n1
    * accepts, believing that it still holds the name. 3. n3 registers it too, and its arbiter accepts as well.
    */
-  #isNewsToFormer(pending: Pending, entry: NameEntry): boolean {
+  #awaitsPreviousHolder(pending: PendingCommand, entry: NameEntry): boolean {
     const { command, outcomeAtMs, sinceMs } = pending;
     if (command.kind !== "register" || !command.takeover) return false;
     if (this.#context.nowMs - outcomeAtMs >= this.#context.limits.arbiterTimeoutMs) return false;
     return entry.supersedes.some(
       ({ owner, id }) =>
         owner !== entry.owner &&
-        !hasWaitedOut(this.#context, owner, sinceMs) &&
+        !hasTimedOutOn(this.#context, owner, sinceMs) &&
         (owner === this.#context.node.self || this.#context.log.follows(owner)) &&
         (this.#context.log.positionOf(owner) < id ||
           this.#context.table.entryOf(owner, entry.name)?.id === id),
@@ -370,6 +381,6 @@ export class LocalCommands {
   }
 }
 
-function missing(name: string): NameAnswer {
+function noSuchName(name: string): NameAnswer {
   return { kind: "error", error: new NoSuchNameError(name) };
 }

@@ -1,17 +1,17 @@
-import { showsPlainly } from "../kernel/value.ts";
+import { hasPlainMeta } from "../kernel/value.ts";
 import type { Registration } from "../resolve/types.ts";
-import { LOOKUPS_KEPT } from "./limits.ts";
+import { MAX_CACHED_LOOKUPS } from "./limits.ts";
 
 /**
  * Cache of lookup results. Most names are looked up many times between changes, and formatting the pid and revision strings costs
  * more than finding the entry.
  */
-export class Lookups {
-  readonly #found = new Map<string, Registration>();
+export class LookupCache {
+  readonly #cache = new Map<string, Registration>();
 
   /** Returns a copy of the cached result, which the caller may modify. */
   get(name: string): Registration | undefined {
-    const found = this.#found.get(name);
+    const found = this.#cache.get(name);
     if (found === undefined) return undefined;
     return {
       name: found.name,
@@ -23,13 +23,13 @@ export class Lookups {
   }
 
   add(found: Registration): void {
-    if (!showsPlainly(found)) return;
-    if (this.#found.size >= LOOKUPS_KEPT) this.#found.clear();
-    this.#found.set(found.name, { ...found });
+    if (!hasPlainMeta(found)) return;
+    if (this.#cache.size >= MAX_CACHED_LOOKUPS) this.#cache.clear();
+    this.#cache.set(found.name, { ...found });
   }
 
   /** Invalidates the cached result for the name. */
-  forget(name: string): void {
-    if (this.#found.size > 0) this.#found.delete(name);
+  invalidate(name: string): void {
+    if (this.#cache.size > 0) this.#cache.delete(name);
   }
 }

@@ -6,8 +6,8 @@ import { HashTable } from "../kernel/hash-table.ts";
 import { packStamp, type Stamp, unpackStamp } from "../kernel/hlc.ts";
 import { compareText, makePid, type NodeId, type Pid } from "../kernel/ids.ts";
 import { memoryOfMeta } from "../kernel/memory-estimate.ts";
-import { ownCopy } from "../kernel/text.ts";
-import { showMeta, type Value } from "../kernel/value.ts";
+import { copyString } from "../kernel/text.ts";
+import { exposeMeta, type Value } from "../kernel/value.ts";
 import type { Contender, Registration } from "../resolve/types.ts";
 import type { NameEnd, NamePut, Successor, Superseded } from "./name-ops.ts";
 
@@ -19,7 +19,7 @@ interface EntryContent extends Successor {
   readonly provisional: boolean;
 }
 
-const NOTHING: readonly Superseded[] = [];
+const NO_SUPERSEDED: readonly Superseded[] = [];
 
 /**
  * One node's entry for one name, as replicated on every node. Its content is immutable: a write replaces the entry. There may be
@@ -36,8 +36,8 @@ export class NameEntry {
   readonly claim: number;
   readonly high: number;
   readonly low: number;
-  /** Index in the list of its process's entries. Maintained by `Several`. */
-  place = 0;
+  /** Index in the list of its process's entries. Maintained by `EntryList`. */
+  listIndex = 0;
 
   protected constructor(content: EntryContent) {
     const { high, low } = packStamp(content.stamp);
@@ -67,7 +67,7 @@ export class NameEntry {
   }
 
   get supersedes(): readonly Superseded[] {
-    return NOTHING;
+    return NO_SUPERSEDED;
   }
 
   /** For a tombstone, the serial of the process that held the name. */
@@ -111,7 +111,7 @@ class EntryWithHistory extends NameEntry {
   constructor(content: EntryContent) {
     super(content);
     this.#id = content.id;
-    this.#supersedes = content.supersedes.length === 0 ? NOTHING : content.supersedes;
+    this.#supersedes = content.supersedes.length === 0 ? NO_SUPERSEDED : content.supersedes;
     this.#was = content.was;
     this.#provisional = content.provisional;
   }
@@ -135,7 +135,7 @@ class EntryWithHistory extends NameEntry {
 
 export function entryFrom(owner: NodeId, sequence: number, put: NamePut): NameEntry {
   const { serial, meta, stamp, claim, supersedes, was } = put;
-  const name = ownCopy(put.name);
+  const name = copyString(put.name);
   const id = put.id === 0 ? sequence : put.id;
   const provisional = false;
   return NameEntry.of({
@@ -185,7 +185,7 @@ function revisionOf(entry: NameEntry): string {
 }
 
 export function toRegistration(entry: NameEntry): Registration {
-  return showMeta(
+  return exposeMeta(
     {
       name: entry.name,
       pid: pidOf(entry),
@@ -198,7 +198,7 @@ export function toRegistration(entry: NameEntry): Registration {
 }
 
 export function toContender(entry: NameEntry): Contender {
-  return showMeta({ ...toRegistration(entry), registeredAt: entry.stamp }, entry.meta);
+  return exposeMeta({ ...toRegistration(entry), registeredAt: entry.stamp }, entry.meta);
 }
 
 export function toSuccessor(entry: NameEntry): Successor {
@@ -216,8 +216,8 @@ export interface HolderChange {
 }
 
 /** All name entries of one node, by process serial; tombstones are under 0. A process's only entry is stored without a list. */
-export class OwnEntries {
-  readonly #bySerial = new HashTable<number, NameEntry | Several>();
+export class EntriesByProcess {
+  readonly #bySerial = new HashTable<number, NameEntry | EntryList>();
   readonly #budget: ByteBudget;
   size = 0;
   /** Order-independent checksum of the entries' sequence numbers. Equal on nodes that have the same entries. */
@@ -230,20 +230,20 @@ export class OwnEntries {
   of(serial: number): readonly NameEntry[] {
     const entries = this.#bySerial.get(serial);
     if (entries === undefined) return [];
-    return entries instanceof Several ? entries.list() : [entries];
+    return entries instanceof EntryList ? entries.list() : [entries];
   }
 
   all(): readonly NameEntry[] {
     return flattened(this.#bySerial.values(), this.size, (entries) =>
-      entries instanceof Several ? entries.list() : [entries],
+      entries instanceof EntryList ? entries.list() : [entries],
     );
   }
 
   add(entry: NameEntry): void {
     const entries = this.#bySerial.get(entry.serial);
     if (entries === undefined) this.#bySerial.set(entry.serial, entry);
-    else if (entries instanceof Several) entries.add(entry);
-    else this.#bySerial.set(entry.serial, new Several([entries, entry]));
+    else if (entries instanceof EntryList) entries.add(entry);
+    else this.#bySerial.set(entry.serial, new EntryList([entries, entry]));
     this.#budget.take(memoryOfName(entry.name, entry.meta));
     this.size += 1;
     this.digest = (this.digest + hashNumber(entry.sequence)) >>> 0;
@@ -252,7 +252,7 @@ export class OwnEntries {
   remove(entry: NameEntry): void {
     const entries = this.#bySerial.get(entry.serial);
     if (entries === entry) this.#bySerial.delete(entry.serial);
-    if (entries instanceof Several && entries.remove(entry) === 1)
+    if (entries instanceof EntryList && entries.remove(entry) === 1)
       for (const only of entries.list()) this.#bySerial.set(entry.serial, only);
     this.#budget.release(memoryOfName(entry.name, entry.meta));
     this.size -= 1;
@@ -261,13 +261,13 @@ export class OwnEntries {
 }
 
 /** The entries of one process, oldest first. Not a `Set`, because a large one blocks the event loop each time it grows. */
-class Several {
+class EntryList {
   /** Removed entries leave gaps. The array is compacted when more than half of it is gaps. */
   #entries: (NameEntry | undefined)[] = [];
   #gaps = 0;
 
   constructor(entries: NameEntry[]) {
-    this.#keep(entries);
+    this.#compact(entries);
   }
 
   list(): NameEntry[] {
@@ -282,21 +282,21 @@ class Several {
   }
 
   add(entry: NameEntry): void {
-    entry.place = this.#entries.push(entry) - 1;
+    entry.listIndex = this.#entries.push(entry) - 1;
   }
 
   /** @returns the number of remaining entries */
   remove(entry: NameEntry): number {
-    invariant(this.#entries[entry.place] === entry, "an entry is removed from its own process, once");
-    this.#entries[entry.place] = undefined;
+    invariant(this.#entries[entry.listIndex] === entry, "an entry is removed from its own process, once");
+    this.#entries[entry.listIndex] = undefined;
     this.#gaps += 1;
-    if (2 * this.#gaps > this.#entries.length) this.#keep(this.list());
+    if (2 * this.#gaps > this.#entries.length) this.#compact(this.list());
     return this.#entries.length - this.#gaps;
   }
 
-  #keep(entries: NameEntry[]): void {
+  #compact(entries: NameEntry[]): void {
     entries.forEach((entry, place) => {
-      entry.place = place;
+      entry.listIndex = place;
     });
     this.#entries = entries;
     this.#gaps = 0;

@@ -1,8 +1,8 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
-import { showMeta } from "../kernel/value.ts";
-import type { Written } from "../replication/messages.ts";
+import { exposeMeta } from "../kernel/value.ts";
+import type { SequencedOp } from "../replication/messages.ts";
 import type { Contender, Verdict } from "../resolve/types.ts";
 import { Arbiter } from "./arbiter.ts";
 import { ArbiterMembership } from "./arbiter-membership.ts";
@@ -10,7 +10,7 @@ import { Claimer } from "./claimer.ts";
 import { ClashCoordinator, type ResolverOutcome } from "./clash-coordinator.ts";
 import { ClashParticipant } from "./clash-participant.ts";
 import type { NameContext, NameCounts, ReadableNameTable } from "./context.ts";
-import { HeardClashes } from "./heard-clashes.ts";
+import { SeenClashes } from "./heard-clashes.ts";
 import { LocalCommands, type NameCommand } from "./local-commands.ts";
 import type { NameMessage } from "./messages.ts";
 import { type HolderChange, sameRegistration, toRegistration } from "./name-entry.ts";
@@ -46,12 +46,12 @@ export class NameMachine {
   readonly #participant: ClashParticipant;
   readonly #coordinator: ClashCoordinator;
   readonly #localCommands: LocalCommands;
-  readonly #heardClashes = new HeardClashes();
+  readonly #seenClashes = new SeenClashes();
   readonly #verdicts = new OwnVerdicts();
   /** Names that changed and must be re-examined before this step ends. */
   readonly #touched: string[] = [];
   /** Number of names in `#touched` that have been processed. */
-  #looked = 0;
+  #processedCount = 0;
   /** Queued messages from this node to itself. */
   readonly #toSelf: NameMessage[] = [];
   #scopeResolver = 0;
@@ -84,7 +84,7 @@ export class NameMachine {
       context,
       this.#claimer,
       (to, { name, meta, owner, id }, done) =>
-        this.#remoteCommands.ask(
+        this.#remoteCommands.request(
           nodeOfPid(to),
           { kind: "adopt", name, pid: to, meta, from: { owner, id } },
           context.nowMs,
@@ -103,8 +103,8 @@ export class NameMachine {
   }
 
   /** For each other node, the log position of the last write that it made on this node's behalf. */
-  get written(): ReadonlyMap<NodeId, number> {
-    return this.#localCommands.written;
+  get remoteWrites(): ReadonlyMap<NodeId, number> {
+    return this.#localCommands.remoteWrites;
   }
 
   /** Current sizes of the internal tables, for the node's statistics. */
@@ -123,7 +123,7 @@ export class NameMachine {
       claims: this.#claimer.size,
       dockets: this.#arbiter.size,
       decisions: this.#coordinator.size,
-      strayPromises: this.#participant.stray,
+      strayPromises: this.#participant.strayPromises,
       requests: this.#localCommands.size,
       commands: this.#owner.size,
       endedAhead: this.table.endedAhead,
@@ -137,54 +137,54 @@ export class NameMachine {
   }
 
   /** True if a command submitted before this request is still unanswered. */
-  isBusyBefore(request: number): boolean {
-    return this.#localCommands.isBusyBefore(request);
+  hasPendingBefore(request: number): boolean {
+    return this.#localCommands.hasPendingBefore(request);
   }
 
   suspicionChanged(nowMs: number): void {
-    this.#begin(nowMs);
+    this.#beginStep(nowMs);
     this.membership.suspicionChanged();
-    this.#finish();
+    this.#finishStep();
   }
 
   /** Handles a command from a caller on this node. */
   command(command: NameCommand, nowMs: number): void {
-    this.#begin(nowMs);
-    this.#localCommands.give(command);
-    this.#finish();
+    this.#beginStep(nowMs);
+    this.#localCommands.submit(command);
+    this.#finishStep();
   }
 
   /** Cancels a request whose caller has stopped waiting. */
   abandon(request: number, nowMs: number): void {
-    this.#begin(nowMs);
+    this.#beginStep(nowMs);
     this.#localCommands.abandon(request);
-    this.#finish();
+    this.#finishStep();
   }
 
   message(from: NodeId, message: NameMessage, nowMs: number): void {
-    this.#begin(nowMs);
+    this.#beginStep(nowMs);
     this.#message(from, message);
-    this.#finish();
+    this.#finishStep();
   }
 
   apply(owner: NodeId, sequence: number, operation: NameOperation): void {
     if (operation.kind === "namePut" && operation.settled !== undefined) {
-      this.#tellClash(operation);
+      this.#emitClash(operation);
       if (owner === this.#context.node.self)
-        this.#verdicts.keep(operation.name, operation, operation.settled);
+        this.#verdicts.record(operation.name, operation, operation.settled);
     }
     this.#table.apply(owner, sequence, operation);
     if (operation.kind !== "exit" && operation.successor !== undefined) {
       const { name, successor } = operation;
       if (!this.#context.log.follows(successor.owner) && successor.owner !== this.#context.node.self)
-        this.#claimer.heldBy(name, successor, this.#context.nowMs);
+        this.#claimer.noteUnknownHolder(name, successor, this.#context.nowMs);
     }
     if (operation.kind === "namePut" && operation.claim !== 0)
-      this.#arbiter.written(owner, operation.name, operation.claim);
+      this.#arbiter.registrationApplied(owner, operation.name, operation.claim);
   }
 
   /** Returns this node's entries for a snapshot, with the verdicts of clashes they won, for nodes that were unreachable then. */
-  ownEntries(): readonly Written<NamePut>[] {
+  ownEntries(): readonly SequencedOp<NamePut>[] {
     const entries = this.#table.entriesOf(this.#context.node.self);
     if (this.#verdicts.isEmpty) return entries;
     return entries.map((entry) => {
@@ -194,57 +194,59 @@ export class NameMachine {
     });
   }
 
-  reset(owner: NodeId, upTo: number, entries: readonly Written<NamePut>[]): void {
-    for (const { operation } of entries) this.#tellClash(operation);
+  reset(owner: NodeId, upTo: number, entries: readonly SequencedOp<NamePut>[]): void {
+    for (const { operation } of entries) this.#emitClash(operation);
     this.#table.reset(owner, upTo, entries);
-    for (const { operation } of entries) this.#arbiter.written(owner, operation.name, operation.claim);
+    for (const { operation } of entries)
+      this.#arbiter.registrationApplied(owner, operation.name, operation.claim);
   }
 
   /** @param upTo the snapshot's log position, or undefined if more parts follow */
-  extend(owner: NodeId, upTo: number | undefined, entries: readonly Written<NamePut>[]): void {
-    for (const { operation } of entries) this.#tellClash(operation);
-    this.#table.extend(owner, entries);
-    if (upTo !== undefined) this.#table.complete(owner, upTo);
-    for (const { operation } of entries) this.#arbiter.written(owner, operation.name, operation.claim);
+  applySnapshotPart(owner: NodeId, upTo: number | undefined, entries: readonly SequencedOp<NamePut>[]): void {
+    for (const { operation } of entries) this.#emitClash(operation);
+    this.#table.applySnapshotPart(owner, entries);
+    if (upTo !== undefined) this.#table.finishSnapshot(owner, upTo);
+    for (const { operation } of entries)
+      this.#arbiter.registrationApplied(owner, operation.name, operation.claim);
   }
 
   /** Called after a batch of operations from the log of `owner` has been applied. */
-  advanced(owner: NodeId, nowMs: number): void {
-    this.#begin(nowMs);
-    this.#arbiter.advanced(owner, this.#context.log.positionOf(owner), nowMs);
-    this.#finish();
+  logAdvanced(owner: NodeId, nowMs: number): void {
+    this.#beginStep(nowMs);
+    this.#arbiter.logAdvanced(owner, this.#context.log.positionOf(owner), nowMs);
+    this.#finishStep();
   }
 
   peerUp(node: NodeId, nowMs: number): void {
-    this.#begin(nowMs);
+    this.#beginStep(nowMs);
     this.#remoteCommands.peerUp(node);
     this.membership.peerUp(node, nowMs);
-    this.#finish();
+    this.#finishStep();
   }
 
   /** Resets all state shared with a peer that had declared this node down and has now reconnected. */
   peerRejoined(node: NodeId, nowMs: number): void {
-    this.#begin(nowMs);
+    this.#beginStep(nowMs);
     this.#arbiter.peerDown(node, nowMs);
     this.#participant.peerDown(node);
     this.membership.peerUp(node, nowMs);
     this.#claimer.peerDown(node, nowMs);
-    this.#finish();
+    this.#finishStep();
   }
 
   peerDown(node: NodeId, reason: ExitReason, nowMs: number): void {
-    this.#begin(nowMs);
+    this.#beginStep(nowMs);
     this.counts.purged += this.#table.purge(node, { kind: "ended", reason });
     this.membership.peerDown(node);
     this.#participant.peerDown(node);
     this.#arbiter.peerDown(node, nowMs);
     this.#claimer.peerDown(node, nowMs);
     this.#remoteCommands.peerDown(node);
-    this.#localCommands.written.delete(node);
+    this.#localCommands.remoteWrites.delete(node);
     this.#owner.sweep();
     this.#coordinator.sweep();
     this.#localCommands.wakeAll();
-    this.#finish();
+    this.#finishStep();
   }
 
   /** Prepares the exit of a local process. Returns true if it has entries left that the `exit` operation must remove. */
@@ -253,19 +255,19 @@ export class NameMachine {
   }
 
   resolved(clash: string, outcome: ResolverOutcome, nowMs: number): void {
-    this.#begin(nowMs);
+    this.#beginStep(nowMs);
     this.#coordinator.resolved(clash, outcome, nowMs);
-    this.#finish();
+    this.#finishStep();
   }
 
   leave(nowMs: number): void {
-    this.#begin(nowMs);
+    this.#beginStep(nowMs);
     this.membership.leave(nowMs);
-    this.#finish();
+    this.#finishStep();
   }
 
   tick(nowMs: number): void {
-    this.#begin(nowMs);
+    this.#beginStep(nowMs);
     this.membership.tick(nowMs);
     this.#claimer.tick(nowMs);
     this.#arbiter.tick(nowMs);
@@ -274,43 +276,43 @@ export class NameMachine {
     this.#owner.sweep();
     this.#coordinator.tick(nowMs);
     this.#localCommands.wakeAll();
-    this.#finish();
+    this.#finishStep();
   }
 
   /** Processes all pending name changes and messages to self. */
-  settle(nowMs: number): void {
-    this.#begin(nowMs);
-    this.#finish();
+  processPending(nowMs: number): void {
+    this.#beginStep(nowMs);
+    this.#finishStep();
   }
 
-  #begin(nowMs: number): void {
+  #beginStep(nowMs: number): void {
     this.#context.nowMs = nowMs;
   }
 
   /** Ends a step: processes changed names and messages to self until none are left. */
-  #finish(): void {
+  #finishStep(): void {
     const touched = this.#touched;
-    while (this.#looked < touched.length || this.#toSelf.length > 0) {
-      while (this.#looked < touched.length) {
-        this.#looked += 1;
-        this.#look(touched[this.#looked - 1] as string);
+    while (this.#processedCount < touched.length || this.#toSelf.length > 0) {
+      while (this.#processedCount < touched.length) {
+        this.#processedCount += 1;
+        this.#processName(touched[this.#processedCount - 1] as string);
       }
       const next = this.#toSelf.shift();
       if (next !== undefined) this.#message(this.#context.node.self, next);
     }
-    if (this.#looked > 0) {
+    if (this.#processedCount > 0) {
       touched.length = 0;
-      this.#looked = 0;
+      this.#processedCount = 0;
     }
     this.membership.review();
     this.#localCommands.review();
   }
 
-  #look(name: string): void {
+  #processName(name: string): void {
     const { nowMs } = this.#context;
     this.#owner.nameTouched(name);
     this.#localCommands.wake(name);
-    if (!this.#verdicts.isEmpty) this.#verdicts.review(name, this.#owner.entry(name));
+    if (!this.#verdicts.isEmpty) this.#verdicts.dropIfEnded(name, this.#owner.entry(name));
     if (!this.#hasClashed) this.#hasClashed = this.table.visible(name).length > 1;
     if (this.#hasClashed) this.#participant.nameTouched(name);
     this.#arbiter.nameTouched(name, nowMs);
@@ -332,7 +334,7 @@ export class NameMachine {
         return;
       case "claim": {
         const { claim, name, takeover, expect, seen } = message;
-        this.#arbiter.ask({ from, claim, name, takeover, expect, seen }, nowMs);
+        this.#arbiter.handleClaim({ from, claim, name, takeover, expect, seen }, nowMs);
         return;
       }
       case "claimReleased":
@@ -391,18 +393,18 @@ export class NameMachine {
       holderChanged: this.#holderChanged,
       nameTouched: (name, isNew) => {
         // A name's only entry supersedes nothing and cannot clash.
-        if (isNew && !this.#hasClashed && !this.#arbiter.isWanted(name)) return;
+        if (isNew && !this.#hasClashed && !this.#arbiter.hasWaitingClaims(name)) return;
         // The same name often changes several times in a row. Queue it once.
-        const isDue = this.#looked < this.#touched.length && this.#touched.at(-1) === name;
-        if (!isDue) this.#touched.push(name);
+        const isQueued = this.#processedCount < this.#touched.length && this.#touched.at(-1) === name;
+        if (!isQueued) this.#touched.push(name);
       },
       positionOf: (owner) => (log.follows(owner) ? log.positionOf(owner) : Number.POSITIVE_INFINITY),
     };
     return new NameTable(port, budget);
   }
 
-  #tellClash({ name, settled }: NamePut): void {
-    if (settled !== undefined && this.#heardClashes.isNews(settled) && this.watched)
+  #emitClash({ name, settled }: NamePut): void {
+    if (settled !== undefined && this.#seenClashes.addIfNew(settled) && this.watched)
       this.#event(clashEvent(name, settled));
   }
 
@@ -437,7 +439,10 @@ function clashEvent(name: string, settled: SettledClash): NameEvent {
   const contenders: Contender[] = settled.contenders.map(({ pid, meta, stamp, revision }) => {
     const node = nodeOfPid(pid);
     const revisionThere = `${node}:${revision}`;
-    return showMeta({ name, pid, meta: undefined, node, revision: revisionThere, registeredAt: stamp }, meta);
+    return exposeMeta(
+      { name, pid, meta: undefined, node, revision: revisionThere, registeredAt: stamp },
+      meta,
+    );
   });
   const verdict: Verdict =
     settled.winner === undefined || settled.losers === "none"

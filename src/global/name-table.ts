@@ -1,17 +1,17 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
-import type { Written } from "../replication/messages.ts";
+import type { SequencedOp } from "../replication/messages.ts";
 import type { Registration } from "../resolve/types.ts";
-import { Ended, RecentEnds } from "./causality.ts";
-import { Lookups } from "./lookups.ts";
+import { EndedRegistrations, RecentEnds } from "./causality.ts";
+import { LookupCache } from "./lookups.ts";
 import {
   byAge,
+  EntriesByProcess,
   type EntryRef,
   entryFrom,
   type HolderChange,
   NameEntry,
-  OwnEntries,
   pidOf,
   sameRegistration,
   toRegistration,
@@ -39,8 +39,8 @@ export interface NameTablePort {
 /** The entries written by one node. */
 interface OwnerTable {
   readonly owner: NodeId;
-  readonly entries: OwnEntries;
-  held: number;
+  readonly entries: EntriesByProcess;
+  heldCount: number;
 }
 
 const RELEASED: NameEnd = { kind: "released" };
@@ -57,11 +57,11 @@ export class NameTable {
   readonly #owners = new Map<NodeId, OwnerTable>();
   /** New holders announced by the previous holder before their own node's entry arrived, by owner and name. */
   readonly #provisional = new Map<NodeId, Map<string, NameEntry>>();
-  readonly #ended = new Ended();
+  readonly #ended = new EndedRegistrations();
   readonly #recentEnds = new RecentEnds();
   /** Created on first use, since some nodes never look up a name. */
-  #lookups: Lookups | undefined;
-  #held = 0;
+  #lookups: LookupCache | undefined;
+  #heldCount = 0;
 
   constructor(port: NameTablePort, budget: ByteBudget) {
     this.budget = budget;
@@ -81,7 +81,7 @@ export class NameTable {
     const holder = this.holder(name);
     if (holder === undefined) return undefined;
     const found = toRegistration(holder);
-    this.#lookups ??= new Lookups();
+    this.#lookups ??= new LookupCache();
     this.#lookups.add(found);
     return found;
   }
@@ -98,7 +98,7 @@ export class NameTable {
   }
 
   /** Returns all entries of the name, including tombstones but not provisional entries. */
-  entriesUnder(name: string): readonly NameEntry[] {
+  entriesForName(name: string): readonly NameEntry[] {
     const present = this.#byName.get(name);
     if (present === undefined) return [];
     return isMany(present)
@@ -129,7 +129,7 @@ export class NameTable {
    * releases it, and n3 registers it as y. 3. n1 applies y before x. If y did not also supersede r, n1 would see two holders and
    * resolve a clash that never happened.
    */
-  supersededUnder(name: string): readonly Superseded[] {
+  supersededFor(name: string): readonly Superseded[] {
     const present = this.#byName.get(name);
     if (present === undefined) return [];
     return isMany(present) ? present.flatMap((entry) => entry.supersedes) : present.supersedes;
@@ -145,7 +145,7 @@ export class NameTable {
   }
 
   /** Returns the registrations of the name that their own nodes recently ended. */
-  endedUnder(name: string): readonly EntryRef[] {
+  recentEndsFor(name: string): readonly EntryRef[] {
     return this.#recentEnds.of(name);
   }
 
@@ -157,7 +157,7 @@ export class NameTable {
    * and wins a clash with n3 before it applies x, so it supersedes x too. 4. n1 reads that x supersedes r, and yields. If each
    * tombstone waited for the other to be removed, both would stay for ever.
    */
-  isOpen(ref: EntryRef, name: string): boolean {
+  mayBeLive(ref: EntryRef, name: string): boolean {
     return this.#port.positionOf(ref.owner) < ref.id || liveId(this.entryOf(ref.owner, name)) === ref.id;
   }
 
@@ -169,7 +169,7 @@ export class NameTable {
   }
 
   count(node?: NodeId): number {
-    return node === undefined ? this.#held : (this.#owners.get(node)?.held ?? 0);
+    return node === undefined ? this.#heldCount : (this.#owners.get(node)?.heldCount ?? 0);
   }
 
   /** Returns the number of entries of `owner`, including tombstones. This is what `limits.namesPerNode` limits. */
@@ -186,7 +186,7 @@ export class NameTable {
     const owner = nodeOfPid(pid);
     const serial = serialOfPid(pid);
     const names = new Set(this.entriesOfSerial(owner, serial).map(({ name }) => name));
-    for (const told of this.#provisional.get(owner)?.values() ?? []) names.add(told.name);
+    for (const announced of this.#provisional.get(owner)?.values() ?? []) names.add(announced.name);
     return [...names].filter((name) => {
       const holder = this.holder(name);
       return holder !== undefined && holder.owner === owner && holder.serial === serial;
@@ -225,18 +225,18 @@ export class NameTable {
   }
 
   /** Replaces all entries of `owner` with a snapshot. Only the differences are reported. */
-  reset(owner: NodeId, upTo: number, entries: readonly Written<NamePut>[]): void {
-    this.extend(owner, entries);
+  reset(owner: NodeId, upTo: number, entries: readonly SequencedOp<NamePut>[]): void {
+    this.applySnapshotPart(owner, entries);
     const table = this.#table(owner);
     const kept = new Set(entries.map(({ operation }) => operation.name));
     for (const { name } of table.entries.all()) {
       if (!kept.has(name)) this.#drop(table, name, RELEASED);
     }
-    this.complete(owner, upTo);
+    this.finishSnapshot(owner, upTo);
   }
 
   /** Applies one part of a snapshot. */
-  extend(owner: NodeId, entries: readonly Written<NamePut>[]): void {
+  applySnapshotPart(owner: NodeId, entries: readonly SequencedOp<NamePut>[]): void {
     const table = this.#table(owner);
     for (const { sequence, operation } of entries) {
       const entry = entryFrom(owner, sequence, operation);
@@ -246,10 +246,10 @@ export class NameTable {
   }
 
   /** Finishes a snapshot after its last part. */
-  complete(owner: NodeId, upTo: number): void {
+  finishSnapshot(owner: NodeId, upTo: number): void {
     // Remove provisional entries first. One of them may be marked as ended, and must not become live again.
     this.#forgetProvisional(owner, upTo);
-    this.#ended.replaced(owner, upTo, (name) => liveId(this.entryOf(owner, name)));
+    this.#ended.snapshotApplied(owner, upTo, (name) => liveId(this.entryOf(owner, name)));
   }
 
   /** Removes all entries of a node that is down, including provisional ones. Returns how many it had written. */
@@ -267,7 +267,7 @@ export class NameTable {
   #table(owner: NodeId): OwnerTable {
     let table = this.#owners.get(owner);
     if (table === undefined) {
-      table = { owner, entries: new OwnEntries(this.budget), held: 0 };
+      table = { owner, entries: new EntriesByProcess(this.budget), heldCount: 0 };
       this.#owners.set(owner, table);
     }
     return table;
@@ -286,11 +286,11 @@ export class NameTable {
     table.entries.add(entry);
     if (former !== undefined) table.entries.remove(former);
     this.#replaceProvisional(entry);
-    this.#present(entry, former);
-    this.#passed(entry);
-    if (successor !== undefined) this.#expect(entry.name, successor);
+    this.#addToIndex(entry, former);
+    this.#clearEndMarks(entry);
+    if (successor !== undefined) this.#addProvisional(entry.name, successor);
     if (ended !== undefined) this.#noteEnded(entry.name, ended, before);
-    this.#tell(entry.name, before, reason ?? RELEASED);
+    this.#reportChange(entry.name, before, reason ?? RELEASED);
   }
 
   /** Fast path for the usual registration: the name has no entries yet. */
@@ -298,25 +298,25 @@ export class NameTable {
     const { name } = entry;
     table.entries.add(entry);
     this.#byName.set(name, entry);
-    this.#passed(entry);
-    this.#held += 1;
-    table.held += 1;
+    this.#clearEndMarks(entry);
+    this.#heldCount += 1;
+    table.heldCount += 1;
     this.#port.holderChanged({ name, before: undefined, after: entry, end: RELEASED });
     this.#port.nameTouched(name, true);
   }
 
   /** Clears the end marks that this entry makes redundant: the owner's earlier registrations, and its own if it is a tombstone. */
-  #passed({ owner, name, id, serial }: NameEntry): void {
-    if (!this.#ended.isEmpty) this.#ended.passed(owner, name, serial === 0 ? id : id - 1);
+  #clearEndMarks({ owner, name, id, serial }: NameEntry): void {
+    if (!this.#ended.isEmpty) this.#ended.endApplied(owner, name, serial === 0 ? id : id - 1);
   }
 
   /** Swaps a provisional entry for the owner's real one in a single change, so that readers never see both or neither. */
   #replaceProvisional(entry: NameEntry): void {
-    const told = this.#provisional.get(entry.owner);
-    const provisional = told?.get(entry.name);
-    if (told === undefined || provisional === undefined || provisional.id > entry.sequence) return;
-    told.delete(entry.name);
-    this.#absent(provisional);
+    const announced = this.#provisional.get(entry.owner);
+    const provisional = announced?.get(entry.name);
+    if (announced === undefined || provisional === undefined || provisional.id > entry.sequence) return;
+    announced.delete(entry.name);
+    this.#removeFromIndex(provisional);
   }
 
   /** Removes an entry that its owner ended, and records it as recently ended. */
@@ -335,17 +335,17 @@ export class NameTable {
     const former = this.entryOf(table.owner, name);
     if (former !== undefined) {
       table.entries.remove(former);
-      this.#absent(former);
-      if (!this.#ended.isEmpty) this.#ended.passed(former.owner, name, former.id);
+      this.#removeFromIndex(former);
+      if (!this.#ended.isEmpty) this.#ended.endApplied(former.owner, name, former.id);
     }
-    if (news?.successor !== undefined) this.#expect(name, news.successor);
+    if (news?.successor !== undefined) this.#addProvisional(name, news.successor);
     if (news?.ended !== undefined) this.#noteEnded(name, news.ended, before);
-    this.#tell(name, before, end);
+    this.#reportChange(name, before, end);
     return former;
   }
 
   /** Adds a provisional entry for the successor, unless its owner's log is already applied that far. */
-  #expect(name: string, successor: Successor): void {
+  #addProvisional(name: string, successor: Successor): void {
     if (this.#port.positionOf(successor.owner) >= successor.id) return;
     let expected = this.#provisional.get(successor.owner);
     if (expected === undefined) {
@@ -357,7 +357,7 @@ export class NameTable {
     if (former !== undefined && former.sequence > successor.sequence) return;
     const entry = NameEntry.of({ name, ...successor, claim: 0, was: 0, provisional: true });
     expected.set(name, entry);
-    this.#present(entry, former);
+    this.#addToIndex(entry, former);
   }
 
   #forgetProvisional(owner: NodeId, upTo: number, end: NameEnd = RELEASED): void {
@@ -367,8 +367,8 @@ export class NameTable {
       if (entry.id > upTo) continue;
       const before = this.holder(entry.name);
       expected.delete(entry.name);
-      this.#absent(entry);
-      this.#tell(entry.name, before, end);
+      this.#removeFromIndex(entry);
+      this.#reportChange(entry.name, before, end);
     }
     if (expected.size === 0) this.#provisional.delete(owner);
   }
@@ -384,11 +384,11 @@ export class NameTable {
   #noteEnded(name: string, ended: readonly EntryRef[], shown: NameEntry | undefined): void {
     for (const ref of ended) {
       const shows = shown !== undefined && !shown.provisional && sameRegistration(shown, ref);
-      if (!shows && this.isOpen(ref, name)) this.#ended.note(name, ref);
+      if (!shows && this.mayBeLive(ref, name)) this.#ended.note(name, ref);
     }
   }
 
-  #present(entry: NameEntry, former: NameEntry | undefined): void {
+  #addToIndex(entry: NameEntry, former: NameEntry | undefined): void {
     const present = this.#byName.get(entry.name);
     if (present === undefined || present === former) this.#byName.set(entry.name, entry);
     else
@@ -398,7 +398,7 @@ export class NameTable {
       ]);
   }
 
-  #absent(entry: NameEntry): void {
+  #removeFromIndex(entry: NameEntry): void {
     const present = this.#byName.get(entry.name);
     if (present === entry) {
       this.#byName.delete(entry.name);
@@ -410,8 +410,8 @@ export class NameTable {
     }
   }
 
-  #tell(name: string, before: NameEntry | undefined, end: NameEnd): void {
-    this.#lookups?.forget(name);
+  #reportChange(name: string, before: NameEntry | undefined, end: NameEnd): void {
+    this.#lookups?.invalidate(name);
     const after = this.holder(name);
     if (before !== after) {
       this.#countHeld(before, -1);
@@ -421,15 +421,16 @@ export class NameTable {
         after === undefined ||
         before.sequence !== after.sequence ||
         before.owner !== after.owner;
-      if (changed) this.#port.holderChanged({ name, before, after, end: this.#reason(before, after, end) });
+      if (changed)
+        this.#port.holderChanged({ name, before, after, end: this.#endReason(before, after, end) });
     }
     this.#port.nameTouched(name, false);
   }
 
   /** Returns why the previous holder lost the name. If it was superseded rather than dropped, the reason names its successor. */
-  #reason(before: NameEntry | undefined, after: NameEntry | undefined, end: NameEnd): NameEnd {
+  #endReason(before: NameEntry | undefined, after: NameEntry | undefined, end: NameEnd): NameEnd {
     if (before === undefined) return end;
-    if (after === undefined || sameRegistration(before, after)) return this.#reasonGone(before, end);
+    if (after === undefined || sameRegistration(before, after)) return this.#clashReasonOr(before, end);
     const how = supersededBy(after, before);
     // It may also still be live: an older contender has appeared, and is shown until the clash is settled.
     const isContender = how === undefined && this.visible(before.name).includes(before);
@@ -443,10 +444,10 @@ export class NameTable {
     if (how === undefined && (end.kind === "ended" || endedItself)) return end;
     const taken: NameEnd = { kind: "takenOver", by: pidOf(after) };
     // 1. Three nodes hold the name. 2. The first loses a clash to the second. 3. The third, older than the second, is shown.
-    return how === undefined ? this.#reasonGone(before, taken) : taken;
+    return how === undefined ? this.#clashReasonOr(before, taken) : taken;
   }
 
-  #reasonGone(before: NameEntry, end: NameEnd): NameEnd {
+  #clashReasonOr(before: NameEntry, end: NameEnd): NameEnd {
     const by = this.superseder(before, before.name);
     if (by === undefined || by.how === "takenOver") return end;
     const winner = by.entry.serial === 0 ? undefined : pidOf(by.entry);
@@ -455,9 +456,9 @@ export class NameTable {
 
   #countHeld(entry: NameEntry | undefined, by: number): void {
     if (entry === undefined) return;
-    this.#held += by;
+    this.#heldCount += by;
     // A provisional entry's owner may have no table here yet.
-    this.#table(entry.owner).held += by;
+    this.#table(entry.owner).heldCount += by;
   }
 }
 

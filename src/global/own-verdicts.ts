@@ -1,5 +1,5 @@
-import { forgetOldest } from "../kernel/forget-oldest.ts";
-import { CLASHES_REMEMBERED } from "./limits.ts";
+import { evictOldest } from "../kernel/forget-oldest.ts";
+import { MAX_REMEMBERED_CLASHES } from "./limits.ts";
 import type { EntryRef, NameEntry } from "./name-entry.ts";
 import type { SettledClash } from "./name-ops.ts";
 
@@ -11,17 +11,17 @@ import type { SettledClash } from "./name-ops.ts";
  */
 export class OwnVerdicts {
   /** The latest verdict for each name. */
-  readonly #kept = new Map<string, { readonly id: number; readonly settled: SettledClash }>();
+  readonly #byName = new Map<string, { readonly id: number; readonly settled: SettledClash }>();
 
   get isEmpty(): boolean {
-    return this.#kept.size === 0;
+    return this.#byName.size === 0;
   }
 
   /** Records the verdict that this node's entry for the name commits. */
-  keep(name: string, { id }: Pick<EntryRef, "id">, settled: SettledClash): void {
-    this.#kept.delete(name);
-    this.#kept.set(name, { id, settled });
-    forgetOldest(this.#kept, CLASHES_REMEMBERED);
+  record(name: string, { id }: Pick<EntryRef, "id">, settled: SettledClash): void {
+    this.#byName.delete(name);
+    this.#byName.set(name, { id, settled });
+    evictOldest(this.#byName, MAX_REMEMBERED_CLASHES);
   }
 
   /**
@@ -29,13 +29,13 @@ export class OwnVerdicts {
    *
    * @param entry this node's current entry for the name, if any
    */
-  review(name: string, entry: Pick<EntryRef, "id"> | undefined): void {
-    if (this.#kept.get(name)?.id !== entry?.id) this.#kept.delete(name);
+  dropIfEnded(name: string, entry: Pick<EntryRef, "id"> | undefined): void {
+    if (this.#byName.get(name)?.id !== entry?.id) this.#byName.delete(name);
   }
 
   /** Returns the latest clash that this registration won, if any. */
   of({ name, id }: Pick<NameEntry, "name" | "id">): SettledClash | undefined {
-    const kept = this.#kept.get(name);
+    const kept = this.#byName.get(name);
     return kept?.id === id ? kept.settled : undefined;
   }
 }

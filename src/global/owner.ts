@@ -2,10 +2,10 @@ import type { ExitReason } from "../kernel/exit-reason.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { makePid, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { Value } from "../kernel/value.ts";
-import { allOver, inheriting, superseding, unitedWith } from "./causality.ts";
-import type { ClaimEnd, Claimer } from "./claimer.ts";
+import { collectSuperseded, inheritSuperseded, mergeSuperseded, splitSuperseded } from "./causality.ts";
+import type { Claimer, ClaimResult } from "./claimer.ts";
 import type { NameContext } from "./context.ts";
-import { QUEUED_PER_NAME } from "./limits.ts";
+import { MAX_QUEUED_PER_NAME } from "./limits.ts";
 import type { Command, Outcome } from "./messages.ts";
 import { type EntryRef, type NameEntry, pidOf, toSuccessor } from "./name-entry.ts";
 import type { NameEnd, NamePut, SettledClash, Successor, Superseded, SupersededHow } from "./name-ops.ts";
@@ -21,12 +21,12 @@ export class Owner {
   readonly #context: NameContext;
   readonly #claimer: Claimer<Task>;
   readonly #adopt: Adopt;
-  readonly #namesHere: () => number;
+  readonly #localNameCount: () => number;
   readonly #queues = new HashTable<string, TaskQueue>();
   /** Resolver id of each name that was registered with its own resolver. */
   readonly #resolvers = new HashTable<string, number>();
   /** How often each name was registered again by its holder. Those callers rely on the registration too. */
-  readonly #reasked = new HashTable<string, number>();
+  readonly #repeatCounts = new HashTable<string, number>();
   /** Names for which this node has a tombstone. */
   readonly #tombstones = new Set<string>();
 
@@ -35,7 +35,7 @@ export class Owner {
     this.#context = context;
     this.#claimer = claimer;
     this.#adopt = adopt;
-    this.#namesHere = namesHere;
+    this.#localNameCount = namesHere;
   }
 
   /** Number of names with running commands. */
@@ -49,11 +49,11 @@ export class Owner {
   }
 
   /** Undoes a registration whose caller gave up, unless another caller has requested the same registration. */
-  giveBack(name: string, id: number): void {
+  undoRegistration(name: string, id: number): void {
     const entry = this.entry(name);
     if (entry?.id !== id) return;
-    const others = this.#reasked.get(name) ?? 0;
-    if (others > 0) this.#reasked.set(name, others - 1);
+    const others = this.#repeatCounts.get(name) ?? 0;
+    if (others > 0) this.#repeatCounts.set(name, others - 1);
     else this.execute({ kind: "unregister", name, pid: pidOf(entry) }, 0, () => {});
   }
 
@@ -68,22 +68,22 @@ export class Owner {
       resolver,
       done,
       sinceMs,
-      begun: false,
+      started: false,
       claim: undefined,
       cancel: undefined,
     };
     const queue = this.#queues.get(command.name);
     if (command.kind === "adopt") {
       // Bypass the queue. Otherwise two nodes that transfer the same name to each other would deadlock.
-      task.begun = true;
+      task.started = true;
       this.#run(task);
     } else if (queue === undefined) {
-      const begun = { tasks: [task], pumped: false };
+      const begun = { tasks: [task], draining: false };
       this.#queues.set(command.name, begun);
-      this.#pump(command.name, begun);
-    } else if (queue.tasks.length >= QUEUED_PER_NAME) {
-      this.#forget(resolver);
-      done({ kind: "limit", limit: "queuedPerName", allowed: QUEUED_PER_NAME });
+      this.#drainQueue(command.name, begun);
+    } else if (queue.tasks.length >= MAX_QUEUED_PER_NAME) {
+      this.#forgetResolver(resolver);
+      done({ kind: "limit", limit: "queuedPerName", allowed: MAX_QUEUED_PER_NAME });
     } else {
       queue.tasks.push(task);
     }
@@ -95,20 +95,20 @@ export class Owner {
     const queue = this.#queues.get(task.command.name);
     const index = queue?.tasks.indexOf(task) ?? -1;
     if (queue === undefined || index < 0) {
-      this.#giveUp(task);
+      this.#abort(task);
       return;
     }
-    this.#forget(task.resolver);
+    this.#forgetResolver(task.resolver);
     if (index > 0) {
       queue.tasks.splice(index, 1);
       return;
     }
-    this.#giveUp(task);
+    this.#abort(task);
     this.#next(task);
   }
 
   /** Continues a task whose claim was granted or refused. Returns true if a registration was written. */
-  claimEnded(task: Task, end: ClaimEnd): boolean {
+  claimEnded(task: Task, end: ClaimResult): boolean {
     const { command } = task;
     if (end.kind === "refused") {
       // The holder that caused the refusal is already gone, so try again.
@@ -143,10 +143,10 @@ export class Owner {
     if (this.#refuseIfFull(task, meta)) return false;
     const { table } = this.#context;
     const taken: readonly EntryRef[] = takes ? table.visible(command.name) : [];
-    const ended = table.endedUnder(command.name);
-    const over = allOver(end.current, table.supersededUnder(command.name), ended, taken);
-    const id = this.#begin(command.name, pid, meta, end.claim, over, former);
-    this.#keepResolver(command.name, command.kind === "register" ? task.resolver : 0);
+    const ended = table.recentEndsFor(command.name);
+    const replaced = collectSuperseded(end.current, table.supersededFor(command.name), ended, taken);
+    const id = this.#writeRegistration(command.name, pid, meta, end.claim, replaced, former);
+    this.#setResolver(command.name, command.kind === "register" ? task.resolver : 0);
     this.#finish(task, { kind: "registered", id, position: id }, true);
     return true;
   }
@@ -156,7 +156,7 @@ export class Owner {
     const entries = this.#context.table.entriesOfSerial(this.#context.node.self, serialOfPid(pid));
     let left = 0;
     for (const entry of entries) {
-      this.#keepResolver(entry.name, 0);
+      this.#setResolver(entry.name, 0);
       if (entry.supersedes.length > 0) this.#end(entry, { kind: "ended", reason });
       else left += 1;
     }
@@ -189,7 +189,11 @@ export class Owner {
     inherited: readonly Superseded[],
   ): void {
     const added = losers.map(({ owner, id }) => ({ owner, id, how }));
-    const { supersedes, ended } = superseding(this.#context, entry.name, inheriting(entry, inherited));
+    const { supersedes, ended } = splitSuperseded(
+      this.#context,
+      entry.name,
+      inheritSuperseded(entry, inherited),
+    );
     this.#context.log.write({
       ...entry.operation,
       meta: meta ?? entry.meta,
@@ -200,17 +204,26 @@ export class Owner {
   }
 
   /** Commits a verdict that keeps no contender. The entry becomes a tombstone that supersedes all of them. */
-  free(entry: NameEntry, losers: readonly NameEntry[], notify: boolean, settled: SettledClash): void {
+  commitKeepNone(
+    entry: NameEntry,
+    losers: readonly NameEntry[],
+    notify: boolean,
+    settled: SettledClash,
+  ): void {
     const how: SupersededHow = notify ? "clashFreed" : "clashDropped";
     const added = losers.map(({ owner, id }) => ({ owner, id, how }));
     const inherited = losers.flatMap((loser) => loser.supersedes);
-    const { supersedes, ended } = superseding(this.#context, entry.name, inheriting(entry, inherited));
-    this.#keepResolver(entry.name, 0);
+    const { supersedes, ended } = splitSuperseded(
+      this.#context,
+      entry.name,
+      inheritSuperseded(entry, inherited),
+    );
+    this.#setResolver(entry.name, 0);
     const reason: NameEnd = {
       kind: "ended",
       reason: { kind: "nameClash", name: entry.name, winner: undefined },
     };
-    this.#bury(entry, { supersedes: [...supersedes, ...added], ended, reason, settled });
+    this.#writeTombstone(entry, { supersedes: [...supersedes, ...added], ended, reason, settled });
     if (notify)
       this.#notify(pidOf(entry), { kind: "nameClash", name: entry.name, scope: this.#context.log.scope });
   }
@@ -249,8 +262,8 @@ export class Owner {
       this.#finish(task, { kind: "noSuchProcess" });
     } else if (entry !== undefined && entry.serial === serialOfPid(command.pid)) {
       if (this.#refuseIfFull(task, command.meta)) return;
-      if (task.resolver !== 0) this.#keepResolver(command.name, task.resolver);
-      this.#reasked.set(command.name, (this.#reasked.get(command.name) ?? 0) + 1);
+      if (task.resolver !== 0) this.#setResolver(command.name, task.resolver);
+      this.#repeatCounts.set(command.name, (this.#repeatCounts.get(command.name) ?? 0) + 1);
       this.#finish(
         task,
         { kind: "registered", id: entry.id, position: this.#rewrite(entry, command.meta) },
@@ -313,7 +326,7 @@ export class Owner {
    * everything those superseded. Without a takeover it supersedes no entry that is still visible here: such an entry is either
    * about to be removed, or a clash for the resolver.
    */
-  #begin(
+  #writeRegistration(
     name: string,
     pid: Pid,
     meta: Value,
@@ -323,11 +336,11 @@ export class Owner {
   ): number {
     const { self } = this.#context.node;
     // The repeated requests applied to the previous registration.
-    this.#reasked.delete(name);
+    this.#repeatCounts.delete(name);
     const kept = this.#context.table.entryOf(self, name)?.supersedes ?? [];
-    const over = superseded.length === 0 ? kept : unitedWith(kept, superseded, self);
+    const replaced = superseded.length === 0 ? kept : mergeSuperseded(kept, superseded, self);
     if (this.#tombstones.size > 0) this.#tombstones.delete(name);
-    const { supersedes, ended } = superseding(this.#context, name, over);
+    const { supersedes, ended } = splitSuperseded(this.#context, name, replaced);
     const id = this.#context.log.write({
       kind: "namePut",
       name,
@@ -351,7 +364,7 @@ export class Owner {
 
   /** Fails the task and returns true if writing its name with this metadata would exceed a limit. */
   #refuseIfFull(task: Task, meta: Value): boolean {
-    const exceeded = exceededLimit(this.#context, this.#namesHere(), task.command.name, meta);
+    const exceeded = exceededLimit(this.#context, this.#localNameCount(), task.command.name, meta);
     if (exceeded !== undefined) this.#finish(task, exceeded);
     return exceeded !== undefined;
   }
@@ -362,20 +375,20 @@ export class Owner {
     return this.#context.log.write({
       ...entry.operation,
       meta,
-      ...superseding(this.#context, entry.name, entry.supersedes),
+      ...splitSuperseded(this.#context, entry.name, entry.supersedes),
     });
   }
 
   #release(entry: NameEntry, reason: NameEnd): void {
-    this.#keepResolver(entry.name, 0);
+    this.#setResolver(entry.name, 0);
     this.#end(entry, reason);
   }
 
   /** Removes the entry, or leaves a tombstone if it must still supersede other registrations. */
   #end(entry: NameEntry, reason: NameEnd, successor?: Successor): void {
     const { name } = entry;
-    const { supersedes, ended } = superseding(this.#context, name, entry.supersedes);
-    if (supersedes.length > 0) this.#bury(entry, { supersedes, ended, reason, successor });
+    const { supersedes, ended } = splitSuperseded(this.#context, name, entry.supersedes);
+    if (supersedes.length > 0) this.#writeTombstone(entry, { supersedes, ended, reason, successor });
     else this.#context.log.write({ kind: "nameDrop", name, reason, successor, ended });
   }
 
@@ -383,7 +396,7 @@ export class Owner {
    * Replaces the entry with a tombstone. 1. n1 holds a name as r; n2 takes it over as x, which supersedes r. 2. n2 releases x. 3.
    * n3 applies x and its release, and only then r. Without a tombstone of x that supersedes r, n3 would revive r.
    */
-  #bury(
+  #writeTombstone(
     entry: NameEntry,
     left: Pick<NamePut, "supersedes" | "ended" | "reason"> & Partial<Pick<NamePut, "settled" | "successor">>,
   ): void {
@@ -401,7 +414,7 @@ export class Owner {
     const entry = this.#context.table.entryOf(this.#context.node.self, name);
     if (entry === undefined || entry.serial !== 0) {
       this.#tombstones.delete(name);
-    } else if (superseding(this.#context, name, entry.supersedes).supersedes.length === 0) {
+    } else if (splitSuperseded(this.#context, name, entry.supersedes).supersedes.length === 0) {
       this.#tombstones.delete(name);
       this.#end(entry, { kind: "released" });
     }
@@ -419,7 +432,7 @@ export class Owner {
           ? { kind: "released" }
           : { kind: "takenOver", by: winner }
         : { kind: "ended", reason: clash };
-    this.#keepResolver(name, 0);
+    this.#setResolver(name, 0);
     this.#end(entry, reason, by.serial === 0 ? undefined : toSuccessor(by));
     if (how === "clashExit") this.#context.emit({ kind: "exit", pid, reason: clash });
     else if (how === "clashNotify" || how === "clashFreed") {
@@ -438,14 +451,14 @@ export class Owner {
   }
 
   #finish(task: Task, outcome: Outcome, resolverKept = false): void {
-    if (!resolverKept) this.#forget(task.resolver);
+    if (!resolverKept) this.#forgetResolver(task.resolver);
     task.claim = undefined;
     task.cancel = undefined;
     task.done(outcome);
     this.#next(task);
   }
 
-  #giveUp(task: Task): void {
+  #abort(task: Task): void {
     if (task.claim !== undefined) this.#claimer.withdraw(task.claim, this.#context.nowMs);
     task.cancel?.();
   }
@@ -456,24 +469,24 @@ export class Owner {
     if (queue?.tasks[0] !== task) return;
     queue.tasks.shift();
     // If the task finished synchronously, the loop that started it continues. This keeps a long queue from deepening the stack.
-    if (!queue.pumped) this.#pump(name, queue);
+    if (!queue.draining) this.#drainQueue(name, queue);
   }
 
-  #pump(name: string, queue: TaskQueue): void {
-    queue.pumped = true;
-    for (let task = queue.tasks[0]; task?.begun === false; task = queue.tasks[0]) {
-      task.begun = true;
+  #drainQueue(name: string, queue: TaskQueue): void {
+    queue.draining = true;
+    for (let task = queue.tasks[0]; task?.started === false; task = queue.tasks[0]) {
+      task.started = true;
       this.#run(task);
     }
-    queue.pumped = false;
+    queue.draining = false;
     if (queue.tasks.length === 0) this.#queues.delete(name);
   }
 
-  #keepResolver(name: string, resolver: number): void {
-    if (resolver === 0 && this.#reasked.size > 0) this.#reasked.delete(name);
+  #setResolver(name: string, resolver: number): void {
+    if (resolver === 0 && this.#repeatCounts.size > 0) this.#repeatCounts.delete(name);
     const former = this.#resolvers.get(name) ?? 0;
     if (former === resolver) return;
-    this.#forget(former);
+    this.#forgetResolver(former);
     if (resolver === 0) this.#resolvers.delete(name);
     else this.#resolvers.set(name, resolver);
   }
@@ -482,7 +495,7 @@ export class Owner {
     this.#context.emit({ kind: "notify", pid, notice });
   }
 
-  #forget(resolver: number): void {
+  #forgetResolver(resolver: number): void {
     if (resolver !== 0) this.#context.emit({ kind: "forgetResolver", resolver });
   }
 }

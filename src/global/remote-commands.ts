@@ -3,13 +3,19 @@ import { type NodeId, nodeOfPid } from "../kernel/ids.ts";
 import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import type { ArbiterMembership } from "./arbiter-membership.ts";
 import type { NameContext } from "./context.ts";
-import { ANSWERS_KEPT, DOWN_NODES_KEPT, RESENT_BYTES, RETRY_MS, SERVED_BYTES } from "./limits.ts";
+import {
+  MAX_CACHED_REPLIES,
+  MAX_DOWN_NODES,
+  MAX_RESEND_BYTES,
+  REMOTE_COMMAND_BYTES,
+  RETRY_MS,
+} from "./limits.ts";
 import type { Command, Outcome, RequestMessage } from "./messages.ts";
 import type { Owner } from "./owner.ts";
 import type { Task } from "./task.ts";
 
 /** A request sent to another node and not yet answered. */
-interface Asked {
+interface OutgoingRequest {
   readonly to: NodeId;
   readonly command: Command;
   readonly done: (outcome: Outcome) => void;
@@ -17,7 +23,7 @@ interface Asked {
 }
 
 /** A request received from another node. */
-interface Serving {
+interface IncomingRequest {
   readonly name: string;
   /** Bytes that the request counts against the budget while it runs. */
   bytes: number;
@@ -28,9 +34,9 @@ interface Serving {
 }
 
 /** The requests from one node. Two maps, so that the oldest reply is found in O(1) however many requests are running. */
-interface Served {
-  readonly running: Map<number, Serving>;
-  readonly answered: Map<number, Serving>;
+interface PeerRequests {
+  readonly running: Map<number, IncomingRequest>;
+  readonly answered: Map<number, IncomingRequest>;
 }
 
 /**
@@ -42,15 +48,15 @@ export class RemoteCommands {
   readonly #membership: ArbiterMembership;
   readonly #owner: Owner;
   readonly #budget: ByteBudget;
-  readonly #asked = new Map<number, Asked>();
+  readonly #outgoing = new Map<number, OutgoingRequest>();
   /** Abandoned requests whose withdrawal the other node has not confirmed yet. */
-  readonly #abandoned = new Map<number, { readonly to: NodeId; saidAtMs: number }>();
+  readonly #abandoned = new Map<number, { readonly to: NodeId; sentAtMs: number }>();
   /** Abandoned requests to nodes that are down. They are withdrawn if the node comes back. */
   readonly #abandonedAtDown = new Map<NodeId, readonly number[]>();
-  readonly #serving = new Map<NodeId, Served>();
+  readonly #incoming = new Map<NodeId, PeerRequests>();
   /** Registrations made on behalf of nodes that are now down. */
-  readonly #servedToDown = new Map<NodeId, Served>();
-  #last = 0;
+  readonly #incomingFromDown = new Map<NodeId, PeerRequests>();
+  #lastRequestId = 0;
 
   /** @param budget limits the memory of other nodes' commands that are running here */
   constructor(context: NameContext, membership: ArbiterMembership, owner: Owner, budget: ByteBudget) {
@@ -61,22 +67,22 @@ export class RemoteCommands {
   }
 
   get size(): number {
-    return this.#asked.size;
+    return this.#outgoing.size;
   }
 
   /**
    * Sends a command, and returns a function that abandons it. The abandonment is resent until confirmed: a caller often gives up
    * because the connection is lost, in which case the request has arrived but the abandonment would not.
    */
-  ask(to: NodeId, command: Command, nowMs: number, done: (outcome: Outcome) => void): () => void {
-    this.#last += 1;
-    const request = this.#last;
-    const asked: Asked = { to, command, done, askedAtMs: nowMs };
-    this.#asked.set(request, asked);
+  request(to: NodeId, command: Command, nowMs: number, done: (outcome: Outcome) => void): () => void {
+    this.#lastRequestId += 1;
+    const request = this.#lastRequestId;
+    const asked: OutgoingRequest = { to, command, done, askedAtMs: nowMs };
+    this.#outgoing.set(request, asked);
     this.#send(request, asked);
     return () => {
-      this.#asked.delete(request);
-      this.#abandoned.set(request, { to, saidAtMs: asked.askedAtMs });
+      this.#outgoing.delete(request);
+      this.#abandoned.set(request, { to, sentAtMs: asked.askedAtMs });
       this.#context.send(to, { kind: "requestAbandoned", scope: this.#context.log.scope, request });
     };
   }
@@ -87,9 +93,9 @@ export class RemoteCommands {
         this.#serve(from, message.request, message.command);
         return;
       case "response": {
-        const asked = this.#asked.get(message.request);
+        const asked = this.#outgoing.get(message.request);
         if (asked === undefined || asked.to !== from) return;
-        this.#asked.delete(message.request);
+        this.#outgoing.delete(message.request);
         asked.done(message.outcome);
         return;
       }
@@ -114,11 +120,11 @@ export class RemoteCommands {
    */
   peerUp(node: NodeId): void {
     for (const request of this.#abandonedAtDown.get(node) ?? [])
-      this.#abandoned.set(request, { to: node, saidAtMs: Number.NEGATIVE_INFINITY });
+      this.#abandoned.set(request, { to: node, sentAtMs: Number.NEGATIVE_INFINITY });
     this.#abandonedAtDown.delete(node);
-    const served = this.#servedToDown.get(node);
-    if (served !== undefined) this.#serving.set(node, served);
-    this.#servedToDown.delete(node);
+    const served = this.#incomingFromDown.get(node);
+    if (served !== undefined) this.#incoming.set(node, served);
+    this.#incomingFromDown.delete(node);
   }
 
   peerDown(node: NodeId): void {
@@ -128,55 +134,55 @@ export class RemoteCommands {
       this.#abandoned.delete(request);
       abandoned.push(request);
     }
-    for (const [request, asked] of [...this.#asked]) {
+    for (const [request, asked] of [...this.#outgoing]) {
       if (asked.to !== node) continue;
-      this.#asked.delete(request);
+      this.#outgoing.delete(request);
       // The caller gets an error, so the registration must be withdrawn if it did succeed.
       if (asked.command.kind === "register") abandoned.push(request);
       asked.done({ kind: "nodeDown", node, leaving: undefined });
     }
-    if (abandoned.length > 0) keepFew(this.#abandonedAtDown, node, abandoned.slice(-ANSWERS_KEPT));
-    const served = this.#serving.get(node);
+    if (abandoned.length > 0) setBounded(this.#abandonedAtDown, node, abandoned.slice(-MAX_CACHED_REPLIES));
+    const served = this.#incoming.get(node);
     if (served === undefined) return;
-    this.#serving.delete(node);
+    this.#incoming.delete(node);
     for (const serving of served.running.values()) {
       this.#release(serving);
       if (serving.task !== undefined) this.#owner.cancel(serving.task);
     }
     const registered = [...served.answered].filter(([, serving]) => serving.registered !== undefined);
     if (registered.length > 0)
-      keepFew(this.#servedToDown, node, { running: new Map(), answered: new Map(registered) });
+      setBounded(this.#incomingFromDown, node, { running: new Map(), answered: new Map(registered) });
   }
 
   tick(nowMs: number): void {
-    if (this.#asked.size > 0) this.#resend(nowMs);
+    if (this.#outgoing.size > 0) this.#resend(nowMs);
     for (const [request, abandoned] of this.#abandoned) {
-      if (nowMs - abandoned.saidAtMs < RETRY_MS) continue;
-      abandoned.saidAtMs = nowMs;
+      if (nowMs - abandoned.sentAtMs < RETRY_MS) continue;
+      abandoned.sentAtMs = nowMs;
       this.#context.send(abandoned.to, { kind: "requestAbandoned", scope: this.#context.log.scope, request });
     }
   }
 
-  /** Resends overdue requests, up to `RESENT_BYTES`. Resending the whole backlog each time would slow a slow node further. */
+  /** Resends overdue requests, up to `MAX_RESEND_BYTES`. Resending the whole backlog each time would slow a slow node further. */
   #resend(nowMs: number): void {
-    const due: [number, Asked][] = [];
+    const due: [number, OutgoingRequest][] = [];
     let bytes = 0;
-    for (const each of this.#asked) {
+    for (const each of this.#outgoing) {
       if (nowMs - each[1].askedAtMs < RETRY_MS) continue;
       due.push(each);
       bytes += sizeOf(each[1].command);
     }
-    if (bytes > RESENT_BYTES) due.sort(([, left], [, right]) => left.askedAtMs - right.askedAtMs);
+    if (bytes > MAX_RESEND_BYTES) due.sort(([, left], [, right]) => left.askedAtMs - right.askedAtMs);
     let sent = 0;
     for (const [request, asked] of due) {
-      if (sent >= RESENT_BYTES) return;
+      if (sent >= MAX_RESEND_BYTES) return;
       sent += sizeOf(asked.command);
       asked.askedAtMs = nowMs;
       this.#send(request, asked);
     }
   }
 
-  #send(request: number, asked: Asked): void {
+  #send(request: number, asked: OutgoingRequest): void {
     this.#context.send(asked.to, {
       kind: "request",
       scope: this.#context.log.scope,
@@ -186,14 +192,14 @@ export class RemoteCommands {
   }
 
   #serve(from: NodeId, request: number, command: Command): void {
-    const served = this.#servedFor(from);
+    const served = this.#requestsFrom(from);
     if (served.running.has(request)) return;
     const answered = served.answered.get(request);
     if (answered?.outcome !== undefined) {
       this.#respond(from, request, answered.outcome);
       return;
     }
-    const serving: Serving = {
+    const serving: IncomingRequest = {
       name: command.name,
       bytes: 0,
       task: undefined,
@@ -201,11 +207,11 @@ export class RemoteCommands {
       registered: undefined,
     };
     served.running.set(request, serving);
-    if (!this.#isOurs(command)) {
+    if (!this.#isLocalProcess(command)) {
       this.#finish(from, request, serving, { kind: "noSuchProcess" });
       return;
     }
-    if (this.#membership.leaving && this.#isNewHere(command)) {
+    if (this.#membership.leaving && this.#addsLocalName(command)) {
       this.#finish(from, request, serving, {
         kind: "nodeDown",
         node: this.#context.node.self,
@@ -214,7 +220,7 @@ export class RemoteCommands {
       return;
     }
     const bytes =
-      SERVED_BYTES + 2 * command.name.length + ("meta" in command ? memoryOfMeta(command.meta) : 0);
+      REMOTE_COMMAND_BYTES + 2 * command.name.length + ("meta" in command ? memoryOfMeta(command.meta) : 0);
     if (!this.#budget.hasRoom(bytes)) {
       const { allowed, limit } = this.#budget;
       this.#finish(from, request, serving, { kind: "limit", limit, allowed });
@@ -232,7 +238,7 @@ export class RemoteCommands {
   }
 
   /** False if the command registers a process of another node. A process can be registered only on its own node. */
-  #isOurs(command: Command): boolean {
+  #isLocalProcess(command: Command): boolean {
     return (
       (command.kind !== "register" && command.kind !== "adopt") ||
       nodeOfPid(command.pid) === this.#context.node.self
@@ -240,7 +246,7 @@ export class RemoteCommands {
   }
 
   /** True if the command would give a name to a local process. A leaving node still allows updating and giving away names. */
-  #isNewHere(command: Command): boolean {
+  #addsLocalName(command: Command): boolean {
     const { self } = this.#context.node;
     return (
       command.kind === "register" ||
@@ -249,8 +255,8 @@ export class RemoteCommands {
     );
   }
 
-  #finish(from: NodeId, request: number, serving: Serving, outcome: Outcome): void {
-    this.#keepAnswer(from, request, serving, outcome);
+  #finish(from: NodeId, request: number, serving: IncomingRequest, outcome: Outcome): void {
+    this.#cacheReply(from, request, serving, outcome);
     this.#respond(from, request, outcome);
   }
 
@@ -263,53 +269,53 @@ export class RemoteCommands {
    * name that it does not know about, which must be released.
    */
   #abandon(from: NodeId, request: number): void {
-    const served = this.#servedFor(from);
+    const served = this.#requestsFrom(from);
     const serving = served.running.get(request) ?? served.answered.get(request);
     if (serving === undefined) {
       // The abandonment overtook the request. Remember it, so that a late copy is not executed.
-      const never: Serving = {
+      const never: IncomingRequest = {
         name: "",
         bytes: 0,
         task: undefined,
         outcome: undefined,
         registered: undefined,
       };
-      this.#keepAnswer(from, request, never, { kind: "noSuchName" });
+      this.#cacheReply(from, request, never, { kind: "noSuchName" });
       return;
     }
     if (serving.task !== undefined) {
       this.#owner.cancel(serving.task);
       serving.task = undefined;
-      this.#keepAnswer(from, request, serving, { kind: "noSuchName" });
+      this.#cacheReply(from, request, serving, { kind: "noSuchName" });
     } else if (serving.registered !== undefined) {
-      this.#owner.giveBack(serving.name, serving.registered);
+      this.#owner.undoRegistration(serving.name, serving.registered);
       serving.registered = undefined;
     }
   }
 
-  #keepAnswer(from: NodeId, request: number, serving: Serving, outcome: Outcome): void {
-    const { running, answered } = this.#servedFor(from);
+  #cacheReply(from: NodeId, request: number, serving: IncomingRequest, outcome: Outcome): void {
+    const { running, answered } = this.#requestsFrom(from);
     serving.outcome = outcome;
     this.#release(serving);
     running.delete(request);
     answered.set(request, serving);
-    if (answered.size <= ANSWERS_KEPT) return;
+    if (answered.size <= MAX_CACHED_REPLIES) return;
     for (const oldest of answered.keys()) {
       answered.delete(oldest);
       return;
     }
   }
 
-  #release(serving: Serving): void {
+  #release(serving: IncomingRequest): void {
     this.#budget.release(serving.bytes);
     serving.bytes = 0;
   }
 
-  #servedFor(from: NodeId): Served {
-    let served = this.#serving.get(from);
+  #requestsFrom(from: NodeId): PeerRequests {
+    let served = this.#incoming.get(from);
     if (served === undefined) {
       served = { running: new Map(), answered: new Map() };
-      this.#serving.set(from, served);
+      this.#incoming.set(from, served);
     }
     return served;
   }
@@ -320,9 +326,9 @@ function sizeOf(command: Command): number {
   return 128 + command.name.length + ("meta" in command ? command.meta.bytes.length : 0);
 }
 
-function keepFew<T>(byNode: Map<NodeId, T>, node: NodeId, value: T): void {
+function setBounded<T>(byNode: Map<NodeId, T>, node: NodeId, value: T): void {
   byNode.set(node, value);
-  if (byNode.size <= DOWN_NODES_KEPT) return;
+  if (byNode.size <= MAX_DOWN_NODES) return;
   for (const first of byNode.keys()) {
     byNode.delete(first);
     return;

@@ -8,7 +8,7 @@ export interface Task {
   readonly done: (outcome: Outcome) => void;
   /** When the command arrived at this node. */
   readonly sinceMs: number;
-  begun: boolean;
+  started: boolean;
   /** The claim to withdraw if the task is cancelled. */
   claim: OpenClaim<Task> | undefined;
   cancel: (() => void) | undefined;
@@ -18,5 +18,5 @@ export interface Task {
 export interface TaskQueue {
   readonly tasks: Task[];
   /** True while a call further up the stack is draining this queue. */
-  pumped: boolean;
+  draining: boolean;
 }

@@ -4,24 +4,24 @@ import { hashNumber } from "../kernel/hash.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { makePid, type NodeId } from "../kernel/ids.ts";
 import { memoryOfMeta } from "../kernel/memory-estimate.ts";
-import { showMeta, Value } from "../kernel/value.ts";
+import { exposeMeta, Value } from "../kernel/value.ts";
 import type { Group } from "./group.ts";
 import type { MemberPut } from "./group-ops.ts";
 import type { Member } from "./types.ts";
 
 /** A process with up to this many entries uses an array. Scanning so few is as fast as a Map, which takes 200 bytes empty. */
-const FEW = 8;
+const MAX_ARRAY_SIZE = 8;
 
 /** Bytes that an entry and its index slot count against `limits.tableBytes`, without metadata. */
 export const MEMBER_BYTES = 128;
 
 /** Fields that consecutively joining members usually have in common. Their entries share one such object to save memory. */
-export interface Terms {
-  readonly owner: Owner;
+export interface SharedFields {
+  readonly owner: NodeMemberships;
   readonly meta: Value;
   readonly joins: number;
   /** Number of entries that share this object. Their metadata counts against the budget once. */
-  entries: number;
+  refCount: number;
 }
 
 /**
@@ -39,19 +39,19 @@ export class Entry {
     readonly serial: number,
     /** Log sequence number of the operation that last wrote the entry. */
     readonly sequence: number,
-    readonly terms: Terms,
+    readonly shared: SharedFields,
   ) {}
 
-  get owner(): Owner {
-    return this.terms.owner;
+  get owner(): NodeMemberships {
+    return this.shared.owner;
   }
 
   get meta(): Value {
-    return this.terms.meta;
+    return this.shared.meta;
   }
 
   get joins(): number {
-    return this.terms.joins;
+    return this.shared.joins;
   }
 
   /** The operation that recreates this entry, for snapshots. */
@@ -63,7 +63,7 @@ export class Entry {
   toMember(): Member {
     const pid = makePid(this.owner.id, this.serial);
     const member: Member = { pid, meta: undefined, node: this.owner.id, joins: this.joins };
-    return showMeta(member, this.meta);
+    return exposeMeta(member, this.meta);
   }
 }
 
@@ -71,12 +71,12 @@ export class Entry {
 type Memberships = Entry | readonly Entry[] | Map<string, Entry>;
 
 /** The group memberships of all processes of one node. */
-export class Owner {
+export class NodeMemberships {
   readonly #bySerial = new HashTable<number, Memberships>();
   #size = 0;
   #digest = 0;
-  readonly #plain: Terms = { owner: this, meta: Value.undefined, joins: 1, entries: 0 };
-  #latest = this.#plain;
+  readonly #defaultFields: SharedFields = { owner: this, meta: Value.undefined, joins: 1, refCount: 0 };
+  #latestFields = this.#defaultFields;
 
   readonly #budget: ByteBudget;
 
@@ -109,18 +109,18 @@ export class Owner {
     const held = this.#bySerial.get(entry.serial);
     if (held === undefined) this.#bySerial.set(entry.serial, entry);
     else if (held instanceof Map) held.set(entry.group.name, entry);
-    else this.#keep(entry.serial, listOf(held).concat(entry));
-    this.#take(entry);
+    else this.#store(entry.serial, listOf(held).concat(entry));
+    this.#chargeBudget(entry);
     this.#size += 1;
     this.#digest = (this.#digest + hashNumber(entry.sequence)) >>> 0;
   }
 
   remove(entry: Entry): void {
     const held = this.#bySerial.get(entry.serial);
-    // A process's only entry must be stored without a collection, because `entries` relies on that.
+    // A process's only entry must be stored without a collection, because `refCount` relies on that.
     if (held instanceof Map && held.size > 2) held.delete(entry.group.name);
     else
-      this.#keep(
+      this.#store(
         entry.serial,
         listOf(held).filter((other) => other !== entry),
       );
@@ -131,12 +131,12 @@ export class Owner {
 
   /** Replaces a member's entry with its rewritten version, keeping its position in the join order. */
   replace(before: Entry, after: Entry): void {
-    this.#take(after);
+    this.#chargeBudget(after);
     this.#release(before);
     const held = this.#bySerial.get(after.serial);
     if (held instanceof Map) held.set(after.group.name, after);
     else
-      this.#keep(
+      this.#store(
         after.serial,
         listOf(held).map((entry) => (entry === before ? after : entry)),
       );
@@ -144,11 +144,12 @@ export class Owner {
   }
 
   /** Returns the shared fields for a new entry, reusing the previous object if they are equal. */
-  termsOf({ meta, joins }: MemberPut): Terms {
-    if (meta === Value.undefined && joins === 1) return this.#plain;
-    const isSame = this.#latest.joins === joins && Buffer.compare(this.#latest.meta.bytes, meta.bytes) === 0;
-    if (!isSame) this.#latest = { owner: this, meta, joins, entries: 0 };
-    return this.#latest;
+  sharedFieldsFor({ meta, joins }: MemberPut): SharedFields {
+    if (meta === Value.undefined && joins === 1) return this.#defaultFields;
+    const isSame =
+      this.#latestFields.joins === joins && Buffer.compare(this.#latestFields.meta.bytes, meta.bytes) === 0;
+    if (!isSame) this.#latestFields = { owner: this, meta, joins, refCount: 0 };
+    return this.#latestFields;
   }
 
   /** Returns the entries of one process, newest first. */
@@ -162,20 +163,21 @@ export class Owner {
     );
   }
 
-  #take({ terms }: Entry): void {
-    this.#budget.take(MEMBER_BYTES + (terms.entries === 0 ? memoryOfMeta(terms.meta) : 0));
-    terms.entries += 1;
+  #chargeBudget({ shared: terms }: Entry): void {
+    this.#budget.take(MEMBER_BYTES + (terms.refCount === 0 ? memoryOfMeta(terms.meta) : 0));
+    terms.refCount += 1;
   }
 
-  #release({ terms }: Entry): void {
-    terms.entries -= 1;
-    this.#budget.release(MEMBER_BYTES + (terms.entries === 0 ? memoryOfMeta(terms.meta) : 0));
+  #release({ shared: terms }: Entry): void {
+    terms.refCount -= 1;
+    this.#budget.release(MEMBER_BYTES + (terms.refCount === 0 ? memoryOfMeta(terms.meta) : 0));
   }
 
-  #keep(serial: number, entries: readonly Entry[]): void {
+  #store(serial: number, entries: readonly Entry[]): void {
     const [first] = entries;
     if (first === undefined) this.#bySerial.delete(serial);
-    else if (entries.length <= FEW) this.#bySerial.set(serial, entries.length === 1 ? first : entries);
+    else if (entries.length <= MAX_ARRAY_SIZE)
+      this.#bySerial.set(serial, entries.length === 1 ? first : entries);
     else this.#bySerial.set(serial, new Map(entries.map((entry) => [entry.group.name, entry])));
   }
 }

@@ -2,13 +2,13 @@ import { ByteBudget } from "../kernel/byte-budget.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { memoryOfMeta } from "../kernel/memory-estimate.ts";
-import { ownCopy } from "../kernel/text.ts";
+import { copyString } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
-import type { Written } from "../replication/messages.ts";
-import { Entry, MEMBER_BYTES, Owner } from "./entry.ts";
+import type { SequencedOp } from "../replication/messages.ts";
+import { Entry, MEMBER_BYTES, NodeMemberships } from "./entry.ts";
 import { Group } from "./group.ts";
 import type { GroupOperation, MemberDrop, MemberPut } from "./group-ops.ts";
-import { type MemberList, MemberLists } from "./member-lists.ts";
+import { type MemberList, MemberListCache } from "./member-lists.ts";
 import type { GroupEvent, Member } from "./types.ts";
 
 const NONE: readonly GroupEvent[] = Object.freeze([]);
@@ -30,9 +30,9 @@ export class GroupTable {
   readonly #self: NodeId;
   readonly #budget: ByteBudget;
   readonly #groups = new Map<string, Group>();
-  readonly #owners = new Map<NodeId, Owner>();
-  readonly #lists = new MemberLists((group) => toMembers(this.#groups.get(group)?.entries() ?? []));
-  readonly #localLists = new MemberLists((group) =>
+  readonly #owners = new Map<NodeId, NodeMemberships>();
+  readonly #lists = new MemberListCache((group) => toMembers(this.#groups.get(group)?.entries() ?? []));
+  readonly #localLists = new MemberListCache((group) =>
     toMembers(this.#groups.get(group)?.entriesOn(this.#self) ?? []),
   );
   #memberCount = 0;
@@ -84,12 +84,12 @@ export class GroupTable {
     for (const [serial] of tally(pids)) {
       const entry = this.#find(this.#self, group, serial);
       if (entry === undefined) bytes += MEMBER_BYTES;
-      else if (meta !== undefined && entry.terms.entries === 1) bytes -= memoryOfMeta(entry.meta);
+      else if (meta !== undefined && entry.shared.refCount === 1) bytes -= memoryOfMeta(entry.meta);
     }
     return bytes;
   }
 
-  entryOf(owner: NodeId, group: string, serial: number): Written<MemberPut> | undefined {
+  entryOf(owner: NodeId, group: string, serial: number): SequencedOp<MemberPut> | undefined {
     return this.#find(owner, group, serial);
   }
 
@@ -117,7 +117,7 @@ export class GroupTable {
    * Replaces all members of an owner with a snapshot. Members missing from the snapshot have left. The reason is no longer known,
    * so watchers see "released".
    */
-  reset(owner: NodeId, entries: readonly Written<MemberPut>[]): readonly GroupEvent[] {
+  reset(owner: NodeId, entries: readonly SequencedOp<MemberPut>[]): readonly GroupEvent[] {
     const events = this.#newEvents();
     const kept = new Set<Entry>();
     for (const { operation } of entries) {
@@ -130,7 +130,7 @@ export class GroupTable {
   }
 
   /** Applies one part of a snapshot from an owner that had no entries here before the snapshot. */
-  extend(owner: NodeId, entries: readonly Written<MemberPut>[]): readonly GroupEvent[] {
+  applySnapshotPart(owner: NodeId, entries: readonly SequencedOp<MemberPut>[]): readonly GroupEvent[] {
     const events = this.#newEvents();
     for (const { sequence, operation } of entries) this.#put(owner, sequence, operation, events);
     return events ?? NONE;
@@ -144,7 +144,7 @@ export class GroupTable {
   }
 
   /** Returns the owner's entries for a snapshot. Later changes do not affect the result. */
-  entriesOf(owner: NodeId): readonly Written<MemberPut>[] {
+  entriesOf(owner: NodeId): readonly SequencedOp<MemberPut>[] {
     return this.#owners.get(owner)?.entries() ?? [];
   }
 
@@ -214,8 +214,8 @@ export class GroupTable {
   }
 
   #changed(group: string, node: NodeId): void {
-    this.#lists.forget(group);
-    if (node === this.#self) this.#localLists.forget(group);
+    this.#lists.invalidate(group);
+    if (node === this.#self) this.#localLists.invalidate(group);
   }
 
   #newEvents(): GroupEvent[] | undefined {
@@ -237,7 +237,7 @@ export class GroupTable {
     const changed =
       events !== undefined && (entry.joins !== operation.joins || !entry.meta.equals(operation.meta));
     const { group, owner, serial } = entry;
-    const after = new Entry(group, serial, sequence, owner.termsOf(operation));
+    const after = new Entry(group, serial, sequence, owner.sharedFieldsFor(operation));
     owner.replace(entry, after);
     group.replace(entry, after);
     if (changed) events.push({ kind: "updated", group: operation.group, member: after.toMember() });
@@ -246,17 +246,17 @@ export class GroupTable {
   #add(node: NodeId, sequence: number, operation: MemberPut): Entry {
     let owner = this.#owners.get(node);
     if (owner === undefined) {
-      owner = new Owner(node, this.#budget);
+      owner = new NodeMemberships(node, this.#budget);
       this.#owners.set(node, owner);
     }
     let group = this.#groups.get(operation.group);
     if (group === undefined) {
-      const name = ownCopy(operation.group);
+      const name = copyString(operation.group);
       group = new Group(name);
       this.#groups.set(name, group);
       this.#budget.take(memoryOfGroup(name));
     }
-    const entry = new Entry(group, operation.serial, sequence, owner.termsOf(operation));
+    const entry = new Entry(group, operation.serial, sequence, owner.sharedFieldsFor(operation));
     owner.add(entry);
     group.add(entry);
     this.#memberCount += 1;
@@ -277,11 +277,11 @@ export class GroupTable {
 
   #removeAll(
     node: NodeId,
-    goes: (entry: Entry) => boolean,
+    shouldRemove: (entry: Entry) => boolean,
     reason: LeaveReason,
     events: GroupEvent[] | undefined,
   ): void {
-    const leaving = (this.#owners.get(node)?.entries() ?? []).filter(goes);
+    const leaving = (this.#owners.get(node)?.entries() ?? []).filter(shouldRemove);
     // Emit events in log order, which is the same on every node. Map order depends on how this node received the entries.
     if (events !== undefined) leaving.sort((left, right) => left.sequence - right.sequence);
     for (const entry of leaving) this.#remove(entry, reason, events);

@@ -2,57 +2,57 @@ import type { NodeId } from "../kernel/ids.ts";
 import type { Entry } from "./entry.ts";
 
 /** Groups up to this size use a plain array. Scanning so few members is fast, and even an empty Map takes 200 bytes. */
-const FEW = 8;
+const MAX_ARRAY_SIZE = 8;
 
 /**
  * The members of one group. Most groups are small and a few are huge, so there are two representations: an array for small
  * groups, and for large ones a linked list per node, in which every change is O(1).
  */
 export class Group {
-  #members: readonly Entry[] | Crowd = [];
+  #members: readonly Entry[] | LargeGroup = [];
 
   constructor(readonly name: string) {}
 
   get size(): number {
-    return this.#members instanceof Crowd ? this.#members.size : this.#members.length;
+    return this.#members instanceof LargeGroup ? this.#members.size : this.#members.length;
   }
 
   add(entry: Entry): void {
-    if (this.#members instanceof Crowd) this.#members.add(entry);
+    if (this.#members instanceof LargeGroup) this.#members.add(entry);
     // Use concat, because spreading allocates spare capacity for sixteen more elements.
-    else if (this.#members.length < FEW) this.#members = this.#members.concat(entry);
-    else this.#members = new Crowd([...this.#members, entry]);
+    else if (this.#members.length < MAX_ARRAY_SIZE) this.#members = this.#members.concat(entry);
+    else this.#members = new LargeGroup([...this.#members, entry]);
   }
 
   /** Replaces a member's entry with its rewritten version. */
   replace(before: Entry, after: Entry): void {
-    if (this.#members instanceof Crowd) this.#members.replace(before, after);
+    if (this.#members instanceof LargeGroup) this.#members.replace(before, after);
     else this.#members = this.#members.map((entry) => (entry === before ? after : entry));
   }
 
   remove(entry: Entry): void {
     // A large group never converts back to an array, so a size that hovers around the limit causes no repeated rebuilds.
-    if (this.#members instanceof Crowd) this.#members.remove(entry);
+    if (this.#members instanceof LargeGroup) this.#members.remove(entry);
     else this.#members = this.#members.filter((other) => other !== entry);
   }
 
   entries(): Iterable<Entry> {
-    return this.#members instanceof Crowd ? this.#members.all() : this.#members;
+    return this.#members instanceof LargeGroup ? this.#members.all() : this.#members;
   }
 
   entriesOn(node: NodeId): Iterable<Entry> {
-    if (this.#members instanceof Crowd) return this.#members.on(node);
+    if (this.#members instanceof LargeGroup) return this.#members.on(node);
     return this.#members.filter((entry) => entry.owner.id === node);
   }
 
   countOn(node: NodeId): number {
-    if (this.#members instanceof Crowd) return this.#members.countOn(node);
+    if (this.#members instanceof LargeGroup) return this.#members.countOn(node);
     return this.#members.reduce((count, entry) => (entry.owner.id === node ? count + 1 : count), 0);
   }
 
   /** Returns the member count of each node that has members. */
   counts(): ReadonlyMap<NodeId, number> {
-    if (this.#members instanceof Crowd) return this.#members.counts();
+    if (this.#members instanceof LargeGroup) return this.#members.counts();
     const counts = new Map<NodeId, number>();
     for (const entry of this.#members) counts.set(entry.owner.id, (counts.get(entry.owner.id) ?? 0) + 1);
     return counts;
@@ -60,14 +60,14 @@ export class Group {
 }
 
 /** Linked list of a group's members on one node, in join order. */
-interface OnNode {
+interface NodeMemberList {
   first: Entry | undefined;
   last: Entry | undefined;
   size: number;
 }
 
-class Crowd {
-  readonly #byNode = new Map<NodeId, OnNode>();
+class LargeGroup {
+  readonly #byNode = new Map<NodeId, NodeMemberList>();
   size = 0;
 
   constructor(entries: readonly Entry[]) {
@@ -75,26 +75,26 @@ class Crowd {
   }
 
   add(entry: Entry): void {
-    const there = this.#listFor(entry);
-    link(there, there.last, entry);
-    there.last = entry;
-    there.size += 1;
+    const list = this.#listFor(entry);
+    link(list, list.last, entry);
+    list.last = entry;
+    list.size += 1;
     this.size += 1;
   }
 
   replace(before: Entry, after: Entry): void {
-    const there = this.#listFor(before);
-    link(there, before.previous, after);
-    link(there, after, before.next);
+    const list = this.#listFor(before);
+    link(list, before.previous, after);
+    link(list, after, before.next);
     unlink(before);
   }
 
   remove(entry: Entry): void {
-    const there = this.#listFor(entry);
-    link(there, entry.previous, entry.next);
+    const list = this.#listFor(entry);
+    link(list, entry.previous, entry.next);
     unlink(entry);
-    there.size -= 1;
-    if (there.size === 0) this.#byNode.delete(entry.owner.id);
+    list.size -= 1;
+    if (list.size === 0) this.#byNode.delete(entry.owner.id);
     this.size -= 1;
   }
 
@@ -116,18 +116,18 @@ class Crowd {
     for (const node of this.#byNode.keys()) yield* this.on(node);
   }
 
-  #listFor({ owner }: Entry): OnNode {
-    let there = this.#byNode.get(owner.id);
-    if (there === undefined) {
-      there = { first: undefined, last: undefined, size: 0 };
-      this.#byNode.set(owner.id, there);
+  #listFor({ owner }: Entry): NodeMemberList {
+    let list = this.#byNode.get(owner.id);
+    if (list === undefined) {
+      list = { first: undefined, last: undefined, size: 0 };
+      this.#byNode.set(owner.id, list);
     }
-    return there;
+    return list;
   }
 }
 
 /** Links two entries as neighbours. Undefined stands for an end of the list. */
-function link(list: OnNode, left: Entry | undefined, right: Entry | undefined): void {
+function link(list: NodeMemberList, left: Entry | undefined, right: Entry | undefined): void {
   if (left === undefined) list.first = right;
   else left.next = right;
   if (right === undefined) list.last = left;

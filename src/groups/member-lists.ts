@@ -1,9 +1,9 @@
-import { ownCopy } from "../kernel/text.ts";
-import { showAnew, showsPlainly } from "../kernel/value.ts";
+import { copyString } from "../kernel/text.ts";
+import { defineMetaGetter, hasPlainMeta } from "../kernel/value.ts";
 import type { Member } from "./types.ts";
 
 /** Maximum members in all cached lists together, unless a single list is larger. A full cache is cleared. */
-const MEMBERS_KEPT = 131_072;
+const MAX_CACHED_MEMBERS = 131_072;
 
 /** The members of one group at one moment. */
 export class MemberList {
@@ -15,7 +15,7 @@ export class MemberList {
 
   constructor(members: readonly Member[]) {
     this.all = members;
-    this.#isPlain = members.every(showsPlainly);
+    this.#isPlain = members.every(hasPlainMeta);
   }
 
   /** A frozen copy, shared by all readers. */
@@ -31,16 +31,16 @@ export class MemberList {
   }
 }
 
-const NOBODY = new MemberList([]);
+const EMPTY_LIST = new MemberList([]);
 
 export function copyOfMember(member: Member): Member {
-  if (showsPlainly(member)) return { ...member };
+  if (hasPlainMeta(member)) return { ...member };
   const { pid, node, joins } = member;
-  return showAnew({ pid, meta: undefined, node, joins }, () => member.meta);
+  return defineMetaGetter({ pid, meta: undefined, node, joins }, () => member.meta);
 }
 
 /** Cache of member lists by group. Most groups are read more often than they change. */
-export class MemberLists {
+export class MemberListCache {
   readonly #read: (group: string) => readonly Member[];
   readonly #lists = new Map<string, MemberList>();
   #members = 0;
@@ -54,7 +54,7 @@ export class MemberLists {
   }
 
   /** Invalidates the cached list of the group. */
-  forget(group: string): void {
+  invalidate(group: string): void {
     if (this.#members === 0) return;
     this.#members -= this.#lists.get(group)?.all.length ?? 0;
     this.#lists.delete(group);
@@ -63,12 +63,12 @@ export class MemberLists {
   #add(group: string): MemberList {
     const list = new MemberList(this.#read(group));
     const { length } = list.all;
-    if (length === 0) return NOBODY;
-    if (this.#members + length > MEMBERS_KEPT) {
+    if (length === 0) return EMPTY_LIST;
+    if (this.#members + length > MAX_CACHED_MEMBERS) {
       this.#lists.clear();
       this.#members = 0;
     }
-    this.#lists.set(ownCopy(group), list);
+    this.#lists.set(copyString(group), list);
     this.#members += length;
     return list;
   }

@@ -29,18 +29,18 @@ interface AccessOptions {
 }
 
 const RANK: Readonly<Record<AccessScope, number>> = { read: 1, write: 2, admin: 3 };
-const LEAST_TOKEN_CHARS = 16;
+const MIN_TOKEN_CHARS = 16;
 /** Printable ASCII without commas. Equals signs are allowed only at the end, as in base64. */
 const TOKEN = /^[\x21-\x2b\x2d-\x3c\x3e-\x7e]+=*$/;
 const SCOPED_TOKEN = /^([^=]*)=([^=]+=*)$/;
 const BEARER = /^bearer +(\S+)$/i;
-const TAKES_TOKENS = `one token (with all rights), or several such as "read=…,write=…,admin=…". A token has at least ${LEAST_TOKEN_CHARS} printable characters, no commas, and equals signs only at its end`;
+const EXPECTED_TOKENS = `one token (with all rights), or several such as "read=…,write=…,admin=…". A token has at least ${MIN_TOKEN_CHARS} printable characters, no commas, and equals signs only at its end`;
 
 /** Parses the format of `ROLLCALL_TOKEN`: `read=…,admin=…`, or a single admin token. */
 export function parseTokens(text: string): readonly AccessToken[] {
   return text.split(",").map((part) => {
     const [, scope = "admin", token = part] = SCOPED_TOKEN.exec(part.trim()) ?? [];
-    if (!Object.hasOwn(RANK, scope)) throw new InvalidArgumentError("token", "(hidden)", TAKES_TOKENS);
+    if (!Object.hasOwn(RANK, scope)) throw new InvalidArgumentError("token", "(hidden)", EXPECTED_TOKENS);
     return { scope: scope as AccessScope, token: checkToken(token) };
   });
 }
@@ -52,12 +52,12 @@ export function parseTokens(text: string): readonly AccessToken[] {
  */
 export function checkToken(given: string): string {
   const token = given.trim();
-  if (token.length >= LEAST_TOKEN_CHARS && TOKEN.test(token)) return token;
-  throw new InvalidArgumentError("token", "(hidden)", TAKES_TOKENS);
+  if (token.length >= MIN_TOKEN_CHARS && TOKEN.test(token)) return token;
+  throw new InvalidArgumentError("token", "(hidden)", EXPECTED_TOKENS);
 }
 
 /** Returns the permission that a request needs, or undefined if it needs no token. */
-export function neededFor(method: string, path: string): AccessScope | undefined {
+export function requiredScope(method: string, path: string): AccessScope | undefined {
   if (!path.startsWith("/v1/")) return path === "/metrics" ? "read" : undefined;
   if (path.startsWith("/v1/sessions")) return "write";
   if (method === "GET" || method === "HEAD") return "read";
@@ -65,7 +65,7 @@ export function neededFor(method: string, path: string): AccessScope | undefined
 }
 
 /** Authorizes requests. Only a service on loopback may run without tokens; all local clients may then read and write. */
-export class Access {
+export class AccessControl {
   readonly #options: AccessOptions;
 
   constructor(options: AccessOptions) {
@@ -74,7 +74,7 @@ export class Access {
 
   /** @throws ServiceError if the request lacks the `needed` permission */
   check(needed: AccessScope, credentials: Credentials): void {
-    this.checkSender(credentials);
+    this.checkHostAndOrigin(credentials);
     const { tokens } = this.#options;
     if (tokens.length === 0 && needed !== "admin") return;
     const given = BEARER.exec(credentials.authorization ?? "")?.[1];
@@ -96,8 +96,8 @@ export class Access {
    *
    * @throws ServiceError if the host name or origin is not allowed
    */
-  checkSender({ host, origin }: Credentials): void {
-    if (!this.#isOwnHost(host))
+  checkHostAndOrigin({ host, origin }: Credentials): void {
+    if (!this.#isAllowedHost(host))
       throw new ServiceError(
         "FORBIDDEN",
         "This host name is not allowed. Allow it with --allow-host (`hosts`).",
@@ -110,7 +110,7 @@ export class Access {
     );
   }
 
-  #isOwnHost(host: string | undefined): boolean {
+  #isAllowedHost(host: string | undefined): boolean {
     const { hosts, isLoopback, tokens } = this.#options;
     // A malicious page has no token, and a service for other machines cannot know all of its host names.
     if (!isLoopback && tokens.length > 0 && hosts.length === 0) return true;

@@ -2,11 +2,11 @@ import { OpenAPIHono } from "@hono/zod-openapi";
 import type { Context } from "hono";
 import { cors } from "hono/cors";
 import type { Registry } from "prom-client";
-import { neededFor } from "./access.ts";
+import { requiredScope } from "./access.ts";
 import { readBody } from "./body.ts";
 import type { ServiceEnv, ServiceParts } from "./context.ts";
 import { VERSION } from "./files.ts";
-import { withLineEnd } from "./line-end.ts";
+import { withTrailingNewline } from "./line-end.ts";
 import { withOwnKeys } from "./own-keys.ts";
 import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "./problem.ts";
 import { headersOf } from "./problem-headers.ts";
@@ -16,19 +16,19 @@ import { addObjectRoutes } from "./routes/objects.ts";
 import { addPage } from "./routes/page.ts";
 import { addSessionRoutes } from "./routes/sessions.ts";
 import { addStreamRoutes } from "./routes/streams.ts";
-import { faultIn } from "./schemas.ts";
-import { handOn } from "./sessions/forwarding.ts";
-import { isHandedOn } from "./sessions/relay.ts";
-import { SessionElsewhere } from "./sessions/session-id.ts";
+import { describeIssue } from "./schemas.ts";
+import { forwardRequest } from "./sessions/forwarding.ts";
+import { isForwarded } from "./sessions/relay.ts";
+import { RemoteSessionError } from "./sessions/session-id.ts";
 
 /** How long a browser may cache the result of a CORS preflight request. */
-const CORS_SECONDS = 600;
+const CORS_MAX_AGE_SECONDS = 600;
 const METHODS = ["GET", "POST", "PUT", "DELETE"];
 const JSON_MEDIA = /^application\/json\s*(;|$)/i;
 /** WebSocket paths. Upgrade requests bypass this app, so only plain requests to these paths arrive here. */
-const SOCKETS = ["/v1/socket", "/v1/sessions/:session/socket"];
+const WEBSOCKET_PATHS = ["/v1/socket", "/v1/sessions/:session/socket"];
 /** Health probes are exempt from the `Host` check, because container runtimes and load balancers use arbitrary host names. */
-const PROBES = new Set(["/livez", "/readyz"]);
+const PROBE_PATHS = new Set(["/livez", "/readyz"]);
 
 /** Creates the Hono app with all routes and the middleware that they share. */
 export function createApp(
@@ -39,27 +39,33 @@ export function createApp(
   const app = new OpenAPIHono<ServiceEnv>({
     strict: true,
     defaultHook(result) {
-      if (!result.success) throw new ServiceError("BAD_REQUEST", faultIn(result.error));
+      if (!result.success) throw new ServiceError("BAD_REQUEST", describeIssue(result.error));
     },
   });
   app.onError((error, c) =>
-    error instanceof SessionElsewhere
-      ? handOn(c, parts, error).catch((problem) => refuse(c, parts, problem))
-      : refuse(c, parts, error),
+    error instanceof RemoteSessionError
+      ? forwardRequest(c, parts, error).catch((problem) => sendProblem(c, parts, problem))
+      : sendProblem(c, parts, error),
   );
-  app.notFound((c) => refuse(c, parts, notFound(app, c)));
-  app.use(withOwnKeys, withLineEnd);
+  app.notFound((c) => sendProblem(c, parts, notFound(app, c)));
+  app.use(withOwnKeys, withTrailingNewline);
   if (origins.length > 0)
-    app.use(cors({ origin: [...origins], maxAge: CORS_SECONDS, exposeHeaders: ["location", "retry-after"] }));
+    app.use(
+      cors({
+        origin: [...origins],
+        maxAge: CORS_MAX_AGE_SECONDS,
+        exposeHeaders: ["location", "retry-after"],
+      }),
+    );
   addChecks(app, parts);
   addHealthRoutes(app, parts, metrics);
   addSessionRoutes(app, parts);
   addClusterRoutes(app, parts);
   addObjectRoutes(app, parts);
   addStreamRoutes(app, parts);
-  addDocument(app);
+  addOpenApiDocument(app);
   addPage(app);
-  for (const path of SOCKETS)
+  for (const path of WEBSOCKET_PATHS)
     app.get(path, () => {
       throw new ServiceError("UPGRADE_REQUIRED", "Connect with a WebSocket.");
     });
@@ -67,11 +73,11 @@ export function createApp(
 }
 
 function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
-  const { access, buckets, clock, counts, limits, readiness } = parts;
+  const { access, rateLimiter: buckets, clock, counts, limits, readiness } = parts;
   app.use(async (c, next) => {
     // Read the client address from Node's request, because a fetch `Request` does not have it.
     const client = c.env.incoming.socket.remoteAddress ?? "";
-    const waitMs = isHandedOn(c.env.incoming) ? 0 : buckets.take(client, clock.now());
+    const waitMs = isForwarded(c.env.incoming) ? 0 : buckets.take(client, clock.now());
     if (waitMs > 0) {
       throw new ServiceError(
         "RATE_LIMITED",
@@ -93,33 +99,33 @@ function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
       origin: c.req.header("origin"),
     };
     const { method, path } = c.req;
-    const needed = neededFor(method, path);
+    const needed = requiredScope(method, path);
     // The forwarding server has already checked the token. Admin requests are never forwarded.
-    const isChecked = needed !== "admin" && isHandedOn(c.env.incoming);
+    const isChecked = needed !== "admin" && isForwarded(c.env.incoming);
     if (needed !== undefined && !isChecked) access.check(needed, credentials);
-    else if (!PROBES.has(path)) access.checkSender(credentials);
+    else if (!PROBE_PATHS.has(path)) access.checkHostAndOrigin(credentials);
     await next();
   });
   app.use(async (c, next) => {
     const { incoming } = c.env;
     const { headers, url = "" } = incoming;
-    checkAddress(url);
-    const said = c.req.raw.headers;
+    checkUrlEncoding(url);
+    const rawHeaders = c.req.raw.headers;
     if (headers["transfer-encoding"] === undefined && Number(headers["content-length"] ?? 0) === 0) {
       // Some HTTP clients send a content type even without a body.
-      said.delete("content-type");
+      rawHeaders.delete("content-type");
     } else {
       if (!JSON_MEDIA.test(headers["content-type"] ?? ""))
         throw new ServiceError(
           "UNSUPPORTED_MEDIA_TYPE",
           "Send JSON with the header content-type: application/json",
         );
-      const maxBytes = isHandedOn(incoming) ? Number.MAX_SAFE_INTEGER : limits.bodyBytes;
+      const maxBytes = isForwarded(incoming) ? Number.MAX_SAFE_INTEGER : limits.bodyBytes;
       const text = (await readBody(incoming, maxBytes)) || "{}";
       // Fill Hono's body cache, or Hono would read the body without a size limit and always as UTF-8. The cache holds promises,
       // despite its types.
       c.req.bodyCache.text = Promise.resolve(text) as unknown as string;
-      said.set("content-type", "application/json");
+      rawHeaders.set("content-type", "application/json");
     }
     await next();
   });
@@ -130,7 +136,7 @@ function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
  *
  * @throws ServiceError
  */
-function checkAddress(address: string): void {
+function checkUrlEncoding(address: string): void {
   for (const [escaped] of address.matchAll(/(?:%[0-9a-f]{2})+/gi)) {
     try {
       decodeURIComponent(escaped);
@@ -143,7 +149,7 @@ function checkAddress(address: string): void {
   }
 }
 
-function addDocument(app: OpenAPIHono<ServiceEnv>): void {
+function addOpenApiDocument(app: OpenAPIHono<ServiceEnv>): void {
   app.openAPIRegistry.registerComponent("securitySchemes", "bearer", {
     type: "http",
     scheme: "bearer",
@@ -179,8 +185,8 @@ function notFound(app: OpenAPIHono<ServiceEnv>, c: Context<ServiceEnv>): Service
   );
 }
 
-function refuse(c: Context<ServiceEnv>, parts: ServiceParts, error: unknown): Response {
-  const problem = problemOf(error) ?? unexpected(c, parts, error);
+function sendProblem(c: Context<ServiceEnv>, parts: ServiceParts, error: unknown): Response {
+  const problem = problemOf(error) ?? logUnexpected(c, parts, error);
   const { counts } = parts;
   counts.problems.set(problem.code, (counts.problems.get(problem.code) ?? 0) + 1);
   // The headers were already sent, so the only way to signal the error is to abort the response.
@@ -188,7 +194,7 @@ function refuse(c: Context<ServiceEnv>, parts: ServiceParts, error: unknown): Re
   return c.body(`${JSON.stringify(problem)}\n`, problem.status as 500, headersOf(problem));
 }
 
-function unexpected(c: Context<ServiceEnv>, { logger }: ServiceParts, error: unknown): Problem {
+function logUnexpected(c: Context<ServiceEnv>, { logger }: ServiceParts, error: unknown): Problem {
   // The client has disconnected, so this is not a server error.
   if (c.req.raw.signal.aborted) logger.debug({ error }, "A client of the HTTP service disconnected.");
   else logger.error({ error, method: c.req.method, path: c.req.path }, "A request failed.");

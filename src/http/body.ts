@@ -5,18 +5,20 @@ import { decodeText } from "../kernel/decode-text.ts";
 import { JsonLossError, readJson } from "../kernel/json.ts";
 import { ServiceError } from "./problem.ts";
 
-const FIRST_BYTES = 4_096;
+const INITIAL_BUFFER_BYTES = 4_096;
 const CHARSET = /;\s*charset\s*=\s*"?([^\s";]+)/i;
 const ZLIB_METHOD = 8;
-const withHeader = promisify<Buffer, ZlibOptions, Buffer>(inflate);
-const withoutHeader = promisify<Buffer, ZlibOptions, Buffer>(inflateRaw);
+const inflateZlib = promisify<Buffer, ZlibOptions, Buffer>(inflate);
+const inflateHeaderless = promisify<Buffer, ZlibOptions, Buffer>(inflateRaw);
 /** Decompression functions by `content-encoding`. */
-const UNPACK = {
+const DECOMPRESSORS = {
   gzip: promisify(gunzip),
   "x-gzip": promisify(gunzip),
   // .NET's `DeflateStream` and others omit the zlib header. No raw deflate stream starts with that header's first byte.
   deflate: (bytes: Buffer, options: ZlibOptions) =>
-    ((bytes[0] ?? 0) & 0x0f) === ZLIB_METHOD ? withHeader(bytes, options) : withoutHeader(bytes, options),
+    ((bytes[0] ?? 0) & 0x0f) === ZLIB_METHOD
+      ? inflateZlib(bytes, options)
+      : inflateHeaderless(bytes, options),
   br: promisify(brotliDecompress),
 } as const;
 const CODINGS = ["gzip", "deflate", "br"];
@@ -31,7 +33,7 @@ export async function readBody(incoming: IncomingMessage, maxBytes: number): Pro
   const { headers } = incoming;
   const sent = await readBytes(incoming, maxBytes);
   if (sent.length === 0) return "";
-  const text = toText(await unpacked(sent, headers["content-encoding"], maxBytes), headers["content-type"]);
+  const text = toText(await decompress(sent, headers["content-encoding"], maxBytes), headers["content-type"]);
   try {
     readJson(text);
     return text;
@@ -41,17 +43,17 @@ export async function readBody(incoming: IncomingMessage, maxBytes: number): Pro
   }
 }
 
-async function unpacked(bytes: Buffer, coding: string | undefined, maxBytes: number): Promise<Buffer> {
+async function decompress(bytes: Buffer, coding: string | undefined, maxBytes: number): Promise<Buffer> {
   const name = coding?.trim().toLowerCase() || "identity";
   if (name === "identity") return bytes;
-  if (!Object.hasOwn(UNPACK, name))
+  if (!Object.hasOwn(DECOMPRESSORS, name))
     throw new ServiceError(
       "UNSUPPORTED_MEDIA_TYPE",
       `content-encoding is ${JSON.stringify(coding)}. It must be one of ${CODINGS.join(", ")}.`,
       { codings: CODINGS },
     );
   try {
-    return await UNPACK[name as keyof typeof UNPACK](bytes, { maxOutputLength: maxBytes });
+    return await DECOMPRESSORS[name as keyof typeof DECOMPRESSORS](bytes, { maxOutputLength: maxBytes });
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ERR_BUFFER_TOO_LARGE") throw tooLarge(maxBytes);
     throw new ServiceError(
@@ -90,12 +92,12 @@ function tooLarge(maxBytes: number): ServiceError {
  */
 function readBytes(incoming: IncomingMessage, maxBytes: number): Promise<Buffer> {
   return new Promise((resolve, reject) => {
-    let bytes = Buffer.allocUnsafe(Math.min(FIRST_BYTES, maxBytes));
+    let bytes = Buffer.allocUnsafe(Math.min(INITIAL_BUFFER_BYTES, maxBytes));
     let length = 0;
     const done = (): void => {
-      incoming.off("data", take).off("end", end).off("close", cut).off("error", cut);
+      incoming.off("data", onData).off("end", end).off("close", onAborted).off("error", onAborted);
     };
-    const take = (chunk: Buffer): void => {
+    const onData = (chunk: Buffer): void => {
       if (length + chunk.length > maxBytes) {
         done();
         // Discard the rest of the body until the connection closes. Otherwise the client would not receive the response.
@@ -114,10 +116,10 @@ function readBytes(incoming: IncomingMessage, maxBytes: number): Promise<Buffer>
       done();
       resolve(bytes.subarray(0, length));
     };
-    const cut = (): void => {
+    const onAborted = (): void => {
       done();
       reject(new ServiceError("BAD_REQUEST", "The body is incomplete."));
     };
-    incoming.on("data", take).on("end", end).on("close", cut).on("error", cut);
+    incoming.on("data", onData).on("end", end).on("close", onAborted).on("error", onAborted);
   });
 }

@@ -1,5 +1,5 @@
 import type { Now } from "../kernel/clock.ts";
-import { forgetOldest } from "../kernel/forget-oldest.ts";
+import { evictOldest } from "../kernel/forget-oldest.ts";
 
 interface BucketLimits {
   readonly requestsPerSecond: number;
@@ -7,15 +7,15 @@ interface BucketLimits {
 }
 
 interface Bucket {
-  left: number;
+  tokens: number;
   atMs: number;
 }
 
 /** Maximum number of tracked clients. Beyond it, the least recently seen client is evicted, which resets its bucket to full. */
-const MOST_CLIENTS = 10_000;
+const MAX_CLIENTS = 10_000;
 
 /** A rate limiter with one token bucket per client address. */
-export class Buckets {
+export class RateLimiter {
   readonly #limits: BucketLimits;
   /** Buckets by client address, least recently used first. */
   readonly #buckets = new Map<string, Bucket>();
@@ -35,12 +35,12 @@ export class Buckets {
    */
   take(client: string, now: Now): number {
     const { requestBurst, requestsPerSecond } = this.#limits;
-    const known = this.#buckets.get(client) ?? { left: requestBurst, atMs: now.monotonicMs };
+    const known = this.#buckets.get(client) ?? { tokens: requestBurst, atMs: now.monotonicMs };
     const earned = ((now.monotonicMs - known.atMs) * requestsPerSecond) / 1_000;
-    const left = Math.min(requestBurst, known.left + earned);
+    const left = Math.min(requestBurst, known.tokens + earned);
     this.#buckets.delete(client);
-    this.#buckets.set(client, { left: left >= 1 ? left - 1 : left, atMs: now.monotonicMs });
-    forgetOldest(this.#buckets, MOST_CLIENTS);
+    this.#buckets.set(client, { tokens: left >= 1 ? left - 1 : left, atMs: now.monotonicMs });
+    evictOldest(this.#buckets, MAX_CLIENTS);
     return left >= 1 ? 0 : Math.ceil(((1 - left) * 1_000) / requestsPerSecond);
   }
 }

@@ -2,9 +2,9 @@ import type { HttpBindings } from "@hono/node-server";
 import type { Clock } from "../kernel/clock.ts";
 import type { ClusterNode } from "../node/types.ts";
 import type { Logger } from "../runtime/logger.ts";
-import type { Access } from "./access.ts";
-import type { Buckets } from "./buckets.ts";
-import type { Watching } from "./feeds/watching.ts";
+import type { AccessControl } from "./access.ts";
+import type { RateLimiter } from "./buckets.ts";
+import type { TableFeeds } from "./feeds/watching.ts";
 import type { Readiness } from "./health.ts";
 import type { ServiceLimits } from "./limits.ts";
 import type { Operations } from "./sessions/operations.ts";
@@ -17,12 +17,12 @@ export interface ServiceParts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly limits: ServiceLimits;
-  readonly access: Access;
-  readonly buckets: Buckets;
+  readonly access: AccessControl;
+  readonly rateLimiter: RateLimiter;
   readonly sessions: Sessions;
   readonly relay: Relay;
   readonly operations: Operations;
-  readonly watching: Watching;
+  readonly tableFeeds: TableFeeds;
   readonly readiness: Readiness;
   readonly counts: ServiceCounts;
 }

@@ -7,12 +7,12 @@ import { readdirSync, readFileSync } from "node:fs";
 
 const ROOT = new URL("../../", import.meta.url);
 const PAGE = new URL("src/http/page/", ROOT);
-const SERVED = /\.(html|css|js|svg)$/;
+const SERVED_EXTENSIONS = /\.(html|css|js|svg)$/;
 
 /** The version of this package. */
 export const VERSION = String(JSON.parse(readFileSync(new URL("package.json", ROOT), "utf8"))["version"]);
 
 /** The live page's files, as pairs of file name and content. */
 export const PAGE_FILES: readonly (readonly [name: string, text: string])[] = readdirSync(PAGE)
-  .filter((name) => SERVED.test(name))
+  .filter((name) => SERVED_EXTENSIONS.test(name))
   .map((name) => [name, readFileSync(new URL(name, PAGE), "utf8")]);

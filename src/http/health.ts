@@ -16,8 +16,8 @@ interface Health {
 }
 
 /** How long a readiness result is cached, because the checks are not free. */
-const KEPT_MS = 500;
-const CHECK_MS = 2_000;
+const CACHE_MS = 500;
+const CHECK_TIMEOUT_MS = 2_000;
 /** The scope in which a service registers for its self-check call. It keeps that name out of users' name lists. */
 const SERVICE_SCOPE = "rollcall.service";
 
@@ -26,11 +26,11 @@ export class Readiness {
   readonly #node: ClusterNode;
   readonly #scope: Scope;
   readonly #clock: Clock;
-  readonly #isStrict: boolean;
+  readonly #hasLeaseServers: boolean;
   readonly #self: Process;
   readonly #name: string;
   #isLeaving = false;
-  #seen: { readonly health: Promise<Health>; readonly atMs: number } | undefined;
+  #cached: { readonly health: Promise<Health>; readonly atMs: number } | undefined;
 
   private constructor(
     node: ClusterNode,
@@ -44,7 +44,7 @@ export class Readiness {
     this.#node = node;
     this.#scope = scope;
     this.#clock = clock;
-    this.#isStrict = isStrict;
+    this.#hasLeaseServers = isStrict;
     this.#self = self;
   }
 
@@ -78,7 +78,7 @@ export class Readiness {
   /** Reports "not ready" from now on. */
   leave(): void {
     this.#isLeaving = true;
-    this.#seen = undefined;
+    this.#cached = undefined;
   }
 
   end(): void {
@@ -86,25 +86,25 @@ export class Readiness {
     this.#self.exit();
   }
 
-  async look(): Promise<Health> {
+  async status(): Promise<Health> {
     const { monotonicMs } = this.#clock.now();
-    if (this.#seen === undefined || monotonicMs - this.#seen.atMs > KEPT_MS)
-      this.#seen = { health: this.#check(), atMs: monotonicMs };
-    return this.#seen.health;
+    if (this.#cached === undefined || monotonicMs - this.#cached.atMs > CACHE_MS)
+      this.#cached = { health: this.#check(), atMs: monotonicMs };
+    return this.#cached.health;
   }
 
   async #check(): Promise<Health> {
     if (this.#isLeaving)
       return { ready: false, checks: [{ name: "staying", ok: false, detail: "The node is shutting down." }] };
     const checks = await Promise.all([
-      check("bus", "The bus accepts messages.", () => this.#node.flushed({ timeoutMs: CHECK_MS })),
+      check("bus", "The bus accepts messages.", () => this.#node.flushed({ timeoutMs: CHECK_TIMEOUT_MS })),
       check("self", "The node answers a call to itself.", () =>
         this.#node.call({ name: this.#name, scope: this.#scope.scope }, "are you there?", {
-          timeoutMs: CHECK_MS,
+          timeoutMs: CHECK_TIMEOUT_MS,
         }),
       ),
-      this.#tables(),
-      this.#leases(),
+      this.#checkTables(),
+      this.#checkLeases(),
     ]);
     return { ready: checks.every(({ ok }) => ok), checks };
   }
@@ -113,15 +113,16 @@ export class Readiness {
    * The tables were in sync when the node started, and stay in sync while it can reach other nodes. If its only peer is silent,
    * that peer may be at fault. If all of several peers are silent, this node is.
    */
-  #tables(): Check {
+  #checkTables(): Check {
     const others = this.#node.nodes().filter(({ id }) => id !== this.#node.id);
-    const heard = others.filter(({ state }) => state === "up").length;
-    const detail = `${heard} of ${others.length} other nodes are reachable.`;
-    return { name: "tables", ok: others.length <= 1 || heard > 0, detail };
+    const reachable = others.filter(({ state }) => state === "up").length;
+    const detail = `${reachable} of ${others.length} other nodes are reachable.`;
+    return { name: "tables", ok: others.length <= 1 || reachable > 0, detail };
   }
 
-  #leases(): Check {
-    if (!this.#isStrict) return { name: "leases", ok: true, detail: "No lease servers are configured." };
+  #checkLeases(): Check {
+    if (!this.#hasLeaseServers)
+      return { name: "leases", ok: true, detail: "No lease servers are configured." };
     const { needed, reached, servers } = this.#node.stats().leases;
     if (servers === 0) return { name: "leases", ok: true, detail: "No strict name has been used yet." };
     const detail = `${reached} of ${servers} lease servers are available (${needed} needed).`;

@@ -1,4 +1,4 @@
-import { Repeats } from "../kernel/repeats.ts";
+import { ExpansionBudget } from "../kernel/repeats.ts";
 
 /**
  * Converts a cluster value to JSON-compatible data. Types that JSON lacks become an object with one key that starts with a dollar
@@ -6,59 +6,59 @@ import { Repeats } from "../kernel/repeats.ts";
  * mark omitted parts. Undefined becomes null.
  */
 export function toJson(value: unknown): unknown {
-  return say(value, { depth: 0, isAgain: false, parents: new Set(), repeats: new Repeats() });
+  return convert(value, { depth: 0, isRepeat: false, parents: new Set(), budget: new ExpansionBudget() });
 }
 
 /** Cluster values may be cyclic, or nested deeper than JSON parsers accept. Such parts are replaced by `$deep`. */
-const DEEPEST = 200;
-const BEYOND = { $deep: true };
+const MAX_JSON_DEPTH = 200;
+const TOO_DEEP = { $deep: true };
 /** Replaces a repeated reference whose expansion would make the output too large. */
-const LARGE = { $large: true };
+const TOO_LARGE = { $large: true };
 
-interface Around {
+interface ConvertContext {
   readonly depth: number;
   /** True inside an object that has already been written once. */
-  readonly isAgain: boolean;
+  readonly isRepeat: boolean;
   readonly parents: Set<object>;
-  readonly repeats: Repeats;
+  readonly budget: ExpansionBudget;
 }
 
-function say(value: unknown, around: Around): unknown {
+function convert(value: unknown, context: ConvertContext): unknown {
   switch (typeof value) {
     case "string":
-      return around.isAgain && !around.repeats.hasRoomForText(value) ? LARGE : value.toWellFormed();
+      return context.isRepeat && !context.budget.hasRoomForText(value) ? TOO_LARGE : value.toWellFormed();
     case "boolean":
       return value;
     case "number":
       return Number.isFinite(value) ? value : { $number: String(value) };
     case "bigint":
-      return sayBigint(value.toString(), around);
+      return convertBigint(value.toString(), context);
     case "object":
-      return value === null ? null : sayObject(value, around);
+      return value === null ? null : convertObject(value, context);
     default:
       return null;
   }
 }
 
-function sayBigint(text: string, { isAgain, repeats }: Around): unknown {
-  return isAgain && !repeats.hasRoomForText(text) ? LARGE : { $bigint: text };
+function convertBigint(text: string, { isRepeat, budget }: ConvertContext): unknown {
+  return isRepeat && !budget.hasRoomForText(text) ? TOO_LARGE : { $bigint: text };
 }
 
-function sayObject(value: object, { depth, parents, repeats, ...around }: Around): unknown {
-  if (depth >= DEEPEST || parents.has(value)) return BEYOND;
-  const isAgain = repeats.isAgain(value) || around.isAgain;
-  if (!repeats.hasRoomFor(value, isAgain)) return LARGE;
+function convertObject(value: object, { depth, parents, budget, ...context }: ConvertContext): unknown {
+  if (depth >= MAX_JSON_DEPTH || parents.has(value)) return TOO_DEEP;
+  const isRepeat = budget.isRepeat(value) || context.isRepeat;
+  if (!budget.hasRoomFor(value, isRepeat)) return TOO_LARGE;
   if (value instanceof Date) return { $date: Number.isNaN(value.getTime()) ? null : value.toISOString() };
   if (ArrayBuffer.isView(value)) return { $bytes: base64(value.buffer, value.byteOffset, value.byteLength) };
   if (value instanceof ArrayBuffer) return { $bytes: base64(value, 0, value.byteLength) };
   parents.add(value);
-  const inner = (part: unknown): unknown => say(part, { depth: depth + 1, isAgain, parents, repeats });
-  const said = sayParts(value, inner);
+  const inner = (part: unknown): unknown => convert(part, { depth: depth + 1, isRepeat, parents, budget });
+  const converted = convertChildren(value, inner);
   parents.delete(value);
-  return said;
+  return converted;
 }
 
-function sayParts(value: object, inner: (part: unknown) => unknown): unknown {
+function convertChildren(value: object, inner: (part: unknown) => unknown): unknown {
   // `Array.from` visits holes, which `map` would skip.
   if (Array.isArray(value)) return Array.from(value, inner);
   if (value instanceof Map) return { $map: Array.from(value, ([key, of]) => [inner(key), inner(of)]) };

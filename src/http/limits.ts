@@ -92,10 +92,10 @@ export const DEFAULT_LIMITS: ServiceLimits = {
 };
 
 /** How long a session lives without client activity, in milliseconds. */
-export const SESSION_TTL = { least: 1_000, most: 3_600_000, usual: 30_000 } as const;
+export const SESSION_TTL = { min: 1_000, max: 3_600_000, byDefault: 30_000 } as const;
 /** How long a session survives after its WebSocket drops, in milliseconds. */
-export const SESSION_GRACE = { least: 0, most: 300_000, usual: 2_000 } as const;
+export const SESSION_GRACE = { min: 0, max: 300_000, byDefault: 2_000 } as const;
 /** The maximum timeout that a request may specify. */
-export const LONGEST_WAIT_MS = 600_000;
+export const MAX_WAIT_MS = 600_000;
 /** The default and maximum number of entries per page. */
-export const PAGE = { usual: 100, most: 1_000 } as const;
+export const PAGE_SIZE = { byDefault: 100, max: 1_000 } as const;

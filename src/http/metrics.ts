@@ -1,5 +1,5 @@
 import { Counter, collectDefaultMetrics, Gauge, Registry } from "prom-client";
-import { withoutCommon } from "../kernel/strict-object.ts";
+import { withoutPollution } from "../kernel/strict-object.ts";
 import type { ServiceParts } from "./context.ts";
 import type { WebSockets } from "./sessions/websocket.ts";
 
@@ -8,12 +8,16 @@ const PREFIX = "rollcall_";
 type Collect = () => number | Iterable<readonly [labels: Readonly<Record<string, string>>, value: number]>;
 
 /** Creates the Prometheus registry. Metrics are read from the node's counters on each scrape, so they add no cost in between. */
-export function createMetrics(parts: ServiceParts, webSockets: WebSockets, ofProcess: boolean): Registry {
+export function createMetrics(
+  parts: ServiceParts,
+  webSockets: WebSockets,
+  withProcessMetrics: boolean,
+): Registry {
   const registry = new Registry();
   // Optional, because default metrics cover the whole OS process, and their collectors run until it exits.
-  if (ofProcess) collectDefaultMetrics({ register: registry, prefix: PREFIX });
-  const adding =
-    (Metric: typeof Gauge<string> | typeof Counter<string>, ending = ""): Add =>
+  if (withProcessMetrics) collectDefaultMetrics({ register: registry, prefix: PREFIX });
+  const metricFactory =
+    (Metric: typeof Gauge<string> | typeof Counter<string>, ending = ""): AddMetric =>
     (name, help, collect, ...labelNames) => {
       new Metric({
         name: PREFIX + name + ending,
@@ -22,12 +26,12 @@ export function createMetrics(parts: ServiceParts, webSockets: WebSockets, ofPro
         registers: [registry],
         collect() {
           this.reset();
-          for (const [labels, value] of valuesOf(collect)) this.inc(withoutCommon(labels), value);
+          for (const [labels, value] of valuesOf(collect)) this.inc(withoutPollution(labels), value);
         },
       });
     };
-  const gauge = adding(Gauge);
-  const counter = adding(Counter, "_total");
+  const gauge = metricFactory(Gauge);
+  const counter = metricFactory(Counter, "_total");
   addTables(parts, gauge, counter);
   addTraffic(parts, gauge, counter);
   addLeases(parts, gauge, counter);
@@ -36,14 +40,14 @@ export function createMetrics(parts: ServiceParts, webSockets: WebSockets, ofPro
   return registry;
 }
 
-type Add = (name: string, help: string, collect: Collect, ...labelNames: readonly string[]) => void;
+type AddMetric = (name: string, help: string, collect: Collect, ...labelNames: readonly string[]) => void;
 
 function valuesOf(collect: Collect): Iterable<readonly [Readonly<Record<string, string>>, number]> {
   const values = collect();
   return typeof values === "number" ? [[{}, values]] : values;
 }
 
-function addTables({ node, watching }: ServiceParts, gauge: Add, counter: Add): void {
+function addTables({ node, tableFeeds: watching }: ServiceParts, gauge: AddMetric, counter: AddMetric): void {
   const scopes = [...watching.scopes];
   gauge(
     "nodes",
@@ -75,25 +79,25 @@ function addTables({ node, watching }: ServiceParts, gauge: Add, counter: Add): 
   counter(
     "members_purged",
     "Memberships that ended because the process or its node ended, by reason",
-    () => happened(watching.counts, "groups left", "reason", ({ kind }) => kind !== "released"),
+    () => countsByLabel(watching.counts, "groups left", "reason", ({ kind }) => kind !== "released"),
     "reason",
   );
   counter(
     "names_unregistered",
     "Names that lost their holder, by reason",
-    () => happened(watching.counts, "names unregistered", "reason"),
+    () => countsByLabel(watching.counts, "names unregistered", "reason"),
     "reason",
   );
   counter(
     "nodes_down",
     "Nodes that went down, by reason",
-    () => happened(watching.counts, "nodes down", "reason"),
+    () => countsByLabel(watching.counts, "nodes down", "reason"),
     "reason",
   );
   counter(
     "conflicts",
     "Name clashes that were settled, by outcome",
-    () => happened(watching.counts, "names clash", "outcome"),
+    () => countsByLabel(watching.counts, "names clash", "outcome"),
     "outcome",
   );
   gauge(
@@ -103,7 +107,7 @@ function addTables({ node, watching }: ServiceParts, gauge: Add, counter: Add): 
   );
 }
 
-function* happened(
+function* countsByLabel(
   counts: ReadonlyMap<string, number>,
   what: string,
   label: string,
@@ -116,7 +120,7 @@ function* happened(
   }
 }
 
-function addTraffic({ node }: ServiceParts, gauge: Add, counter: Add): void {
+function addTraffic({ node }: ServiceParts, gauge: AddMetric, counter: AddMetric): void {
   counter(
     "frames",
     "Frames sent to and received from the bus",
@@ -171,7 +175,7 @@ function addTraffic({ node }: ServiceParts, gauge: Add, counter: Add): void {
   counter("bugs", "Bugs of the library. Please report them", () => node.stats().bugs);
 }
 
-function addLeases({ node }: ServiceParts, gauge: Add, counter: Add): void {
+function addLeases({ node }: ServiceParts, gauge: AddMetric, counter: AddMetric): void {
   gauge(
     "lease_servers",
     "Lease servers, and how many of them are available or needed",
@@ -196,7 +200,7 @@ function addLeases({ node }: ServiceParts, gauge: Add, counter: Add): void {
   );
 }
 
-function addObjects({ node }: ServiceParts, gauge: Add, counter: Add): void {
+function addObjects({ node }: ServiceParts, gauge: AddMetric, counter: AddMetric): void {
   gauge("object_types", "Object types that this node hosts", () => node.stats().objects.types);
   gauge("object_shards", "Shards of object types that this node owns", () => node.stats().objects.shards);
   gauge("objects", "Objects that run on this node", () => node.stats().objects.active);
@@ -228,8 +232,8 @@ function addObjects({ node }: ServiceParts, gauge: Add, counter: Add): void {
   );
 }
 
-function addService(parts: ServiceParts, webSockets: WebSockets, gauge: Add, counter: Add): void {
-  const { counts, operations, sessions, watching } = parts;
+function addService(parts: ServiceParts, webSockets: WebSockets, gauge: AddMetric, counter: AddMetric): void {
+  const { counts, operations, sessions, tableFeeds: watching } = parts;
   gauge("http_sessions", "Open sessions", () => sessions.size);
   counter("http_sessions_opened", "Sessions opened", () => sessions.opened);
   gauge("http_session_events", "Events waiting for the clients of sessions", () => sessions.waiting);

@@ -44,17 +44,17 @@ export interface ServiceSettings {
 const DEFAULT_PORT = 4_780;
 const LOOPBACK = /^(127\.\d{1,3}\.\d{1,3}\.\d{1,3}|::1|localhost)$/;
 
-const LIMIT = "a whole number from 1 to 1000000000";
+const EXPECTED_LIMIT = "a whole number from 1 to 1000000000";
 const limits = strictObject(
   Object.fromEntries(
     Object.entries(DEFAULT_LIMITS).map(([key, usual]) => [
       key,
-      z.int(LIMIT).min(1, LIMIT).max(1e9, LIMIT).default(usual),
+      z.int(EXPECTED_LIMIT).min(1, EXPECTED_LIMIT).max(1e9, EXPECTED_LIMIT).default(usual),
     ]),
   ),
 );
 
-const TAKES: Readonly<Record<string, string>> = {
+const EXPECTED: Readonly<Record<string, string>> = {
   host: "an IP address or host name, such as 127.0.0.1",
   port: "a whole number from 0 to 65535",
   tokens: "an array of { scope, token }",
@@ -101,8 +101,9 @@ export function parseServiceOptions(options: ServiceOptions): ServiceSettings {
 const OPTION_RULES: OptionRules = {
   owner: "startService()",
   known: ([option]) =>
-    option === "tokens" ? undefined : Object.keys(option === "limits" ? DEFAULT_LIMITS : TAKES),
-  expected: ([option = "", key]) => (option === "limits" && key !== undefined ? LIMIT : TAKES[option]),
+    option === "tokens" ? undefined : Object.keys(option === "limits" ? DEFAULT_LIMITS : EXPECTED),
+  expected: ([option = "", key]) =>
+    option === "limits" && key !== undefined ? EXPECTED_LIMIT : EXPECTED[option],
   isSecret: ([option]) => option === "tokens",
 };
 

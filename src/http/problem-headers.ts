@@ -2,10 +2,10 @@ import type { Problem } from "./problem.ts";
 
 /** Returns the headers of an error response, including those that HTTP requires for its status (RFC 9110, 15.5). */
 export function headersOf(problem: Problem): Readonly<Record<string, string>> {
-  return { "content-type": "application/problem+json", ...demandedBy(problem) };
+  return { "content-type": "application/problem+json", ...requiredHeaders(problem) };
 }
 
-function demandedBy(problem: Problem): Readonly<Record<string, string>> {
+function requiredHeaders(problem: Problem): Readonly<Record<string, string>> {
   const { allow, code, codings, retryAfterMs } = problem;
   if (code === "UNAUTHENTICATED") return { "www-authenticate": 'Bearer realm="rollcall"' };
   // Node does not override this header, so without `close` the connection would stay open even if the client asked to close it.

@@ -17,7 +17,7 @@ export interface Problem {
 }
 
 /** Status and title of the service's own error codes. All other codes come from the library's errors. */
-const OWN = {
+const SERVICE_PROBLEMS = {
   BAD_JSON: [400, "The body is not valid JSON"],
   BAD_REQUEST: [400, "The request is invalid"],
   UNAUTHENTICATED: [401, "A token is required"],
@@ -37,10 +37,10 @@ const OWN = {
   INTERNAL: [500, "Internal error"],
 } as const satisfies Readonly<Record<string, readonly [number, string]>>;
 
-type OwnCode = keyof typeof OWN;
+type ServiceErrorCode = keyof typeof SERVICE_PROBLEMS;
 
 /** Status and title of the library's errors. */
-const OF_LIBRARY: Readonly<Record<string, readonly [number, string]>> = {
+const LIBRARY_PROBLEMS: Readonly<Record<string, readonly [number, string]>> = {
   INVALID_ARGUMENT: [400, "A value is invalid"],
   NO_SUCH_NAME: [404, "No process holds the name"],
   NO_SUCH_PROCESS: [404, "The process does not exist"],
@@ -63,16 +63,16 @@ const OF_LIBRARY: Readonly<Record<string, readonly [number, string]>> = {
 const NO_LEASES =
   "Strict names need lease servers. Start the server with REDIS_URLS, or with ROLLCALL_LEASES=jetstream and NATS_URL.";
 /** Size limits, which the request would exceed again if it were retried. */
-const OF_SIZE = new Set(["messageBytes", "metadataBytes"]);
-const TYPE = "urn:rollcall:problem:";
+const SIZE_LIMITS = new Set(["messageBytes", "metadataBytes"]);
+const TYPE_URN_PREFIX = "urn:rollcall:problem:";
 
 /** An error that originates in the HTTP service rather than in the library. */
 export class ServiceError extends Error {
-  readonly code: OwnCode;
+  readonly code: ServiceErrorCode;
   /** Extra fields of the problem response. */
   readonly members: Readonly<Record<string, unknown>>;
 
-  constructor(code: OwnCode, detail: string, members: Readonly<Record<string, unknown>> = {}) {
+  constructor(code: ServiceErrorCode, detail: string, members: Readonly<Record<string, unknown>> = {}) {
     super(detail);
     this.name = "ServiceError";
     this.code = code;
@@ -83,21 +83,21 @@ export class ServiceError extends Error {
 /** Converts an error to a problem response. Returns undefined if the error is not meant for clients and must be logged instead. */
 export function problemOf(error: unknown): Problem | undefined {
   if (error instanceof ServiceError)
-    return problem(error.code, OWN[error.code], error.message, error.members);
+    return problem(error.code, SERVICE_PROBLEMS[error.code], error.message, error.members);
   if (!(error instanceof RollcallError)) return undefined;
-  const known = OF_LIBRARY[error.code];
+  const known = LIBRARY_PROBLEMS[error.code];
   if (known === undefined) return undefined;
   const [status, title] = known;
   if (error instanceof NoLeasesError) return problem(error.code, known, NO_LEASES);
-  const isTooLarge = error instanceof LimitExceededError && OF_SIZE.has(error.limit);
+  const isTooLarge = error instanceof LimitExceededError && SIZE_LIMITS.has(error.limit);
   const { outcome } = error;
-  const members = { ...membersOf(error), ...(outcome === undefined ? {} : { outcome }) };
+  const members = { ...extraFieldsOf(error), ...(outcome === undefined ? {} : { outcome }) };
   return problem(error.code, [isTooLarge ? 413 : status, title], error.message, members);
 }
 
 export const INTERNAL_PROBLEM: Problem = problem(
   "INTERNAL",
-  OWN.INTERNAL,
+  SERVICE_PROBLEMS.INTERNAL,
   "The server failed. Its log says why.",
 );
 
@@ -107,10 +107,10 @@ function problem(
   detail: string,
   members: Readonly<Record<string, unknown>> = {},
 ): Problem {
-  return { type: `${TYPE}${code}`, title, status, code, detail, ...members };
+  return { type: `${TYPE_URN_PREFIX}${code}`, title, status, code, detail, ...members };
 }
 
-function membersOf(error: RollcallError): Readonly<Record<string, unknown>> {
+function extraFieldsOf(error: RollcallError): Readonly<Record<string, unknown>> {
   if (error instanceof NameTakenError) return { holder: error.holder };
   if (error instanceof LimitExceededError) return { limit: error.limit, allowed: error.allowed };
   if (error instanceof NoQuorumError) {

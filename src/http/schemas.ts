@@ -1,12 +1,12 @@
 import { z } from "@hono/zod-openapi";
-import { LONGEST_WAIT_MS, PAGE, SESSION_GRACE, SESSION_TTL } from "./limits.ts";
+import { MAX_WAIT_MS, PAGE_SIZE, SESSION_GRACE, SESSION_TTL } from "./limits.ts";
 
 /* Request and response schemas, with OpenAPI annotations. The WebSocket operations use the same schemas. */
 
-const WHOLE = { type: "integer" } as const;
+const INTEGER = { type: "integer" } as const;
 
 /** Describes the first validation issue: the path of the field, if any, and the message. */
-export function faultIn({ issues: [issue] }: Pick<z.ZodError, "issues">): string {
+export function describeIssue({ issues: [issue] }: Pick<z.ZodError, "issues">): string {
   return [...(issue?.path.length ? [issue.path.join(".")] : []), issue?.message ?? ""].join(": ");
 }
 
@@ -15,7 +15,7 @@ export const scopeSchema = z.string().min(1).openapi({
   example: "default",
   description: "A scope that the service was started with. Default: `default`",
 });
-const anything = z.unknown().openapi({ description: "Any JSON", example: { text: "hello" } });
+const anyJson = z.unknown().openapi({ description: "Any JSON", example: { text: "hello" } });
 /** Any JSON value, but required. */
 const message = z
   .unknown()
@@ -25,8 +25,8 @@ const timeoutMs = z
   .number()
   .int()
   .min(1)
-  .max(LONGEST_WAIT_MS)
-  .openapi({ ...WHOLE, example: 5_000 });
+  .max(MAX_WAIT_MS)
+  .openapi({ ...INTEGER, example: 5_000 });
 const pid = z.string().openapi({ example: "web-1@0mwqi6o6xhqrpxhn5/3" });
 const node = z.string().openapi({ example: "web-1@0mwqi6o6xhqrpxhn5" });
 const token = z.string().regex(/^\d+$/).openapi({
@@ -43,29 +43,24 @@ export const openSession = z.strictObject({
   ttlMs: z
     .number()
     .int()
-    .min(SESSION_TTL.least)
-    .max(SESSION_TTL.most)
-    .default(SESSION_TTL.usual)
+    .min(SESSION_TTL.min)
+    .max(SESSION_TTL.max)
+    .default(SESSION_TTL.byDefault)
     .openapi({
-      ...WHOLE,
+      ...INTEGER,
       description: "How long the session lives without a request, in milliseconds",
-      example: SESSION_TTL.usual,
+      example: SESSION_TTL.byDefault,
     }),
 });
 
-export const graceMs = z.coerce
-  .number()
-  .int()
-  .min(SESSION_GRACE.least)
-  .max(SESSION_GRACE.most)
-  .openapi(WHOLE);
+export const graceMs = z.coerce.number().int().min(SESSION_GRACE.min).max(SESSION_GRACE.max).openapi(INTEGER);
 
 export const sessionView = z
   .object({
     session: sessionId,
     pid,
     node,
-    ttlMs: z.number().openapi({ example: SESSION_TTL.usual }),
+    ttlMs: z.number().openapi({ example: SESSION_TTL.byDefault }),
     expiresInMs: z
       .number()
       .nullable()
@@ -78,7 +73,7 @@ export const sessionView = z
   .openapi("Session");
 
 export const register = z.strictObject({
-  meta: anything.optional(),
+  meta: anyJson.optional(),
   timeoutMs: timeoutMs.optional(),
   takeOver: z
     .boolean()
@@ -87,7 +82,7 @@ export const register = z.strictObject({
 });
 
 export const registerStrict = z.strictObject({
-  meta: anything.optional(),
+  meta: anyJson.optional(),
   timeoutMs: timeoutMs.optional(),
   wait: z
     .boolean()
@@ -95,7 +90,7 @@ export const registerStrict = z.strictObject({
     .openapi({ description: "Wait in line while another process holds it. Default: false" }),
 });
 
-export const join = z.strictObject({ meta: anything.optional() });
+export const join = z.strictObject({ meta: anyJson.optional() });
 
 export const keySchema = z.union([z.string(), z.array(z.string()).readonly()]).openapi({
   description: "The key of an object: a text, or several that are kept apart",
@@ -131,22 +126,22 @@ export const call = z.strictObject({ to: address, message, timeoutMs: timeoutMs.
 export const publish = z.strictObject({ message, from });
 export const monitor = z.strictObject({ target: monitorTarget });
 export const reply = z.union([
-  z.strictObject({ call: z.string(), result: anything }),
+  z.strictObject({ call: z.string(), result: anyJson }),
   z.strictObject({ call: z.string(), error: z.string().max(4_096) }),
 ]);
 
 export const registrationView = z
-  .object({ name: nameSchema, pid, node, meta: anything })
+  .object({ name: nameSchema, pid, node, meta: anyJson })
   .openapi("Registration");
 export const holderView = z
-  .object({ name: nameSchema, pid, node, token, meta: anything })
+  .object({ name: nameSchema, pid, node, token, meta: anyJson })
   .openapi("StrictHolder");
 export const memberView = z
   .object({
     group: z.string().openapi({ example: "room:lobby" }),
     pid,
     node,
-    meta: anything,
+    meta: anyJson,
     joins: z.number().openapi({ example: 1 }),
   })
   .openapi("Member");
@@ -212,7 +207,7 @@ export const singletonView = z
   })
   .openapi("Singleton");
 const reason = z.looseObject({ kind: z.string() }).openapi({ example: { kind: "normal" } });
-const told = <K extends string, S extends z.ZodRawShape>(kind: K, shape: S) =>
+const eventSchema = <K extends string, S extends z.ZodRawShape>(kind: K, shape: S) =>
   z.object({
     id: z.number().openapi({ example: 1 }),
     kind: z.literal(kind),
@@ -222,24 +217,24 @@ const told = <K extends string, S extends z.ZodRawShape>(kind: K, shape: S) =>
       .optional()
       .openapi({ description: "How many messages were dropped before this event" }),
   });
-const ofName = { name: nameSchema, scope: scopeSchema };
-const said = { message: anything, from: pid.optional(), token: token.optional() };
+const nameFields = { name: nameSchema, scope: scopeSchema };
+const messageFields = { message: anyJson, from: pid.optional(), token: token.optional() };
 
 /** An event that is delivered to a session's client. */
 const sessionEvent = z
   .discriminatedUnion("kind", [
-    told("message", said),
-    told("call", {
+    eventSchema("message", messageFields),
+    eventSchema("call", {
       call: z.string().openapi({ description: "Use this id to answer the call", example: "c1" }),
-      ...said,
+      ...messageFields,
     }),
-    told("down", { monitor: z.string(), pid: pid.optional(), node, reason }),
-    told("nameClash", { ...ofName, winner: pid.optional() }),
-    told("nameTakenOver", { ...ofName, by: pid }),
-    told("nameFreed", ofName),
-    told("leaseLost", ofName),
-    told("draining", { deadlineMs: z.number() }),
-    told("ended", { reason }),
+    eventSchema("down", { monitor: z.string(), pid: pid.optional(), node, reason }),
+    eventSchema("nameClash", { ...nameFields, winner: pid.optional() }),
+    eventSchema("nameTakenOver", { ...nameFields, by: pid }),
+    eventSchema("nameFreed", nameFields),
+    eventSchema("leaseLost", nameFields),
+    eventSchema("draining", { deadlineMs: z.number() }),
+    eventSchema("ended", { reason }),
   ])
   .openapi("SessionEvent");
 
@@ -272,33 +267,33 @@ export const problemView = z
   })
   .openapi("Problem");
 
-const count = (most: number) => z.coerce.number().int().min(1).max(most);
+const count = (max: number) => z.coerce.number().int().min(1).max(max);
 
 export const scopeQuery = z.object({ scope: scopeSchema.default("default") });
 export const pageQuery = scopeQuery.extend({
   prefix: z.string().default("").openapi({ example: "room:" }),
   after: z.string().optional().openapi({ description: "`next` of the page before" }),
-  limit: count(PAGE.most)
-    .default(PAGE.usual)
-    .openapi({ ...WHOLE, example: PAGE.usual }),
+  limit: count(PAGE_SIZE.max)
+    .default(PAGE_SIZE.byDefault)
+    .openapi({ ...INTEGER, example: PAGE_SIZE.byDefault }),
 });
 export const watchQuery = scopeQuery.extend({
   key: z.string().optional().openapi({ description: "Only this name, group or node" }),
   prefix: z.string().default("").openapi({ description: "Only keys that start with this", example: "room:" }),
 });
-export const waitQuery = scopeQuery.extend({ timeoutMs: count(LONGEST_WAIT_MS).optional().openapi(WHOLE) });
+export const waitQuery = scopeQuery.extend({ timeoutMs: count(MAX_WAIT_MS).optional().openapi(INTEGER) });
 export const eventsQuery = z.object({
   after: z.coerce
     .number()
     .int()
     .min(0)
     .optional()
-    .openapi({ ...WHOLE, description: "The id of the last event that you have", example: 0 }),
+    .openapi({ ...INTEGER, description: "The id of the last event that you have", example: 0 }),
   waitMs: z.coerce
     .number()
     .int()
     .min(0)
     .max(60_000)
     .default(0)
-    .openapi({ ...WHOLE, description: "How long to wait for an event", example: 25_000 }),
+    .openapi({ ...INTEGER, description: "How long to wait for an event", example: 25_000 }),
 });

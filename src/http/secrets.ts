@@ -2,10 +2,10 @@ import { createHash, timingSafeEqual } from "node:crypto";
 import type { Random } from "../kernel/random.ts";
 
 /** Four 32-bit words give 128 bits, which cannot be guessed. */
-const WORDS = 4;
+const SECRET_U32_COUNT = 4;
 
 export function secretId(random: Random): string {
-  const words = Uint32Array.from({ length: WORDS }, () => random.u32());
+  const words = Uint32Array.from({ length: SECRET_U32_COUNT }, () => random.u32());
   return Buffer.from(words.buffer).toString("base64url");
 }
 

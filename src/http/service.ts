@@ -6,21 +6,21 @@ import type { ClusterNode, Scope } from "../node/types.ts";
 import { safeLogger, warningsToStderr } from "../runtime/logger.ts";
 import { realClock } from "../runtime/real-clock.ts";
 import { SystemRandom } from "../runtime/system-random.ts";
-import { Access } from "./access.ts";
+import { AccessControl } from "./access.ts";
 import { createApp } from "./app.ts";
-import { Buckets } from "./buckets.ts";
+import { RateLimiter } from "./buckets.ts";
 import type { ServiceParts } from "./context.ts";
-import { hasLeases, Watching } from "./feeds/watching.ts";
+import { hasLeases, TableFeeds } from "./feeds/watching.ts";
 import { Readiness } from "./health.ts";
 import { createMetrics } from "./metrics.ts";
 import { isLoopback, parseServiceOptions, type ServiceOptions, type ServiceSettings } from "./options.ts";
 import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "./problem.ts";
 import { headersOf } from "./problem-headers.ts";
 import { secretId } from "./secrets.ts";
-import { handOnUpgrade } from "./sessions/forwarding.ts";
+import { forwardUpgrade } from "./sessions/forwarding.ts";
 import { Operations } from "./sessions/operations.ts";
-import { isHandedOn, Relay } from "./sessions/relay.ts";
-import { SessionElsewhere } from "./sessions/session-id.ts";
+import { isForwarded, Relay } from "./sessions/relay.ts";
+import { RemoteSessionError } from "./sessions/session-id.ts";
 import { Sessions } from "./sessions/sessions.ts";
 import { WebSockets } from "./sessions/websocket.ts";
 
@@ -40,7 +40,7 @@ export interface Service {
   close(options?: { readonly deadlineMs?: number }): Promise<void>;
 }
 
-const CLOSE_MS = 5_000;
+const CLOSE_TIMEOUT_MS = 5_000;
 /** How often Node checks connections for request timeouts. */
 const CHECK_CLIENTS_MS = 1_000;
 
@@ -51,7 +51,7 @@ const CHECK_CLIENTS_MS = 1_000;
  */
 export async function startService(node: ClusterNode, options: ServiceOptions = {}): Promise<Service> {
   const settings = parseServiceOptions(options);
-  const parts = await assemble(node, settings, safeLogger(options.logger ?? warningsToStderr));
+  const parts = await createParts(node, settings, safeLogger(options.logger ?? warningsToStderr));
   const service = new HttpService(parts, settings);
   try {
     await service.listen();
@@ -62,7 +62,7 @@ export async function startService(node: ClusterNode, options: ServiceOptions = 
   return service;
 }
 
-async function assemble(
+async function createParts(
   node: ClusterNode,
   { host, hosts, limits, origins, scopes, tokens }: ServiceSettings,
   logger: ServiceParts["logger"],
@@ -75,33 +75,33 @@ async function assemble(
   const relay = new Relay({ node, clock, random, limits });
   const readiness = await Readiness.create(node, clock, isStrict, secretId(random), relay.process);
   const sessions = new Sessions({ node, scopes: opened, clock, random, limits, home: relay.process.pid });
-  const watching = new Watching({
+  const watching = new TableFeeds({
     node,
     scopes: [...opened.values()],
     clock,
     random,
     limits,
     logger,
-    isStrict,
-    onFreed: (pid, scope, name) => sessions.ofPid(pid)?.freed(scope, name),
+    hasLeaseServers: isStrict,
+    onFreed: (pid, scope, name) => sessions.ofPid(pid)?.onNameFreed(scope, name),
   });
   return {
     node,
     clock,
     logger,
     limits,
-    access: new Access({
+    access: new AccessControl({
       tokens,
       // Always allow the host of the service's own URL. An empty list stays empty, because it can mean "any host".
       hosts: hosts.length === 0 ? hosts : [...hosts, host.toLowerCase()],
       origins,
       isLoopback: isLoopback(host),
     }),
-    buckets: new Buckets(limits),
+    rateLimiter: new RateLimiter(limits),
     sessions,
     relay,
     operations: new Operations({ node, clock, scopes: opened, sessions, limits }),
-    watching,
+    tableFeeds: watching,
     readiness,
     counts: { requests: new Map(), problems: new Map() },
   };
@@ -117,7 +117,7 @@ class HttpService implements Service {
   readonly #webSockets: WebSockets;
   readonly #server: Server;
   /** All open connections. Node.js stops tracking upgraded connections, but `close` still waits for them. */
-  readonly #open = new Set<Duplex>();
+  readonly #sockets = new Set<Duplex>();
   #port = 0;
   #closing: Promise<void> | undefined;
 
@@ -146,8 +146,8 @@ class HttpService implements Service {
     );
     this.#server.maxConnections = limits.connections;
     this.#server.on("connection", (socket: Duplex) => {
-      this.#open.add(socket);
-      socket.once("close", () => this.#open.delete(socket));
+      this.#sockets.add(socket);
+      socket.once("close", () => this.#sockets.delete(socket));
     });
     this.#server.on("upgrade", (incoming, socket, head) => this.#upgrade(incoming, socket, head));
     parts.relay.serve((line) => this.#server.emit("connection", line));
@@ -179,32 +179,32 @@ class HttpService implements Service {
     this.#parts.sessions.leave(deadlineMs);
   }
 
-  close({ deadlineMs = CLOSE_MS }: { readonly deadlineMs?: number } = {}): Promise<void> {
+  close({ deadlineMs = CLOSE_TIMEOUT_MS }: { readonly deadlineMs?: number } = {}): Promise<void> {
     this.#closing ??= this.#close(deadlineMs);
     return this.#closing;
   }
 
   async #close(deadlineMs: number): Promise<void> {
-    const { clock, readiness, relay, sessions, watching } = this.#parts;
+    const { clock, readiness, relay, sessions, tableFeeds: watching } = this.#parts;
     readiness.leave();
     sessions.close();
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
     this.#webSockets.close();
     sessions.endAll();
     watching.stop();
-    const isRelayed = relay.close();
+    const relayClosed = relay.close();
     this.#server.closeIdleConnections();
-    const withdraw = clock.after(deadlineMs, () => {
-      for (const socket of [...this.#open]) socket.destroy();
+    const cancelTimer = clock.after(deadlineMs, () => {
+      for (const socket of [...this.#sockets]) socket.destroy();
       relay.terminate();
     });
-    await Promise.all([closed, isRelayed]);
-    withdraw();
+    await Promise.all([closed, relayClosed]);
+    cancelTimer();
     readiness.end();
   }
 
   #upgrade(incoming: IncomingMessage, socket: Duplex, head: Buffer): void {
-    const { buckets, clock, logger } = this.#parts;
+    const { rateLimiter: buckets, clock, logger } = this.#parts;
     // Ignore socket errors: they only close this connection.
     socket.on("error", () => {});
     if (incoming.headers.upgrade?.toLowerCase() !== "websocket") {
@@ -213,7 +213,7 @@ class HttpService implements Service {
     }
     try {
       const url = urlOf(incoming);
-      if (!isHandedOn(incoming)) {
+      if (!isForwarded(incoming)) {
         const retryAfterMs = buckets.take(incoming.socket.remoteAddress ?? "", clock.now());
         if (retryAfterMs > 0) throw new ServiceError("RATE_LIMITED", "Too many requests.", { retryAfterMs });
         this.#webSockets.check(incoming);
@@ -225,8 +225,8 @@ class HttpService implements Service {
         if (problem === undefined) logger.error({ error: why }, "Cannot open a WebSocket.");
         this.#refuse(incoming, socket, problem ?? INTERNAL_PROBLEM);
       };
-      if (error instanceof SessionElsewhere)
-        handOnUpgrade({ incoming, socket, head, relay: this.#parts.relay, home: error.home, refuse });
+      if (error instanceof RemoteSessionError)
+        forwardUpgrade({ incoming, socket, head, relay: this.#parts.relay, home: error.home, refuse });
       else refuse(error);
     }
   }
@@ -252,8 +252,8 @@ class HttpService implements Service {
     const outgoing = responseOn(socket, incoming);
     outgoing.statusCode = problem.status;
     outgoing.setHeaders(new Headers(headersOf(problem))).end(`${JSON.stringify(problem)}\n`);
-    const withdraw = this.#parts.clock.after(CLOSE_MS, () => socket.destroy());
-    socket.once("close", withdraw);
+    const cancelTimer = this.#parts.clock.after(CLOSE_TIMEOUT_MS, () => socket.destroy());
+    socket.once("close", cancelTimer);
   }
 }
 

@@ -1,9 +1,9 @@
 import { invariant } from "./errors.ts";
 
 /** Minimum size of the ring buffer. Shrinking it further would save too little. */
-const LEAST_ROOM = 16;
+const MIN_RING_SIZE = 16;
 /** A ring buffer of up to this size shrinks only when the queue is empty. */
-const SMALL_ROOM = 1_024;
+const SMALL_RING_SIZE = 1_024;
 
 /**
  * A FIFO queue with a maximum length and amortized constant-time operations. Memory allocated for a burst is released as the
@@ -14,7 +14,7 @@ export class BoundedQueue<T> {
   readonly limit: string;
   readonly capacity: number;
   // Ring buffer: `#length` items starting at `#head`, wrapping around. Its size is a power of two, so a bit mask replaces modulo.
-  #ring: (T | undefined)[] = new Array<T | undefined>(LEAST_ROOM);
+  #ring: (T | undefined)[] = new Array<T | undefined>(MIN_RING_SIZE);
   #head = 0;
   #length = 0;
 
@@ -34,8 +34,8 @@ export class BoundedQueue<T> {
   /** Replaces each item with what the function returns for it. */
   replace(replacement: (item: T) => T): void {
     for (let index = 0; index < this.#length; index += 1) {
-      const place = (this.#head + index) & (this.#ring.length - 1);
-      this.#ring[place] = replacement(this.#ring[place] as T);
+      const slot = (this.#head + index) & (this.#ring.length - 1);
+      this.#ring[slot] = replacement(this.#ring[slot] as T);
     }
   }
 
@@ -61,9 +61,13 @@ export class BoundedQueue<T> {
     this.#head = (this.#head + 1) & (this.#ring.length - 1);
     this.#length -= 1;
     // Shrink at a quarter full, not at half, so that a queue whose length oscillates is not resized on every operation.
-    const room = this.#ring.length;
-    if (room > SMALL_ROOM ? this.#length <= room / 4 : this.#length === 0 && room > LEAST_ROOM)
-      this.#resize(room > SMALL_ROOM ? room / 2 : LEAST_ROOM);
+    const ringSize = this.#ring.length;
+    if (
+      ringSize > SMALL_RING_SIZE
+        ? this.#length <= ringSize / 4
+        : this.#length === 0 && ringSize > MIN_RING_SIZE
+    )
+      this.#resize(ringSize > SMALL_RING_SIZE ? ringSize / 2 : MIN_RING_SIZE);
     return item;
   }
 
@@ -74,13 +78,13 @@ export class BoundedQueue<T> {
   }
 
   clear(): void {
-    this.#ring = new Array<T | undefined>(LEAST_ROOM);
+    this.#ring = new Array<T | undefined>(MIN_RING_SIZE);
     this.#head = 0;
     this.#length = 0;
   }
 
-  #resize(room: number): void {
-    const ring = new Array<T | undefined>(room);
+  #resize(ringSize: number): void {
+    const ring = new Array<T | undefined>(ringSize);
     for (let index = 0; index < this.#length; index += 1) {
       ring[index] = this.#ring[(this.#head + index) & (this.#ring.length - 1)];
     }

@@ -10,7 +10,7 @@ export interface Now {
 export type Cancel = () => void;
 
 /** The maximum timer delay in milliseconds, about 24 days. */
-export const LONGEST_MS = 2_147_483_647;
+export const MAX_TIMER_MS = 2_147_483_647;
 
 /** The project's only source of time: the system clock in production, a virtual clock in tests. */
 export interface Clock {
@@ -43,7 +43,7 @@ export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<v
 }
 
 /** Resolves when `work` settles or after `ms` milliseconds, whichever comes first. Never rejects. */
-export function within(clock: Clock, ms: number, work: Promise<unknown>): Promise<void> {
+export function waitAtMost(clock: Clock, ms: number, work: Promise<unknown>): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {
       cancel();

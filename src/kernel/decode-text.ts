@@ -11,13 +11,13 @@ const WINDOWS_1252 = "€\x81‚ƒ„…†‡ˆ‰Š‹Œ\x8dŽ\x8f\x90‘’�
 export function decodeText(bytes: Uint8Array, declared = "utf-8"): string {
   // WHATWG treats the label ASCII as windows-1252, but a sender that declares ASCII and sends other bytes is using UTF-8.
   const label = /ascii/i.test(declared) ? "utf-8" : declared;
-  const decoder = new TextDecoder(markedEncoding(bytes) ?? label, { fatal: true });
+  const decoder = new TextDecoder(detectEncoding(bytes) ?? label, { fatal: true });
   const text = decoder.decode(bytes);
   if (decoder.encoding !== "windows-1252") return text;
   return text.replace(/[\x80-\x9f]/g, (character) => WINDOWS_1252[character.charCodeAt(0) - 0x80] ?? "");
 }
 
-function markedEncoding([first, second, third]: Uint8Array): string | undefined {
+function detectEncoding([first, second, third]: Uint8Array): string | undefined {
   if (first === 0xef && second === 0xbb && third === 0xbf) return "utf-8";
   if ((first === 0xff && second === 0xfe) || second === 0) return "utf-16le";
   if ((first === 0xfe && second === 0xff) || first === 0) return "utf-16be";
@@ -30,7 +30,7 @@ function markedEncoding([first, second, third]: Uint8Array): string | undefined 
  */
 export function decodeSettingsFile(content: string | Uint8Array): string {
   const text =
-    typeof content === "string" ? content : new TextDecoder(markedEncoding(content)).decode(content);
+    typeof content === "string" ? content : new TextDecoder(detectEncoding(content)).decode(content);
   const lines = text.split(/\r*\n|\r/).map((line) => line.trim());
   return `${lines.join("\n").trim()}\n`;
 }

@@ -58,15 +58,15 @@ export class NoQuorumError extends RollcallError {
   /** Number of servers that respond but cannot vote yet, because they recently started, lost data, or were unused by all nodes. */
   readonly keptOut: number;
 
-  constructor(operation: string, servers: number, quorum: QuorumSeen) {
-    super(`${operation} failed. ${whatIsMissing(servers, quorum)}`);
+  constructor(operation: string, servers: number, quorum: QuorumStatus) {
+    super(`${operation} failed. ${describeQuorum(servers, quorum)}`);
     this.reached = quorum.reached;
     this.needed = quorum.needed;
     this.keptOut = quorum.keptOut;
   }
 }
 
-interface QuorumSeen {
+interface QuorumStatus {
   readonly reached: number;
   readonly needed: number;
   readonly keptOut: number;
@@ -76,9 +76,9 @@ interface QuorumSeen {
   readonly refusing?: { readonly servers: number; readonly reason: string } | undefined;
 }
 
-function whatIsMissing(
+function describeQuorum(
   servers: number,
-  { keptOut, keptOutMs, needed, reached, refusing }: QuorumSeen,
+  { keptOut, keptOutMs, needed, reached, refusing }: QuorumStatus,
 ): string {
   const sentences = [`Not enough lease servers are available: ${reached} of ${servers} (${needed} needed).`];
   if (keptOut > 0) {
@@ -398,7 +398,7 @@ function describeCause(cause: unknown): string {
 }
 
 /** Marks the errors of every loaded copy of this package. */
-const OF_ANY_COPY = Symbol.for("rollcall.error");
+const ERROR_BRAND = Symbol.for("rollcall.error");
 
 /** Error classes by code. Class names cannot be used, because minifiers change them. */
 const CLASSES: ReadonlyMap<unknown, unknown> = new Map<string, unknown>([
@@ -429,10 +429,10 @@ const CLASSES: ReadonlyMap<unknown, unknown> = new Map<string, unknown>([
 /** Makes `instanceof` work across copies of this package. A program may load several, such as an installed and a bundled copy. */
 function isInstance(this: unknown, value: unknown): boolean {
   if (Function.prototype[Symbol.hasInstance].call(this, value)) return true;
-  if (typeof value !== "object" || value === null || !(OF_ANY_COPY in value) || !("code" in value))
+  if (typeof value !== "object" || value === null || !(ERROR_BRAND in value) || !("code" in value))
     return false;
   return this === RollcallError || (this !== undefined && this === CLASSES.get(value.code));
 }
 
-Object.defineProperty(RollcallError.prototype, OF_ANY_COPY, { value: true });
+Object.defineProperty(RollcallError.prototype, ERROR_BRAND, { value: true });
 Object.defineProperty(RollcallError, Symbol.hasInstance, { value: isInstance });

@@ -13,11 +13,11 @@ export class EvictingBudget extends ByteBudget {
 
   makeRoom(): void {
     while (this.used > this.allowed) {
-      let most = 0;
-      for (const { bytes } of this.users) most = Math.max(most, bytes);
-      if (most === 0) return;
+      let maxBytes = 0;
+      for (const { bytes } of this.users) maxBytes = Math.max(maxBytes, bytes);
+      if (maxBytes === 0) return;
       // Evict from all large users in one pass, because there may be thousands of the same size.
-      for (const user of this.users) if (user.bytes > most / 2) user.evict();
+      for (const user of this.users) if (user.bytes > maxBytes / 2) user.evict();
     }
   }
 }

@@ -1,8 +1,8 @@
-const STARTS = ["", "\ufeff"];
-const ENDS = ["", "\n", "\r\n"];
+const BOM_PREFIXES = ["", "\ufeff"];
+const LINE_ENDINGS = ["", "\n", "\r\n"];
 
 /** Strips the byte order mark and trailing line breaks from a setting read from a file. Spaces are kept: they may be intended. */
-export function withoutFileMarks(text: string): string {
+export function stripBomAndNewline(text: string): string {
   return text.replace(/^\ufeff|[\r\n]+$/g, "");
 }
 
@@ -10,9 +10,9 @@ export function withoutFileMarks(text: string): string {
  * Returns the secrets and their equivalent variants, with and without a byte order mark and a line break. The originals come
  * first, unchanged: one of them is used for signing, and nodes of earlier versions accept no other variant.
  */
-export function spellingsOf(secrets: readonly string[]): readonly string[] {
+export function secretVariants(secrets: readonly string[]): readonly string[] {
   const others = secrets
-    .map(withoutFileMarks)
-    .flatMap((bare) => STARTS.flatMap((start) => ENDS.map((end) => start + bare + end)));
+    .map(stripBomAndNewline)
+    .flatMap((bare) => BOM_PREFIXES.flatMap((start) => LINE_ENDINGS.map((end) => start + bare + end)));
   return [...new Set([...secrets, ...others])];
 }

@@ -3,20 +3,20 @@ import { randomInt } from "node:crypto";
 /** Random, so that an attacker cannot choose names that collide in one bucket. No result or iteration order depends on it. */
 const SEED = randomInt(2 ** 30);
 
-const FIRST_ROWS = 4;
+const INITIAL_ROWS = 4;
 
 /** A table of up to this many rows never shrinks, because request tables are filled and emptied constantly. */
-const KEPT_ROWS = 1_024;
+const NO_SHRINK_ROWS = 1_024;
 
 /** Number of low bits of a numeric key that are not mixed, so that consecutive serial numbers land in adjacent buckets. */
-const NEIGHBOUR_BITS = 4;
+const UNMIXED_BITS = 4;
 
 /** Keys and values are stored in pages, so that growing the table does not copy them. */
 const PAGE_BITS = 10;
 const PAGE_ROWS = 1 << PAGE_BITS;
 
 /** Rows migrated to the new index per insertion while the table grows. Moving a million at once would block the event loop. */
-const MOVED_AT_ONCE = 128;
+const REHASH_BATCH_ROWS = 128;
 
 const NO_ROW = -1;
 
@@ -36,16 +36,16 @@ const NEXT = 1;
  * @typeParam K a string or a non-negative integer
  */
 export class HashTable<K extends string | number, V> {
-  #index = new RowIndex(FIRST_ROWS);
-  /** The previous index, while the table grows. The first `#unmoved` rows are indexed only there. */
-  #former: RowIndex | undefined;
-  #unmoved = 0;
+  #index = new RowIndex(INITIAL_ROWS);
+  /** The previous index, while the table grows. The first `#rowsToRehash` rows are indexed only there. */
+  #oldIndex: RowIndex | undefined;
+  #rowsToRehash = 0;
   /** The key and value of each row. An undefined key marks a deleted row. */
-  readonly #pages: unknown[][] = [new Array(2 * FIRST_ROWS).fill(undefined)];
+  readonly #pages: unknown[][] = [new Array(2 * INITIAL_ROWS).fill(undefined)];
   /** Number of rows in use, including deleted rows. */
   #rows = 0;
   /** Number of leading rows that are known to be deleted. */
-  #skipped = 0;
+  #leadingDeleted = 0;
   #size = 0;
 
   get size(): number {
@@ -74,12 +74,12 @@ export class HashTable<K extends string | number, V> {
     this.#indexOf(row).unlink(row);
     this.#write(row, undefined, undefined);
     this.#size -= 1;
-    if (this.#size === 0 && this.#former === undefined) {
+    if (this.#size === 0 && this.#oldIndex === undefined) {
       this.#rows = 0;
-      this.#skipped = 0;
+      this.#leadingDeleted = 0;
     }
-    const { room } = this.#index;
-    if (room > KEPT_ROWS && 4 * this.#size < room) this.#rebuild(room / 2);
+    const { capacity } = this.#index;
+    if (capacity > NO_SHRINK_ROWS && 4 * this.#size < capacity) this.#rebuild(capacity / 2);
     return true;
   }
 
@@ -114,8 +114,9 @@ export class HashTable<K extends string | number, V> {
   }
 
   #firstRow(): number {
-    while (this.#skipped < this.#rows && this.#keyAt(this.#skipped) === undefined) this.#skipped += 1;
-    return this.#skipped;
+    while (this.#leadingDeleted < this.#rows && this.#keyAt(this.#leadingDeleted) === undefined)
+      this.#leadingDeleted += 1;
+    return this.#leadingDeleted;
   }
 
   #column(column: number): unknown[] {
@@ -132,26 +133,26 @@ export class HashTable<K extends string | number, V> {
   }
 
   #keyAt(row: number): K | undefined {
-    return (this.#pages[row >> PAGE_BITS] as unknown[])[cellOf(row) + KEY] as K | undefined;
+    return (this.#pages[row >> PAGE_BITS] as unknown[])[offsetInPage(row) + KEY] as K | undefined;
   }
 
   #valueAt(row: number): V {
-    return (this.#pages[row >> PAGE_BITS] as unknown[])[cellOf(row) + VALUE] as V;
+    return (this.#pages[row >> PAGE_BITS] as unknown[])[offsetInPage(row) + VALUE] as V;
   }
 
   #write(row: number, key: K | undefined, value: V | undefined): void {
     const page = this.#pages[row >> PAGE_BITS] as unknown[];
-    page[cellOf(row) + KEY] = key;
-    page[cellOf(row) + VALUE] = value;
+    page[offsetInPage(row) + KEY] = key;
+    page[offsetInPage(row) + VALUE] = value;
   }
 
   #indexOf(row: number): RowIndex {
-    return row < this.#unmoved ? (this.#former as RowIndex) : this.#index;
+    return row < this.#rowsToRehash ? (this.#oldIndex as RowIndex) : this.#index;
   }
 
   #find(key: K, hash: number): number {
     const row = this.#findIn(this.#index, key, hash);
-    return row !== NO_ROW || this.#former === undefined ? row : this.#findIn(this.#former, key, hash);
+    return row !== NO_ROW || this.#oldIndex === undefined ? row : this.#findIn(this.#oldIndex, key, hash);
   }
 
   #findIn(index: RowIndex, key: K, hash: number): number {
@@ -161,8 +162,8 @@ export class HashTable<K extends string | number, V> {
   }
 
   #addRow(hash: number): number {
-    if (this.#rows === this.#index.room) this.#makeRoom();
-    if (this.#former !== undefined) this.#moveSome(this.#former);
+    if (this.#rows === this.#index.capacity) this.#makeRoom();
+    if (this.#oldIndex !== undefined) this.#rehashBatch(this.#oldIndex);
     const row = this.#rows;
     if (row >> PAGE_BITS === this.#pages.length) this.#pages.push(new Array(2 * PAGE_ROWS).fill(undefined));
     this.#rows += 1;
@@ -172,29 +173,29 @@ export class HashTable<K extends string | number, V> {
   }
 
   #makeRoom(): void {
-    const { room } = this.#index;
-    if (2 * this.#size <= room) {
-      this.#rebuild(room);
+    const { capacity } = this.#index;
+    if (2 * this.#size <= capacity) {
+      this.#rebuild(capacity);
       return;
     }
-    this.#former = this.#index;
-    this.#unmoved = room;
-    this.#index = new RowIndex(2 * room);
+    this.#oldIndex = this.#index;
+    this.#rowsToRehash = capacity;
+    this.#index = new RowIndex(2 * capacity);
   }
 
-  #moveSome(former: RowIndex): void {
-    const left = Math.max(0, this.#unmoved - MOVED_AT_ONCE);
+  #rehashBatch(former: RowIndex): void {
+    const left = Math.max(0, this.#rowsToRehash - REHASH_BATCH_ROWS);
     const hasGaps = this.#rows > this.#size;
-    for (let row = left; row < this.#unmoved; row += 1) {
+    for (let row = left; row < this.#rowsToRehash; row += 1) {
       if (!hasGaps || this.#keyAt(row) !== undefined) this.#index.link(row, former.hashAt(row));
     }
-    this.#unmoved = left;
-    if (left === 0) this.#former = undefined;
+    this.#rowsToRehash = left;
+    if (left === 0) this.#oldIndex = undefined;
   }
 
   /** Compacts the table by removing deleted rows, and rebuilds the index. */
-  #rebuild(room: number): void {
-    const index = room === this.#index.room ? this.#index.unlinkAll() : new RowIndex(room);
+  #rebuild(capacity: number): void {
+    const index = capacity === this.#index.capacity ? this.#index.unlinkAll() : new RowIndex(capacity);
     for (let from = 0, to = 0; to < this.#size; from += 1) {
       const key = this.#keyAt(from);
       if (key === undefined) continue;
@@ -205,11 +206,11 @@ export class HashTable<K extends string | number, V> {
       to += 1;
     }
     this.#index = index;
-    this.#former = undefined;
-    this.#unmoved = 0;
+    this.#oldIndex = undefined;
+    this.#rowsToRehash = 0;
     this.#rows = this.#size;
-    this.#skipped = 0;
-    this.#pages.splice(Math.ceil(room / PAGE_ROWS));
+    this.#leadingDeleted = 0;
+    this.#pages.splice(Math.ceil(capacity / PAGE_ROWS));
   }
 }
 
@@ -222,19 +223,19 @@ class RowIndex {
   /** For each row, its hash and the next row of its bucket. */
   readonly #links: Int32Array;
 
-  /** @param room the number of rows and of buckets; a power of two */
-  constructor(readonly room: number) {
-    this.#buckets = new Int32Array(room).fill(NO_ROW);
-    this.#filters = new Uint8Array(room);
-    this.#links = new Int32Array(2 * room);
+  /** @param capacity the number of rows and of buckets; a power of two */
+  constructor(readonly capacity: number) {
+    this.#buckets = new Int32Array(capacity).fill(NO_ROW);
+    this.#filters = new Uint8Array(capacity);
+    this.#links = new Int32Array(2 * capacity);
   }
 
   mayHave(hash: number): boolean {
-    return ((this.#filters[hash & (this.room - 1)] as number) & bitOf(hash)) !== 0;
+    return ((this.#filters[hash & (this.capacity - 1)] as number) & bloomBit(hash)) !== 0;
   }
 
   first(hash: number): number {
-    return this.#buckets[hash & (this.room - 1)] as number;
+    return this.#buckets[hash & (this.capacity - 1)] as number;
   }
 
   next(row: number): number {
@@ -248,16 +249,16 @@ class RowIndex {
   link(row: number, hash: number): void {
     this.#links[2 * row + HASH] = hash;
     this.#links[2 * row + NEXT] = this.first(hash);
-    const bucket = hash & (this.room - 1);
+    const bucket = hash & (this.capacity - 1);
     this.#buckets[bucket] = row;
-    this.#filters[bucket] = (this.#filters[bucket] as number) | bitOf(hash);
+    this.#filters[bucket] = (this.#filters[bucket] as number) | bloomBit(hash);
   }
 
   unlink(row: number): void {
     const hash = this.hashAt(row);
     let before = this.first(hash);
     if (before === row) {
-      this.#buckets[hash & (this.room - 1)] = this.next(row);
+      this.#buckets[hash & (this.capacity - 1)] = this.next(row);
       return;
     }
     while (this.next(before) !== row) before = this.next(before);
@@ -273,12 +274,12 @@ class RowIndex {
 }
 
 /** Returns the Bloom filter bit of a hash, chosen by its top three bits, which are not used to choose the bucket. */
-function bitOf(hash: number): number {
+function bloomBit(hash: number): number {
   return 1 << (hash >>> 29);
 }
 
 /** Returns the offset of a row in its page. */
-function cellOf(row: number): number {
+function offsetInPage(row: number): number {
   return 2 * (row & (PAGE_ROWS - 1));
 }
 
@@ -303,7 +304,7 @@ function hashOfText(text: string): number {
 
 function hashOfNumber(number: number): number {
   const high = number > 0xffff_ffff ? mix(SEED ^ (number / 2 ** 32)) : SEED;
-  return mix(mix(high ^ (number >>> NEIGHBOUR_BITS))) ^ number;
+  return mix(mix(high ^ (number >>> UNMIXED_BITS))) ^ number;
 }
 
 function mix(hash: number): number {

@@ -4,12 +4,12 @@ export function hashText(text: string, start = 0x811c9dc5): number {
   for (let index = 0; index < text.length; index += 1) {
     hash = Math.imul(hash ^ text.charCodeAt(index), 0x01000193);
   }
-  return finish(hash);
+  return finalizeHash(hash);
 }
 
 /** Mixes a number of up to 53 bits into 32. */
 export function hashNumber(value: number): number {
-  return finish((value >>> 0) ^ Math.imul((value / 0x1_0000_0000) >>> 0, 0x9e3779b1));
+  return finalizeHash((value >>> 0) ^ Math.imul((value / 0x1_0000_0000) >>> 0, 0x9e3779b1));
 }
 
 /**
@@ -30,7 +30,7 @@ export function digestBytes(data: Uint8Array, start: number): number {
   return (right & 0x1f_ffff) * 0x1_0000_0000 + (left >>> 0);
 }
 
-function finish(value: number): number {
+function finalizeHash(value: number): number {
   let hash = value;
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
@@ -42,5 +42,5 @@ function finish(value: number): number {
  * owns the key. When a candidate joins or leaves, only the keys that it owns move.
  */
 export function rendezvousWeight(keyHash: number, candidateHash: number): number {
-  return finish(keyHash ^ Math.imul(candidateHash, 0x9e3779b1));
+  return finalizeHash(keyHash ^ Math.imul(candidateHash, 0x9e3779b1));
 }

@@ -76,7 +76,7 @@ export class HybridClock {
       this.#wallMs = wallMs;
       this.#counter = 0;
     } else {
-      this.#bump();
+      this.#incrementCounter();
     }
     return writeStamp(this.#wallMs, this.#counter);
   }
@@ -93,7 +93,7 @@ export class HybridClock {
     return true;
   }
 
-  #bump(): void {
+  #incrementCounter(): void {
     this.#counter += 1;
     if (this.#counter < COUNTER_END) return;
     this.#wallMs += 1;

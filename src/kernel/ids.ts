@@ -18,7 +18,7 @@ const NAME = "[A-Za-z0-9](?:[A-Za-z0-9._-]{0,126}[A-Za-z0-9_-])?";
 /** Nine base-36 digits of start time, then eight random digits. Incarnations sort by age and never repeat. */
 const INCARNATION = "[0-9a-z]{17}";
 const TIME_DIGITS = 9;
-const CHANCE_DIGITS = 8;
+const RANDOM_DIGITS = 8;
 
 /** Serials count up from 1 on each node. */
 const SERIAL = "[1-9a-z][0-9a-z]{0,10}";
@@ -36,11 +36,11 @@ export function checkNodeName(name: unknown): string {
   );
 }
 
-/** @param chance two random 32-bit numbers */
-export function makeIncarnation(wallMs: number, chance: readonly [number, number]): string {
+/** @param randomWords two random 32-bit numbers */
+export function makeIncarnation(wallMs: number, randomWords: readonly [number, number]): string {
   const time = Math.max(0, Math.floor(wallMs)).toString(36).padStart(TIME_DIGITS, "0").slice(-TIME_DIGITS);
-  const wide = BigInt(chance[0] >>> 0) * 0x1_0000_0000n + BigInt(chance[1] >>> 0);
-  return time + wide.toString(36).padStart(CHANCE_DIGITS, "0").slice(-CHANCE_DIGITS);
+  const wide = BigInt(randomWords[0] >>> 0) * 0x1_0000_0000n + BigInt(randomWords[1] >>> 0);
+  return time + wide.toString(36).padStart(RANDOM_DIGITS, "0").slice(-RANDOM_DIGITS);
 }
 
 export function makeNodeId(name: string, incarnation: string): NodeId {
@@ -82,7 +82,7 @@ export function nodeOfPid(pid: Pid): NodeId {
 }
 
 /** Same as `nodeOfPid(pid) === node`, without allocating a string. */
-export function livesOn(pid: Pid, node: NodeId): boolean {
+export function isPidOnNode(pid: Pid, node: NodeId): boolean {
   // Incarnations have a fixed length, so no node id is a prefix of another. `startsWith` takes three times as long.
   return pid.indexOf(node) === 0;
 }

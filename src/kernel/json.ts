@@ -1,9 +1,9 @@
-import { MAX_DEPTH, type Step, written } from "./value-walk.ts";
+import { formatSegment, MAX_DEPTH, type PathSegment } from "./value-walk.ts";
 
 /** A part of a JSON text that `JSON.parse` accepts but does not preserve: an inexact number or a duplicate key. */
 export interface JsonLoss {
   /** The path to that part, as keys and array indexes. */
-  readonly steps: readonly Step[];
+  readonly steps: readonly PathSegment[];
   /** A message that describes the problem and how to fix it. */
   readonly why: string;
   /** The number as written in the JSON text. Undefined for a duplicate key. */
@@ -15,10 +15,10 @@ export class JsonLossError extends Error {}
 
 const NUMBER = /-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 /** Shorter numbers without an exponent are always exact. */
-const LEAST_INEXACT_CHARS = 16;
-const LONGEST_SHOWN = 40;
+const MIN_INEXACT_CHARS = 16;
+const MAX_SHOWN_CHARS = 40;
 /** Scanning stops at this depth. Deeper JSON exceeds `MAX_DEPTH` in any envelope, so it is rejected as a value anyway. */
-const DEEPEST = 2 * MAX_DEPTH;
+const MAX_SCAN_DEPTH = 2 * MAX_DEPTH;
 
 /**
  * Parses external JSON, and rejects it if parsing would lose data. Decimal fractions are rounded to the nearest double, as
@@ -29,12 +29,12 @@ const DEEPEST = 2 * MAX_DEPTH;
  */
 export function readJson(text: string, root = ""): unknown {
   const value: unknown = JSON.parse(text);
-  for (const loss of lossesOf(text)) throw new JsonLossError(describeLoss(loss, root));
+  for (const loss of findJsonLosses(text)) throw new JsonLossError(describeLoss(loss, root));
   return value;
 }
 
 export function describeLoss({ steps, why }: JsonLoss, root = ""): string {
-  const path = root + steps.map(written).join("");
+  const path = root + steps.map(formatSegment).join("");
   return `${root === "" ? path.replace(/^\./, "") || "The value" : path} ${why}`;
 }
 
@@ -42,7 +42,7 @@ export function describeLoss({ steps, why }: JsonLoss, root = ""): string {
 interface Container {
   /** The keys seen so far. Undefined for an array. */
   readonly keys: Set<string> | undefined;
-  at: Step;
+  currentKey: PathSegment;
 }
 
 /**
@@ -50,11 +50,11 @@ interface Container {
  *
  * @param text JSON that `JSON.parse` has accepted; its syntax is not checked again
  */
-export function* lossesOf(text: string): Generator<JsonLoss> {
+export function* findJsonLosses(text: string): Generator<JsonLoss> {
   const containers: Container[] = [];
   let isKeyNext = false;
   const loss = (why: string, literal?: string): JsonLoss => ({
-    steps: containers.map(({ at }) => at),
+    steps: containers.map(({ currentKey: at }) => at),
     why,
     literal,
   });
@@ -65,21 +65,21 @@ export function* lossesOf(text: string): Generator<JsonLoss> {
       const end = endOfString(text, index);
       if (isKeyNext && container?.keys !== undefined) {
         const key = JSON.parse(text.slice(index, end)) as string;
-        container.at = key;
+        container.currentKey = key;
         if (container.keys.has(key)) yield loss("appears twice. Send each key only once.");
         container.keys.add(key);
         isKeyNext = false;
       }
       index = end - 1;
     } else if (character === "{" || character === "[") {
-      if (containers.length === DEEPEST) return;
+      if (containers.length === MAX_SCAN_DEPTH) return;
       isKeyNext = character === "{";
-      containers.push(isKeyNext ? { keys: new Set(), at: "" } : { keys: undefined, at: 0 });
+      containers.push(isKeyNext ? { keys: new Set(), currentKey: "" } : { keys: undefined, currentKey: 0 });
     } else if (character === "}" || character === "]") {
       containers.pop();
       isKeyNext = false;
     } else if (character === ",") {
-      if (typeof container?.at === "number") container.at += 1;
+      if (typeof container?.currentKey === "number") container.currentKey += 1;
       else isKeyNext = true;
     } else if (character === "-" || isDigit(character)) {
       NUMBER.lastIndex = index;
@@ -106,9 +106,9 @@ function isDigit(character: string | undefined): boolean {
 
 function whyInexact(literal: string): string | undefined {
   const [digits = "", exponent] = literal.split(/e/i);
-  if (literal.length < LEAST_INEXACT_CHARS && exponent === undefined) return undefined;
+  if (literal.length < MIN_INEXACT_CHARS && exponent === undefined) return undefined;
   const value = Number(literal);
-  const shown = literal.length > LONGEST_SHOWN ? `${literal.slice(0, LONGEST_SHOWN)}…` : literal;
+  const shown = literal.length > MAX_SHOWN_CHARS ? `${literal.slice(0, MAX_SHOWN_CHARS)}…` : literal;
   // The number overflows to infinity or underflows to zero.
   if (!Number.isFinite(value) || (value === 0 && /[1-9]/.test(digits)))
     return `is ${shown}, which does not fit into a 64-bit float. Send it as a string.`;

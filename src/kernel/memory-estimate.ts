@@ -1,5 +1,5 @@
 import { isAscii } from "node:buffer";
-import { readLength, SIZE_OF_HEAD } from "./msgpack.ts";
+import { HEADER_BYTES, readLength } from "./msgpack.ts";
 import { Value } from "./value.ts";
 
 /** Sizes in V8, in bytes: a property or array item, and the header of a string, of an object or array, and of a buffer. */
@@ -23,7 +23,7 @@ export function memoryOfMeta(meta: Value): number {
     const token = bytes[position] as number;
     position += 1;
     if (token < 0x80 || token >= 0xe0 || token === 0xc1) continue;
-    const head = token < 0xc0 ? 0 : (SIZE_OF_HEAD[token - 0xc0] as number);
+    const head = token < 0xc0 ? 0 : (HEADER_BYTES[token - 0xc0] as number);
     if (position + head > bytes.length) return memory + bytes.length;
     const isBuffer = token >= 0xc4 && token <= 0xc6;
     if (token < 0xa0 || token >= 0xdc) memory += OBJECT;

@@ -48,10 +48,10 @@ function unpackKeepingBom(bytes: Uint8Array): unknown {
     const token = bytes[start] as number;
     const isFixed = token >= 0x80 && token < 0xc0;
     if (!isFixed && (token < 0xd9 || token > 0xdf)) {
-      position = skipOne(bytes, start);
+      position = skipValue(bytes, start);
       return unpackr.unpack(bytes.subarray(start, position));
     }
-    const size = isFixed ? 0 : (SIZE_OF_HEAD[token - 0xc0] as number);
+    const size = isFixed ? 0 : (HEADER_BYTES[token - 0xc0] as number);
     const length = isFixed ? token & (token < 0xa0 ? 0x0f : 0x1f) : readLength(bytes, start + 1, size);
     position += 1 + size;
     if (token >= 0xa0 && token < 0xdc) {
@@ -80,12 +80,12 @@ function plainView(bytes: Uint8Array): Uint8Array {
  * before msgpackr, which trusts its input: it compiles functions from record keys, follows offsets, and allocates by the lengths
  * in headers.
  */
-export function skipOne(bytes: Uint8Array, start: number): number {
+export function skipValue(bytes: Uint8Array, start: number): number {
   return Math.abs(scan(bytes, start));
 }
 
 /**
- * Like `skipOne`, but the result is negated if a string of 32 bytes or more starts with U+FEFF. msgpackr keeps it in shorter
+ * Like `skipValue`, but the result is negated if a string of 32 bytes or more starts with U+FEFF. msgpackr keeps it in shorter
  * strings.
  */
 function scan(bytes: Uint8Array, start: number): number {
@@ -95,7 +95,7 @@ function scan(bytes: Uint8Array, start: number): number {
   let pending = 1;
   while (pending > 0) {
     // Each value takes at least one byte, so headers cannot announce more values than there are bytes left.
-    if (pending > end - position) throw cutShort();
+    if (pending > end - position) throw truncatedError();
     pending -= 1;
     const token = bytes[position] as number;
     position += 1;
@@ -104,11 +104,11 @@ function scan(bytes: Uint8Array, start: number): number {
     else if (token < 0xa0) pending += token & 0x0f;
     else if (token < 0xc0) position += token & 0x1f;
     else {
-      const size = SIZE_OF_HEAD[token - 0xc0] as number;
-      if (size > end - position) throw size === REFUSED ? refused(token) : cutShort();
+      const size = HEADER_BYTES[token - 0xc0] as number;
+      if (size > end - position) throw size === REFUSED ? unsupportedType(token) : truncatedError();
       const head = position;
       position += size;
-      if (token === UNDEFINED && bytes[head] !== 0) throw refused(token);
+      if (token === UNDEFINED && bytes[head] !== 0) throw unsupportedType(token);
       if (token < 0xc4 || (token > 0xc6 && token < 0xd9)) continue;
       const length = readLength(bytes, head, size);
       if (bytes[position] === 0xef && isTextWithBom(bytes, token, position)) sign = -1;
@@ -116,7 +116,7 @@ function scan(bytes: Uint8Array, start: number): number {
       else pending += token < 0xde ? length : length * 2;
     }
   }
-  if (position > end) throw cutShort();
+  if (position > end) throw truncatedError();
   return sign * position;
 }
 
@@ -133,11 +133,11 @@ export function readLength(bytes: Uint8Array, head: number, size: number): numbe
   return second * 0x1_0000 + (bytes[head + 2] as number) * 0x100 + (bytes[head + 3] as number);
 }
 
-export function cutShort(): MalformedError {
+export function truncatedError(): MalformedError {
   return new MalformedError("a value cut short");
 }
 
-function refused(token: number): MalformedError {
+function unsupportedType(token: number): MalformedError {
   return new MalformedError(`a value of a type that is not used here, 0x${token.toString(16)}`);
 }
 
@@ -146,7 +146,7 @@ const UNDEFINED = 0xd4;
 const REFUSED = Number.POSITIVE_INFINITY;
 const no = REFUSED;
 /** For each token from 0xc0 to 0xdf: the size in bytes of the number or length prefix that follows it. */
-export const SIZE_OF_HEAD: readonly number[] = [
+export const HEADER_BYTES: readonly number[] = [
   ...[0, no, 0, 0], // nil, never used, false, true
   ...[1, 2, 4], // bin 8, 16 and 32
   ...[no, no, no], // ext

@@ -1,4 +1,4 @@
-const LONGEST = 80;
+const MAX_QUOTE_CHARS = 80;
 
 /** Formats a value for an error message: on one line, truncated, and safe to print to a terminal. */
 export function quote(value: unknown): string {
@@ -13,5 +13,5 @@ export function quote(value: unknown): string {
   } catch {
     text = Object.prototype.toString.call(value);
   }
-  return text.length <= LONGEST ? text : `${text.slice(0, LONGEST - 1)}…`;
+  return text.length <= MAX_QUOTE_CHARS ? text : `${text.slice(0, MAX_QUOTE_CHARS - 1)}…`;
 }

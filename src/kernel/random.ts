@@ -12,17 +12,17 @@ export function fraction(random: Random): number {
 }
 
 /** Returns 96 random bits as a string, for use as a unique, unguessable id. */
-export function uniqueText(random: Random): string {
+export function randomId(random: Random): string {
   return Array.from({ length: 3 }, () => random.u32().toString(36)).join("");
 }
 
 /** The range of an exponential backoff: the value starts at `first` and doubles up to `last`. */
-export interface Growing {
+export interface BackoffRange {
   readonly first: number;
   readonly last: number;
 }
 
-export function doubled({ first, last }: Growing, times: number): number {
+export function exponentialBackoff({ first, last }: BackoffRange, times: number): number {
   return Math.min(last, first * 2 ** times);
 }
 

@@ -6,7 +6,7 @@ import { z } from "zod";
  */
 export function strictObject<Shape extends z.core.$ZodLooseShape>(shape: Shape) {
   const known = Object.keys(shape);
-  return z.preprocess((input) => withoutCommon(input, known), z.strictObject(shape));
+  return z.preprocess((input) => withoutPollution(input, known), z.strictObject(shape));
 }
 
 /**
@@ -14,15 +14,16 @@ export function strictObject<Shape extends z.core.$ZodLooseShape>(shape: Shape) 
  *
  * @param known keys to copy even if they are not enumerable, such as class getters
  */
-export function withoutCommon<T>(input: T, known: readonly string[] = []): T {
-  if (typeof input !== "object" || input === null || Array.isArray(input) || !isAnythingCommon())
+export function withoutPollution<T>(input: T, known: readonly string[] = []): T {
+  if (typeof input !== "object" || input === null || Array.isArray(input) || !isPrototypePolluted())
     return input;
   const source = input as Readonly<Record<string, unknown>>;
   const common = Object.prototype as Readonly<Record<string, unknown>>;
   const copy = Object.create(null) as Record<string, unknown>;
   const take = (key: string): void => {
-    const isCommon = !Object.hasOwn(source, key) && Object.hasOwn(common, key) && source[key] === common[key];
-    if (!isCommon) copy[key] = source[key];
+    const isInherited =
+      !Object.hasOwn(source, key) && Object.hasOwn(common, key) && source[key] === common[key];
+    if (!isInherited) copy[key] = source[key];
   };
   for (const key in source) take(key);
   for (const key of known) if (key in source) take(key);
@@ -30,7 +31,7 @@ export function withoutCommon<T>(input: T, known: readonly string[] = []): T {
 }
 
 /** True if `Object.prototype` has an enumerable property, which then appears in every `for...in` loop. */
-export function isAnythingCommon(): boolean {
+export function isPrototypePolluted(): boolean {
   for (const _key in Object.prototype) return true;
   return false;
 }

@@ -1,8 +1,8 @@
 /** The fields of an unvalidated value. Each may be missing or have any type. */
-type Loose<K extends string> = { readonly [P in K]?: unknown };
+type UnknownFields<K extends string> = { readonly [P in K]?: unknown };
 
-export function loose<K extends string>(value: unknown): Loose<K> {
-  return (isRecord(value) ? value : {}) as Loose<K>;
+export function looseFields<K extends string>(value: unknown): UnknownFields<K> {
+  return (isRecord(value) ? value : {}) as UnknownFields<K>;
 }
 
 export function isRecord(value: unknown): value is Record<string, unknown> {

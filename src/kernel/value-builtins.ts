@@ -37,16 +37,16 @@ export function nameOfBuiltIn(prototype: unknown): string {
   if (typeof prototype !== "object" || prototype === null) return "";
   let name = names.get(prototype);
   if (name === undefined) {
-    name = workOutName(prototype);
+    name = computeName(prototype);
     names.set(prototype, name);
   }
   return name;
 }
 
-function workOutName(prototype: object): string {
+function computeName(prototype: object): string {
   // With `--frozen-intrinsics`, `constructor` is a getter, so read the property instead of its descriptor.
-  const maker: unknown = Object.hasOwn(prototype, "constructor") ? prototype.constructor : undefined;
-  if (typeof maker !== "function") return "";
-  const isNative = Function.prototype.toString.call(maker) === `function ${maker.name}() { [native code] }`;
-  return isNative ? maker.name : "";
+  const ctor: unknown = Object.hasOwn(prototype, "constructor") ? prototype.constructor : undefined;
+  if (typeof ctor !== "function") return "";
+  const isNative = Function.prototype.toString.call(ctor) === `function ${ctor.name}() { [native code] }`;
+  return isNative ? ctor.name : "";
 }

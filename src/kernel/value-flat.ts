@@ -36,7 +36,7 @@ export function readText(bytes: Uint8Array, start: number, end: number): string 
   const length = end - start;
   const token = bytes[start];
   if (token !== STR_8 && token !== STR_16 && token !== FIXSTR + length - 1) return undefined;
-  const header = length <= 32 && token < STR_8 ? 1 : headerOf(bytes, start, length, token === STR_8);
+  const header = length <= 32 && token < STR_8 ? 1 : checkedHeaderSize(bytes, start, length, token === STR_8);
   return header > 0 ? Buffer.prototype.utf8Slice.call(bytes, start + header, end) : undefined;
 }
 
@@ -44,7 +44,7 @@ export function readText(bytes: Uint8Array, start: number, end: number): string 
 export function viewBytes(bytes: Uint8Array, start: number, end: number): Uint8Array | undefined {
   const token = bytes[start];
   if (token !== BIN_8 && token !== BIN_16) return undefined;
-  const header = headerOf(bytes, start, end - start, token === BIN_8);
+  const header = checkedHeaderSize(bytes, start, end - start, token === BIN_8);
   // `subarray` would take twice as long on a `Buffer`.
   return header > 0
     ? new Uint8Array(bytes.buffer, bytes.byteOffset + start + header, end - start - header)
@@ -52,7 +52,7 @@ export function viewBytes(bytes: Uint8Array, start: number, end: number): Uint8A
 }
 
 /** Returns the size of the header, or 0 if the length that it declares does not match the range. */
-function headerOf(bytes: Uint8Array, start: number, length: number, isShort: boolean): number {
+function checkedHeaderSize(bytes: Uint8Array, start: number, length: number, isShort: boolean): number {
   if (isShort) return bytes[start + 1] === length - 2 ? 2 : 0;
   return (bytes[start + 1] as number) * 256 + (bytes[start + 2] as number) === length - 3 ? 3 : 0;
 }

@@ -1,7 +1,7 @@
 import { types } from "node:util";
 import { ERRORS, nameOfBuiltIn, VIEWS } from "./value-builtins.ts";
 import { isBytes } from "./value-tree.ts";
-import { MAX_HOLES, type Step, type ValueWalk } from "./value-walk.ts";
+import { MAX_HOLES, type PathSegment, type ValueWalk } from "./value-walk.ts";
 
 /**
  * The type tag that starts each graph node, and determines the rest of the node:
@@ -28,8 +28,8 @@ export const NODE = {
 
 const NOT_A_VALUE = "plain data: no functions, symbols or instances of classes";
 const BOXES = ["Boolean", "Number", "String", "BigInt"];
-const LEAST_INT64 = -(2n ** 63n);
-const MOST_UINT64 = 2n ** 64n - 1n;
+const MIN_INT64 = -(2n ** 63n);
+const MAX_UINT64 = 2n ** 64n - 1n;
 
 /**
  * Encodes any value as a list of graph nodes, root first. Each part (child) of a node is a primitive, or `[n]` to reference the
@@ -38,12 +38,12 @@ const MOST_UINT64 = 2n ** 64n - 1n;
  * @throws InvalidArgumentError with the path of any part that cannot be serialized
  */
 export function flatten(input: unknown, walk: ValueWalk): readonly unknown[] {
-  const flattening = new Flattening(walk);
-  flattening.add(input);
-  return flattening.nodes;
+  const encoder = new GraphEncoder(walk);
+  encoder.add(input);
+  return encoder.nodes;
 }
 
-class Flattening {
+class GraphEncoder {
   readonly nodes: (readonly unknown[])[] = [];
   readonly #walk: ValueWalk;
   readonly #indexes = new Map<object, number>();
@@ -59,7 +59,7 @@ class Flattening {
     if (typeof value === "object" && value !== null) {
       const known = this.#indexes.get(value);
       if (known !== undefined) {
-        this.#walk.spend(2);
+        this.#walk.countBytes(2);
         return known;
       }
       this.#indexes.set(value, index);
@@ -71,10 +71,10 @@ class Flattening {
   }
 
   #node(value: unknown): readonly unknown[] {
-    this.#walk.spend(2);
+    this.#walk.countBytes(2);
     if (typeof value === "bigint") return [NODE.BIGINT, this.#hex(value)];
     if (typeof value === "number") return [NODE.MINUS_ZERO];
-    if (typeof value !== "object" || value === null) throw this.#walk.refuse(value, NOT_A_VALUE);
+    if (typeof value !== "object" || value === null) throw this.#walk.invalid(value, NOT_A_VALUE);
     if (ArrayBuffer.isView(value)) return this.#view(value);
     if (value instanceof Error || types.isNativeError(value)) return this.#error(value);
     const prototype: unknown = Object.getPrototypeOf(value);
@@ -91,25 +91,25 @@ class Flattening {
     }
     if (types.isBoxedPrimitive(value) && BOXES.includes(name)) return this.#boxed(value);
     if (name === "Object") return this.#object(NODE.OBJECT, value);
-    throw this.#walk.refuse(value, NOT_A_VALUE, `an instance of ${nameOfClass(prototype)}`);
+    throw this.#walk.invalid(value, NOT_A_VALUE, `an instance of ${nameOfClass(prototype)}`);
   }
 
   /** Encodes the child at `step` as a primitive or as a reference to a node. */
-  #part(step: Step, value: unknown): unknown {
+  #part(step: PathSegment, value: unknown): unknown {
     this.#walk.at(step);
     switch (typeof value) {
       case "string":
-        this.#walk.spendText(value);
+        this.#walk.countText(value);
         return value;
       case "number":
-        this.#walk.spend(1);
+        this.#walk.countBytes(1);
         return Object.is(value, -0) ? [this.add(value)] : value;
       case "bigint":
-        this.#walk.spend(1);
-        return value < LEAST_INT64 || value > MOST_UINT64 ? [this.add(value)] : value;
+        this.#walk.countBytes(1);
+        return value < MIN_INT64 || value > MAX_UINT64 ? [this.add(value)] : value;
       case "boolean":
       case "undefined":
-        this.#walk.spend(1);
+        this.#walk.countBytes(1);
         return value;
       default:
         return value === null ? null : [this.add(value)];
@@ -122,7 +122,7 @@ class Flattening {
     this.#walk.enter(value);
     for (const key of Object.keys(source)) {
       this.#walk.at(key);
-      this.#walk.spendKey(key);
+      this.#walk.countKey(key);
       node.push(key, this.#part(key, source[key]));
     }
     this.#walk.leave();
@@ -137,7 +137,7 @@ class Flattening {
       if (!Object.hasOwn(array, index)) {
         this.#holes += 1;
         if (this.#holes > MAX_HOLES)
-          throw this.#walk.refuse("an array", `an array with at most ${MAX_HOLES} holes`);
+          throw this.#walk.invalid("an array", `an array with at most ${MAX_HOLES} holes`);
         continue;
       }
       const part = this.#part(index, array[index]);
@@ -178,7 +178,7 @@ class Flattening {
   #boxed(boxed: object): readonly unknown[] {
     const primitive: unknown = boxed.valueOf();
     if (typeof primitive === "symbol" || typeof primitive === "object")
-      throw this.#walk.refuse(boxed, NOT_A_VALUE);
+      throw this.#walk.invalid(boxed, NOT_A_VALUE);
     this.#walk.enter(boxed);
     const part = this.#part({ label: "primitive" }, primitive);
     this.#walk.leave();
@@ -189,22 +189,22 @@ class Flattening {
   #view(view: ArrayBufferView): readonly unknown[] {
     const name = isBytes(view) ? "Uint8Array" : nameOfBuiltIn(Object.getPrototypeOf(view));
     const which = VIEWS.findIndex((type) => type.name === name);
-    if (which < 0) throw this.#walk.refuse(view, NOT_A_VALUE);
+    if (which < 0) throw this.#walk.invalid(view, NOT_A_VALUE);
     return [NODE.VIEW, which, this.#bytes(view, view.buffer, view.byteOffset, view.byteLength)];
   }
 
   #bytes(value: unknown, buffer: ArrayBufferLike, start: number, length: number): Uint8Array {
-    this.#walk.spend(length);
+    this.#walk.countBytes(length);
     try {
       return new Uint8Array(buffer, start, length);
     } catch {
-      throw this.#walk.refuse(value, "a buffer that is not detached");
+      throw this.#walk.invalid(value, "a buffer that is not detached");
     }
   }
 
   #hex(value: bigint): string {
     const hex = value.toString(16);
-    this.#walk.spend(hex.length);
+    this.#walk.countBytes(hex.length);
     return hex;
   }
 
@@ -213,14 +213,14 @@ class Flattening {
    * primitive properties. Lone surrogates in strings are replaced rather than rejected, so that an error can always be reported.
    */
   #error(error: Error): readonly unknown[] {
-    const node: unknown[] = [NODE.ERROR, whichError(error)];
+    const node: unknown[] = [NODE.ERROR, errorTypeIndex(error)];
     const put = (key: string, value: unknown, enumerable: boolean) => {
       const part = typeof value === "string" ? value.toWellFormed() : value;
-      this.#walk.spendKey(key);
+      this.#walk.countKey(key);
       node.push(key, this.#part(key, part), enumerable);
     };
     const own = new Set(
-      Object.keys(error).filter((key) => key.isWellFormed() && isPlainPart(error[key as keyof Error])),
+      Object.keys(error).filter((key) => key.isWellFormed() && isPlainPrimitive(error[key as keyof Error])),
     );
     this.#walk.enter(error);
     if (!own.has("name")) put("name", String(error.name), false);
@@ -235,14 +235,14 @@ class Flattening {
   }
 }
 
-function isPlainPart(value: unknown): boolean {
+function isPlainPrimitive(value: unknown): boolean {
   return (
     value === null || (typeof value !== "object" && typeof value !== "function" && typeof value !== "symbol")
   );
 }
 
 /** Returns the index in `ERRORS` of the nearest built-in class that the error extends. */
-function whichError(error: Error): number {
+function errorTypeIndex(error: Error): number {
   for (
     let at: unknown = Object.getPrototypeOf(error);
     typeof at === "object" && at !== null;
@@ -256,6 +256,6 @@ function whichError(error: Error): number {
 }
 
 function nameOfClass(prototype: unknown): string {
-  const maker: unknown = (prototype as { readonly constructor?: unknown }).constructor;
-  return typeof maker === "function" && maker.name !== "" ? maker.name : "a class without a name";
+  const ctor: unknown = (prototype as { readonly constructor?: unknown }).constructor;
+  return typeof ctor === "function" && ctor.name !== "" ? ctor.name : "a class without a name";
 }

@@ -6,7 +6,7 @@ import { MAX_DEPTH, MAX_HOLES } from "./value-walk.ts";
 /** Average memory of a decoded graph node, in bytes. An empty Map takes three times as much, and a number takes none. */
 const NODE_BYTES = 64;
 
-export interface Rebuilt {
+export interface DecodedValue {
   value: unknown;
   /** True if the value is deeply frozen. Only plain objects and arrays can be made read-only. */
   frozen: boolean;
@@ -24,12 +24,12 @@ export interface Rebuilt {
  *
  * @throws MalformedError and no other error, for any input
  */
-export function rebuild(nodes: unknown, freezes = true): Rebuilt {
+export function rebuild(nodes: unknown, freezes = true): DecodedValue {
   if (!Array.isArray(nodes)) throw new MalformedError("a graph without nodes");
-  const rebuilding = new Rebuilding(nodes, freezes);
+  const decoder = new GraphDecoder(nodes, freezes);
   try {
-    const value = rebuilding.node(0, 0);
-    const { comparable, frozen } = rebuilding;
+    const value = decoder.node(0, 0);
+    const { comparable, frozen } = decoder;
     return { value, frozen, comparable, objectBytes: nodes.length * NODE_BYTES };
   } catch (error) {
     if (error instanceof MalformedError) throw error;
@@ -38,7 +38,7 @@ export function rebuild(nodes: unknown, freezes = true): Rebuilt {
   }
 }
 
-class Rebuilding {
+class GraphDecoder {
   comparable = true;
   frozen: boolean;
   readonly #nodes: readonly unknown[];
@@ -62,40 +62,40 @@ class Rebuilding {
     if (!Array.isArray(node)) throw new MalformedError(`no node ${index}`);
     switch (node[0]) {
       case NODE.OBJECT:
-        return this.#freeze(this.#fill(this.#keep(index, {}), node, depth));
+        return this.#freeze(this.#fill(this.#remember(index, {}), node, depth));
       case NODE.DICTIONARY:
-        return this.#freeze(this.#fill(this.#keep(index, Object.create(null) as object), node, depth));
+        return this.#freeze(this.#fill(this.#remember(index, Object.create(null) as object), node, depth));
       case NODE.ARRAY:
-        return this.#freeze(this.#array(this.#keep(index, []), node, depth));
+        return this.#freeze(this.#array(this.#remember(index, []), node, depth));
       case NODE.SPARSE:
-        return this.#freeze(this.#sparse(this.#keep(index, []), node, depth));
+        return this.#freeze(this.#sparse(this.#remember(index, []), node, depth));
       case NODE.BIGINT:
       case NODE.MINUS_ZERO:
-        return this.#keep(index, leaf(node));
+        return this.#remember(index, decodeLeaf(node));
       default:
         this.frozen = false;
-        return this.#changeable(index, node, depth);
+        return this.#mutableNode(index, node, depth);
     }
   }
 
   /** Decodes the types that cannot be frozen, such as Map, Set and Date. */
-  #changeable(index: number, node: readonly unknown[], depth: number): unknown {
+  #mutableNode(index: number, node: readonly unknown[], depth: number): unknown {
     switch (node[0]) {
       case NODE.MAP:
-        return this.#map(this.#keep(index, new Map()), node, depth);
+        return this.#map(this.#remember(index, new Map()), node, depth);
       case NODE.SET:
-        return this.#set(this.#keep(index, new Set()), node, depth);
+        return this.#set(this.#remember(index, new Set()), node, depth);
       case NODE.ERROR:
         return this.#error(index, node, depth);
       case NODE.BOXED:
-        return this.#keep(index, Object(this.#primitive(node[1], depth)) as object);
+        return this.#remember(index, Object(this.#primitive(node[1], depth)) as object);
       default:
-        return this.#keep(index, leaf(node));
+        return this.#remember(index, decodeLeaf(node));
     }
   }
 
   /** Records a node's value before its children are decoded, because they may reference it. */
-  #keep<T>(index: number, value: T): T {
+  #remember<T>(index: number, value: T): T {
     this.#built.set(index, value);
     return value;
   }
@@ -116,7 +116,7 @@ class Rebuilding {
 
   #fill(object: object, node: readonly unknown[], depth: number): object {
     for (let index = 1; index < node.length; index += 2) {
-      put(object, keyOf(node[index]), this.#part(node[index + 1], depth), true);
+      defineOwn(object, keyOf(node[index]), this.#part(node[index + 1], depth), true);
     }
     return object;
   }
@@ -164,13 +164,13 @@ class Rebuilding {
   #error(index: number, node: readonly unknown[], depth: number): Error {
     const type = ERRORS[node[1] as number];
     if (type === undefined) throw new MalformedError("an unknown kind of error");
-    const error = this.#keep(index, withoutStack(type));
+    const error = this.#remember(index, errorWithoutStack(type));
     for (let at = 2; at < node.length; at += 3) {
       const key = keyOf(node[at]);
       const value = this.#part(node[at + 1], depth);
       // Skip a name that equals the prototype's, so that the error looks like one that was created locally.
       if (key === "name" && node[at + 2] !== true && value === error.name) continue;
-      put(error, key, value, node[at + 2] === true);
+      defineOwn(error, key, value, node[at + 2] === true);
     }
     return error;
   }
@@ -180,7 +180,7 @@ class Rebuilding {
  * Creates an error without a stack. The decoder's stack is irrelevant, and costs a kilobyte for an error of as few as three
  * bytes.
  */
-function withoutStack(type: (typeof ERRORS)[number]): Error {
+function errorWithoutStack(type: (typeof ERRORS)[number]): Error {
   const limit = Error.stackTraceLimit;
   Reflect.set(Error, "stackTraceLimit", 0);
   try {
@@ -191,11 +191,11 @@ function withoutStack(type: (typeof ERRORS)[number]): Error {
 }
 
 /** Defines the property instead of assigning it, so that a `__proto__` key from an attacker cannot change the prototype. */
-function put(object: object, key: string, value: unknown, enumerable: boolean): void {
+function defineOwn(object: object, key: string, value: unknown, enumerable: boolean): void {
   Object.defineProperty(object, key, { value, enumerable, configurable: true, writable: true });
 }
 
-function leaf(node: readonly unknown[]): unknown {
+function decodeLeaf(node: readonly unknown[]): unknown {
   const [kind, first, second] = node;
   switch (kind) {
     case NODE.DATE:

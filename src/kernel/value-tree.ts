@@ -7,8 +7,8 @@ export const NOT_A_TREE: unique symbol = Symbol("not a tree");
 /** Approximate sizes in V8. A part (property or item) is a pointer, often plus a string header or a boxed number. */
 const MEMORY_BYTES = { object: 48, part: 16, byteArray: 192 } as const;
 
-const LEAST_INT64 = -(2n ** 63n);
-const MOST_UINT64 = 2n ** 64n - 1n;
+const MIN_INT64 = -(2n ** 63n);
+const MAX_UINT64 = 2n ** 64n - 1n;
 
 /**
  * Copies a plain tree: primitives, strings, byte arrays, arrays and plain objects, without shared references. The copy has no
@@ -28,24 +28,24 @@ interface Seen {
 function copy(value: unknown, walk: ValueWalk, seen: Seen): unknown {
   switch (typeof value) {
     case "string":
-      walk.spendText(value);
+      walk.countText(value);
       return value;
     case "number":
-      walk.spend(1);
+      walk.countBytes(1);
       return Object.is(value, -0) ? NOT_A_TREE : value;
     case "bigint":
-      walk.spend(9);
-      return value < LEAST_INT64 || value > MOST_UINT64 ? NOT_A_TREE : value;
+      walk.countBytes(9);
+      return value < MIN_INT64 || value > MAX_UINT64 ? NOT_A_TREE : value;
     case "boolean":
     case "undefined":
-      walk.spend(1);
+      walk.countBytes(1);
       return value;
     case "object":
       break;
     default:
       return NOT_A_TREE;
   }
-  walk.spend(1);
+  walk.countBytes(1);
   if (value === null) return value;
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === Object.prototype) return isNew(value, seen) ? copyObject(value, walk, seen) : NOT_A_TREE;
@@ -53,7 +53,7 @@ function copy(value: unknown, walk: ValueWalk, seen: Seen): unknown {
     return isNew(value, seen) ? copyArray(value, walk, seen) : NOT_A_TREE;
   }
   if (isBytes(value)) {
-    walk.spend(value.length);
+    walk.countBytes(value.length);
     return isNew(value, seen) ? value : NOT_A_TREE;
   }
   return NOT_A_TREE;
@@ -83,7 +83,7 @@ function copyObject(object: object, walk: ValueWalk, seen: Seen): unknown {
   const copied: Record<string, unknown> = {};
   for (const key of Object.keys(source)) {
     walk.at(key);
-    walk.spendKey(key);
+    walk.countKey(key);
     // Keys of `Object.prototype` cannot be assigned safely, here or in the decoder: `__proto__` would change the prototype, and
     // assigning `toString` fails in programs that freeze `Object.prototype`.
     if (key in Object.prototype || key === "__proto__") return NOT_A_TREE;
@@ -114,7 +114,7 @@ function copyArray(array: readonly unknown[], walk: ValueWalk, seen: Seen): unkn
  * Freezes a decoded tree, and copies its byte arrays so that it no longer references the received frame. Adds the memory used to
  * `found`, and clears `found.frozen` if there are byte arrays, which cannot be frozen. Without `found`, the tree stays mutable.
  */
-export function settleTree(
+export function freezeTree(
   tree: unknown,
   found: { frozen: boolean; objectBytes: number } | undefined,
   depth = 0,
@@ -133,7 +133,7 @@ export function settleTree(
     parts = tree.length;
     for (let index = 0; index < tree.length; index += 1) {
       const item: unknown = tree[index];
-      if (typeof item === "object" && item !== null) tree[index] = settleTree(item, found, depth + 1);
+      if (typeof item === "object" && item !== null) tree[index] = freezeTree(item, found, depth + 1);
     }
   } else {
     const object = tree as Record<string, unknown>;
@@ -141,7 +141,7 @@ export function settleTree(
     parts = keys.length;
     for (const key of keys) {
       const part = object[key];
-      if (typeof part === "object" && part !== null) object[key] = settleTree(part, found, depth + 1);
+      if (typeof part === "object" && part !== null) object[key] = freezeTree(part, found, depth + 1);
     }
   }
   if (found === undefined) return tree;

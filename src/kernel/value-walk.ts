@@ -16,13 +16,13 @@ export interface ByteLimit {
 }
 
 /** One segment of a path into a value: a key, an index, or a label where JavaScript has no syntax, as for Map entries. */
-export type Step = string | number | { readonly label: string };
+export type PathSegment = string | number | { readonly label: string };
 
 /** The state of a traversal of a user's value: the current path, for error messages, and the size so far, to stop early. */
 export class ValueWalk {
   readonly #path: string;
   readonly #limit: ByteLimit;
-  readonly #trail: Step[] = [];
+  readonly #segments: PathSegment[] = [];
   #depth = 0;
   #bytes = 0;
 
@@ -35,13 +35,13 @@ export class ValueWalk {
 
   /** Descends into a container. Each `enter` is paired with a `leave`, unless an error is thrown. */
   enter(container: unknown): void {
-    if (this.#depth === MAX_DEPTH) throw this.refuse(container, `nested at most ${MAX_DEPTH} levels deep`);
+    if (this.#depth === MAX_DEPTH) throw this.invalid(container, `nested at most ${MAX_DEPTH} levels deep`);
     this.#depth += 1;
   }
 
   /** Sets the key or index that is visited next in the current container. */
-  at(step: Step): void {
-    this.#trail[this.#depth - 1] = step;
+  at(step: PathSegment): void {
+    this.#segments[this.#depth - 1] = step;
   }
 
   leave(): void {
@@ -49,20 +49,20 @@ export class ValueWalk {
   }
 
   /** Adds a part's minimum encoded size to the total, so that a value far over its limit is rejected before it is encoded. */
-  spend(bytes: number): void {
+  countBytes(bytes: number): void {
     this.#bytes += bytes;
-    if (this.#bytes > this.#limit.bytes) throw overLimit(this.#path, this.#limit);
+    if (this.#bytes > this.#limit.bytes) throw tooLargeError(this.#path, this.#limit);
   }
 
   /** Adds a string's size to the total, and checks that it can be encoded as UTF-8. */
-  spendText(text: string): void {
-    this.spend(text.length + 1);
-    if (!text.isWellFormed()) throw this.refuse(text, "a string without lone surrogates");
+  countText(text: string): void {
+    this.countBytes(text.length + 1);
+    if (!text.isWellFormed()) throw this.invalid(text, "a string without lone surrogates");
   }
 
-  spendKey(key: string): void {
-    this.spend(key.length + 1);
-    if (!key.isWellFormed()) throw this.refuse(key, "an object whose keys have no lone surrogates");
+  countKey(key: string): void {
+    this.countBytes(key.length + 1);
+    if (!key.isWellFormed()) throw this.invalid(key, "an object whose keys have no lone surrogates");
   }
 
   /**
@@ -70,9 +70,9 @@ export class ValueWalk {
    *
    * @param found a description, if printing the value would not help
    */
-  refuse(value: unknown, expected: string, found?: string): InvalidArgumentError {
+  invalid(value: unknown, expected: string, found?: string): InvalidArgumentError {
     let path = this.#path;
-    for (let index = 0; index < this.#depth; index += 1) path += written(this.#trail[index]);
+    for (let index = 0; index < this.#depth; index += 1) path += formatSegment(this.#segments[index]);
     const message = found === undefined ? undefined : `${path} is ${found}. It must be ${expected}.`;
     return new InvalidArgumentError(path, value, expected, message);
   }
@@ -83,13 +83,13 @@ export class ValueWalk {
  *
  * @param bytes its encoded size, if known
  */
-export function overLimit(path: string, limit: ByteLimit, bytes?: number): LimitExceededError {
+export function tooLargeError(path: string, limit: ByteLimit, bytes?: number): LimitExceededError {
   const size = bytes === undefined ? "" : `: ${bytes} bytes`;
   return new LimitExceededError(limit.name, limit.bytes, `${path} is too large${size}`);
 }
 
 /** Formats a path segment in JavaScript syntax, such as `.key` or `[0]`. */
-export function written(step: Step | undefined): string {
+export function formatSegment(step: PathSegment | undefined): string {
   if (step === undefined) return "";
   if (typeof step === "number") return `[${step}]`;
   if (typeof step === "object") return ` ${step.label}`;

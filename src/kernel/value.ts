@@ -3,20 +3,20 @@ import { MalformedError } from "./malformed.ts";
 import { pack, unpack } from "./msgpack.ts";
 import { packBytes, packText, readText, viewBytes } from "./value-flat.ts";
 import { flatten } from "./value-graph.ts";
-import { type Rebuilt, rebuild } from "./value-rebuild.ts";
-import { copyTree, isBytes, NOT_A_TREE, settleTree } from "./value-tree.ts";
-import { type ByteLimit, overLimit, ValueWalk } from "./value-walk.ts";
+import { type DecodedValue, rebuild } from "./value-rebuild.ts";
+import { copyTree, freezeTree, isBytes, NOT_A_TREE } from "./value-tree.ts";
+import { type ByteLimit, tooLargeError, ValueWalk } from "./value-walk.ts";
 
 /**
  * Prefix byte of a value that is encoded as a graph. MessagePack never uses this byte, so plain trees, the common case, need no
  * prefix.
  */
-const GRAPH = 0xc1;
+const GRAPH_PREFIX = 0xc1;
 
-const NOTHING = pack(undefined);
+const UNDEFINED_BYTES = pack(undefined);
 
 /** Replaces a cached mutable value after it was returned to a reader, so that no other reader gets the same object. */
-const GIVEN_AWAY: unique symbol = Symbol("given away");
+const CONSUMED: unique symbol = Symbol("given away");
 
 /** Size allowance for an object's key, the name and id of a call, and the chain of its callers. */
 const ENVELOPE_BYTES = 4_096;
@@ -44,13 +44,13 @@ export class Envelope<T> {
  */
 export class Value {
   /** The encoding of `undefined`, used when no metadata is given. */
-  static readonly undefined: Value = new Value(NOTHING);
+  static readonly undefined: Value = new Value(UNDEFINED_BYTES);
 
   /** MessagePack, optionally prefixed with the byte 0xc1. Must not be modified. */
   readonly bytes: Uint8Array;
-  #decoded: Rebuilt | undefined;
+  #decoded: DecodedValue | undefined;
 
-  private constructor(bytes: Uint8Array, decoded?: Rebuilt) {
+  private constructor(bytes: Uint8Array, decoded?: DecodedValue) {
     this.bytes = bytes;
     this.#decoded = decoded;
   }
@@ -75,14 +75,14 @@ export class Value {
     const tree = copyTree(input, new ValueWalk(path, limit, freeBytes));
     const bytes =
       tree === NOT_A_TREE ? encodeGraph(input, new ValueWalk(path, limit, freeBytes)) : pack(tree);
-    if (bytes.length - freeBytes > limit.bytes) throw overLimit(path, limit, bytes.length - freeBytes);
+    if (bytes.length - freeBytes > limit.bytes) throw tooLargeError(path, limit, bytes.length - freeBytes);
     return new Value(bytes);
   }
 
   /** Fast path for valid strings and byte arrays within the limit. Returns undefined for any other input. */
   static #encodeFlat(input: unknown, limit: ByteLimit): Value | undefined {
     let bytes: Uint8Array;
-    let decoded: Rebuilt | undefined;
+    let decoded: DecodedValue | undefined;
     if (typeof input === "string") {
       if (input.length > limit.bytes || !input.isWellFormed()) return undefined;
       bytes = packText(input);
@@ -94,7 +94,7 @@ export class Value {
     return bytes.length > limit.bytes ? undefined : new Value(bytes, decoded);
   }
 
-  /** Wraps bytes received from the bus without decoding or copying them. Use `kept` to get a copy. */
+  /** Wraps bytes received from the bus without decoding or copying them. Use `ownedCopy` to get a copy. */
   static fromBytes(bytes: Uint8Array): Value {
     return new Value(bytes);
   }
@@ -102,11 +102,11 @@ export class Value {
   /** Like `fromBytes`, but copies the bytes. */
   static copyOf(bytes: Uint8Array): Value {
     // Most metadata is undefined, and no other encoding starts with the same byte.
-    return bytes[0] === NOTHING[0] ? Value.undefined : new Value(new Uint8Array(bytes));
+    return bytes[0] === UNDEFINED_BYTES[0] ? Value.undefined : new Value(new Uint8Array(bytes));
   }
 
   /** Returns a copy that owns its bytes, for storing in tables. A received value is a view that keeps its whole frame in memory. */
-  kept(): Value {
+  ownedCopy(): Value {
     return Value.copyOf(this.bytes);
   }
 
@@ -140,8 +140,8 @@ export class Value {
     this.#decoded ??= decode(this.bytes);
     const { frozen, value } = this.#decoded;
     if (frozen) return value;
-    if (value === GIVEN_AWAY) return decode(this.bytes).value;
-    this.#decoded.value = GIVEN_AWAY;
+    if (value === CONSUMED) return decode(this.bytes).value;
+    this.#decoded.value = CONSUMED;
     return value;
   }
 
@@ -152,13 +152,13 @@ export class Value {
    */
   mutableCopy(): unknown {
     const { bytes } = this;
-    return bytes[0] === GRAPH
+    return bytes[0] === GRAPH_PREFIX
       ? rebuild(unpack(bytes.subarray(1)), false).value
-      : settleTree(unpack(bytes), undefined);
+      : freezeTree(unpack(bytes), undefined);
   }
 
   /** For delivery to many readers: returns the decoded value if it can be shared, else this `Value`, on which each calls `get`. */
-  forMany(): unknown {
+  forFanOut(): unknown {
     return this.isShared ? this.get() : this;
   }
 
@@ -185,20 +185,20 @@ export class Value {
 function encodeGraph(input: unknown, walk: ValueWalk): Uint8Array {
   const nodes = pack(flatten(input, walk));
   const bytes = new Uint8Array(1 + nodes.length);
-  bytes[0] = GRAPH;
+  bytes[0] = GRAPH_PREFIX;
   bytes.set(nodes, 1);
   return bytes;
 }
 
-function decode(bytes: Uint8Array): Rebuilt {
-  if (bytes[0] === GRAPH) return rebuild(unpack(bytes.subarray(1)));
+function decode(bytes: Uint8Array): DecodedValue {
+  if (bytes[0] === GRAPH_PREFIX) return rebuild(unpack(bytes.subarray(1)));
   const text = readText(bytes, 0, bytes.length);
   if (text !== undefined) return { value: text, frozen: true, comparable: true, objectBytes: 0 };
   const view = viewBytes(bytes, 0, bytes.length);
   if (view !== undefined)
     return { value: new Uint8Array(view), frozen: false, comparable: true, objectBytes: 0 };
-  const decoded: Rebuilt = { value: undefined, frozen: true, comparable: true, objectBytes: 0 };
-  decoded.value = settleTree(unpack(bytes), decoded);
+  const decoded: DecodedValue = { value: undefined, frozen: true, comparable: true, objectBytes: 0 };
+  decoded.value = freezeTree(unpack(bytes), decoded);
   return decoded;
 }
 
@@ -208,7 +208,7 @@ function decode(bytes: Uint8Array): Rebuilt {
  *
  * Malformed metadata from a peer is first detected here. It appears as undefined, so that the rest of the object stays readable.
  */
-export function showMeta<T extends { readonly meta: unknown }>(holder: T, meta: Value): T {
+export function exposeMeta<T extends { readonly meta: unknown }>(holder: T, meta: Value): T {
   try {
     if (meta.isShared) {
       (holder as { meta: unknown }).meta = meta.get();
@@ -218,11 +218,11 @@ export function showMeta<T extends { readonly meta: unknown }>(holder: T, meta: 
     if (error instanceof MalformedError) return holder;
     throw error;
   }
-  return showAnew(holder, () => meta.get());
+  return defineMetaGetter(holder, () => meta.get());
 }
 
-/** Like `showMeta`, but always defines `meta` as a getter that calls `get` on each access. */
-export function showAnew<T extends { readonly meta: unknown }>(holder: T, get: () => unknown): T {
+/** Like `exposeMeta`, but always defines `meta` as a getter that calls `get` on each access. */
+export function defineMetaGetter<T extends { readonly meta: unknown }>(holder: T, get: () => unknown): T {
   Object.defineProperty(holder, "meta", { get, enumerable: true, configurable: true });
   // Make `util.inspect` print the value instead of "[Getter]".
   Object.defineProperty(holder, inspect.custom, { value: plainCopy, configurable: true });
@@ -233,7 +233,7 @@ function plainCopy(this: object): object {
   return { ...this };
 }
 
-/** True if `showMeta` set `meta` as a plain property instead of a getter, so that the object can be copied safely. */
-export function showsPlainly(holder: object): boolean {
+/** True if `exposeMeta` set `meta` as a plain property instead of a getter, so that the object can be copied safely. */
+export function hasPlainMeta(holder: object): boolean {
   return !(inspect.custom in holder);
 }

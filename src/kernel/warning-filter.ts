@@ -1,4 +1,4 @@
-import { forgetOldest } from "./forget-oldest.ts";
+import { evictOldest } from "./forget-oldest.ts";
 
 /** How many different warnings are remembered. Warnings that contain numbers or names can be many. */
 const MAX_WARNINGS = 50;
@@ -27,7 +27,7 @@ export class WarningFilter {
     if (logged.has(message)) return false;
     if (logged.size >= MAX_WARNINGS && Number.isFinite(this.#silenceMs)) return false;
     logged.set(message, nowMs);
-    forgetOldest(logged, MAX_WARNINGS);
+    evictOldest(logged, MAX_WARNINGS);
     return true;
   }
 

@@ -1,17 +1,17 @@
 import type { HostService } from "../bus/embedded/broker.ts";
 import type { EmbeddedBus } from "../bus/embedded/bus.ts";
-import type { Legacy } from "../bus/embedded/succession.ts";
+import type { HostHandover } from "../bus/embedded/succession.ts";
 import { natsBus } from "../bus/nats.ts";
 import type { BusConnection, BusStatus } from "../bus/port.ts";
 import type { Clock } from "../kernel/clock.ts";
 import { messageOf } from "../kernel/errors.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import { pack, unpack } from "../kernel/msgpack.ts";
-import { readEstate, writeEstate } from "./estate.ts";
+import { decodeLeaseHandover, encodeLeaseHandover } from "./estate.ts";
 import { decodeEntry, encodeEntry } from "./jetstream/entry.ts";
-import { list, whole } from "./jetstream/fields.ts";
+import { integer, list } from "./jetstream/fields.ts";
 import { LOG_START } from "./jetstream/log-mark.ts";
-import { handlersOf, type LinkHandlers, Redial } from "./link.ts";
+import { handlersOf, type LinkHandlers, ReconnectBackoff } from "./link.ts";
 import { MemoryLeaseServer } from "./memory/server.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "./port.ts";
 import type { LeaseReply, LeaseRequest } from "./requests.ts";
@@ -47,7 +47,7 @@ export function withLeases(
     opensLate: true,
     open: (options) => new EmbeddedLink(bus.port, `${JSON.stringify(settings)}${cluster}`, options),
   };
-  return { bus: bus.serving((legacy) => new HostedLeases(clock, settings, legacy)), leases };
+  return { bus: bus.serving((hostHandover) => new HostedLeases(clock, settings, hostHandover)), leases };
 }
 
 /** Serves the leases of all clusters on one embedded bus. Runs in the host process. */
@@ -59,14 +59,17 @@ class HostedLeases implements HostService {
   readonly #servers = new Map<string, MemoryLeaseServer>();
   #hasEnded = false;
 
-  constructor(clock: Clock, settings: LeaseSettings, legacy: Legacy | undefined) {
+  constructor(clock: Clock, settings: LeaseSettings, hostHandover: HostHandover | undefined) {
     this.#settings = settings;
     this.#now = () => clock.now().monotonicMs;
     // Another process may have been the host since this handover. Without a handover of its own, that host granted no lease
     // during its first `ttlMs`, so a recent handover is still valid.
-    const estate = legacy && legacy.ageMs < settings.ttlMs / 2 ? readEstate(legacy.estate) : undefined;
-    this.#startedMs = this.#now() - (estate?.upMs ?? 0);
-    for (const [cluster, dump] of estate?.clusters ?? []) this.#serverOf(cluster).succeed(dump);
+    const handover =
+      hostHandover && hostHandover.ageMs < settings.ttlMs / 2
+        ? decodeLeaseHandover(hostHandover.estate)
+        : undefined;
+    this.#startedMs = this.#now() - (handover?.upMs ?? 0);
+    for (const [cluster, dump] of handover?.clusters ?? []) this.#serverOf(cluster).takeOver(dump);
   }
 
   end(): Uint8Array {
@@ -75,7 +78,7 @@ class HostedLeases implements HostService {
       const dump = server.dump();
       return dump === undefined ? [] : [[cluster, dump] as const];
     });
-    return writeEstate({ upMs: this.#now() - this.#startedMs, clusters });
+    return encodeLeaseHandover({ upMs: this.#now() - this.#startedMs, clusters });
   }
 
   answer(data: Uint8Array): { readonly subject: string; readonly data: Uint8Array } | undefined {
@@ -122,7 +125,7 @@ class EmbeddedLink implements LeaseLinks {
   readonly #inbox: string;
   readonly #options: LeaseOpenOptions;
   readonly #handlers: LinkHandlers;
-  readonly #redial: Redial;
+  readonly #redial: ReconnectBackoff;
   readonly #closing = new AbortController();
   #connection: BusConnection | undefined;
 
@@ -132,7 +135,7 @@ class EmbeddedLink implements LeaseLinks {
     this.#inbox = `$ROLLCALL.LEASE.${Buffer.from(options.clientName).toString("base64url")}`;
     this.#options = options;
     this.#handlers = handlersOf(0, options);
-    this.#redial = new Redial(options, REDIAL_MS);
+    this.#redial = new ReconnectBackoff(options, REDIAL_MS);
     void this.#dial();
   }
 
@@ -145,7 +148,7 @@ class EmbeddedLink implements LeaseLinks {
     });
     if (connection.publish(SUBJECT, entry) || !connection.connected) return;
     const message = `a request of ${entry.length} bytes is more than the embedded bus takes`;
-    this.#options.clock.after(0, () => this.#replied(connection.epoch, id, { kind: "failed", message }));
+    this.#options.clock.after(0, () => this.#onReply(connection.epoch, id, { kind: "failed", message }));
   }
 
   async close(): Promise<void> {
@@ -164,9 +167,9 @@ class EmbeddedLink implements LeaseLinks {
         // Must differ from the node's client name, which the broker uses to report that the node has disconnected.
         clientName: `leases of ${clientName}`,
         ...{ clock, random, signal },
-        onMessage: (_subject, data) => this.#heard(data),
+        onMessage: (_subject, data) => this.#onMessage(data),
         onNoResponders: () => undefined,
-        onStatus: (status) => this.#changed(status),
+        onStatus: (status) => this.#onStatus(status),
       });
       if (signal.aborted) {
         await connection.close();
@@ -178,27 +181,27 @@ class EmbeddedLink implements LeaseLinks {
     } catch (error) {
       if (signal.aborted) return;
       this.#handlers.onWarning(messageOf(error));
-      this.#redial.later(() => void this.#dial());
+      this.#redial.schedule(() => void this.#dial());
     }
   }
 
-  #changed(status: BusStatus): void {
+  #onStatus(status: BusStatus): void {
     if (this.#connection === undefined) return;
     if (status.kind === "connected") this.#handlers.onConnected();
     else if (status.kind === "disconnected") this.#handlers.onDisconnected();
   }
 
-  #heard(data: Uint8Array): void {
+  #onMessage(data: Uint8Array): void {
     try {
       const [epoch, id, reply] = list(unpack(data));
-      if (isReply(reply)) this.#replied(whole(epoch), whole(id), reply);
+      if (isReply(reply)) this.#onReply(integer(epoch), integer(id), reply);
     } catch (error) {
       // Ignore malformed data: any program on this machine can publish to this subject.
       if (!(error instanceof MalformedError)) throw error;
     }
   }
 
-  #replied(epoch: number, id: number, reply: LeaseReply): void {
+  #onReply(epoch: number, id: number, reply: LeaseReply): void {
     // Drop replies to requests that were sent on an earlier connection.
     if (this.#connection?.epoch === epoch && this.#connection.connected) this.#handlers.onReply(id, reply);
   }

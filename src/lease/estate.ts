@@ -1,18 +1,18 @@
 import { MalformedError } from "../kernel/malformed.ts";
 import { pack, unpack } from "../kernel/msgpack.ts";
-import { finite, list, text, whole } from "./jetstream/fields.ts";
+import { finite, integer, list, text } from "./jetstream/fields.ts";
 import { queueFields, readQueue, readVote, voteFields } from "./jetstream/snapshot.ts";
 import type { DataDump } from "./memory/data.ts";
 import type { SessionId } from "./requests.ts";
 
 /** The lease state that the host of the embedded bus hands over to the next host. */
-interface Estate {
+interface LeaseHandover {
   /** How long there has continuously been a host that knew all leases. */
   readonly upMs: number;
   readonly clusters: readonly (readonly [string, DataDump])[];
 }
 
-export function writeEstate({ clusters, upMs }: Estate): Uint8Array {
+export function encodeLeaseHandover({ clusters, upMs }: LeaseHandover): Uint8Array {
   return pack([
     upMs,
     clusters.map(
@@ -25,7 +25,7 @@ export function writeEstate({ clusters, upMs }: Estate): Uint8Array {
 }
 
 /** @returns undefined if the data cannot be decoded, because another version wrote it */
-export function readEstate(data: Uint8Array): Estate | undefined {
+export function decodeLeaseHandover(data: Uint8Array): LeaseHandover | undefined {
   try {
     const [upMs, clusters] = list(unpack(data));
     return { upMs: finite(upMs), clusters: list(clusters).map(readCluster) };
@@ -39,13 +39,13 @@ function readCluster(fields: unknown): readonly [string, DataDump] {
   const [cluster, configuration, floor, maxToken, seenMs, sweepAt, sessions, votes, queues] = list(fields);
   const dump = {
     configuration: configuration === null ? undefined : text(configuration),
-    floor: whole(floor),
-    maxToken: whole(maxToken),
+    floor: integer(floor),
+    maxToken: integer(maxToken),
     seenMs: finite(seenMs),
-    sweepAt: whole(sweepAt),
+    sweepAt: integer(sweepAt),
     sessions: list(sessions).map((session) => {
       const [id, connection, expiresMs] = list(session);
-      return [text(id) as SessionId, whole(connection), finite(expiresMs)] as const;
+      return [text(id) as SessionId, integer(connection), finite(expiresMs)] as const;
     }),
     votes: list(votes).map(readVote),
     queues: list(queues).map(readQueue),

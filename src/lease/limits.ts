@@ -27,10 +27,10 @@ export const MAX_IN_FLIGHT = 10_000;
  * which releases all of the session's votes, and opens a new one. If held names depend on the session, the node instead stops
  * requesting new votes from that server.
  */
-export const MAX_OWED = 16_384;
+export const MAX_PENDING_RELEASES = 16_384;
 
 /** Maximum number of concurrent ballots per node. Two full requests per server: enough to keep it busy, yet quick to finish. */
-export const BALLOTS_AT_ONCE = 512;
+export const MAX_CONCURRENT_BALLOTS = 512;
 
 /** Backoff between attempts to acquire a contended name, in milliseconds. Random, with a cap that doubles from `first` to `last`. */
 export const BACKOFF_MS = { first: 4, last: 64 } as const;

@@ -1,10 +1,10 @@
 import type { Cancel, Clock } from "../kernel/clock.ts";
-import { doubled, fraction, type Growing, type Random } from "../kernel/random.ts";
+import { type BackoffRange, exponentialBackoff, fraction, type Random } from "../kernel/random.ts";
 import type { LeaseOpenOptions } from "./port.ts";
 import type { LeaseReply } from "./requests.ts";
 
 /** What a link to one lease server needs from its node. */
-export type LinkNeeds = Pick<LeaseOpenOptions, "clientName" | "clock" | "random">;
+export type LinkDependencies = Pick<LeaseOpenOptions, "clientName" | "clock" | "random">;
 
 /** The callbacks of `LeaseOpenOptions`, bound to one server. */
 export interface LinkHandlers {
@@ -24,27 +24,30 @@ export function handlersOf(server: number, options: LeaseOpenOptions): LinkHandl
 }
 
 /** Schedules reconnection attempts: forever, with exponential backoff, and with jitter so that nodes do not all retry at once. */
-export class Redial {
+export class ReconnectBackoff {
   readonly #clock: Clock;
   readonly #random: Random;
-  readonly #delayMs: Growing;
-  #times = 0;
+  readonly #delayMs: BackoffRange;
+  #attempts = 0;
   #cancel: Cancel = () => undefined;
 
   /** @param delayMs the first and the last cap on the random delay between attempts */
-  constructor({ clock, random }: LinkNeeds, delayMs: Growing) {
+  constructor({ clock, random }: LinkDependencies, delayMs: BackoffRange) {
     this.#clock = clock;
     this.#random = random;
     this.#delayMs = delayMs;
   }
 
-  later(dial: () => void): void {
-    this.#cancel = this.#clock.after(doubled(this.#delayMs, this.#times) * fraction(this.#random), dial);
-    this.#times += 1;
+  schedule(dial: () => void): void {
+    this.#cancel = this.#clock.after(
+      exponentialBackoff(this.#delayMs, this.#attempts) * fraction(this.#random),
+      dial,
+    );
+    this.#attempts += 1;
   }
 
-  succeeded(): void {
-    this.#times = 0;
+  reset(): void {
+    this.#attempts = 0;
   }
 
   stop(): void {

@@ -132,15 +132,15 @@ export interface Vote {
 export type AcquireResult =
   | { readonly kind: "granted"; readonly token: number }
   /** `leftMs`: how long the holder's session lasts if it is not renewed. */
-  | ({ readonly kind: "held"; readonly vote: Vote; readonly leftMs: number } & Place)
+  | ({ readonly kind: "held"; readonly vote: Vote; readonly leftMs: number } & QueuePosition)
   /** The name is free, but reserved for an earlier waiter, `next`, for another `leftMs`. */
-  | ({ readonly kind: "reserved"; readonly next: SessionId; readonly leftMs: number } & Place)
+  | ({ readonly kind: "reserved"; readonly next: SessionId; readonly leftMs: number } & QueuePosition)
   /** The highest possible token has been used. */
   | { readonly kind: "exhausted" }
   /** The name is free, but the server has no room for another vote. `reason` is the server's own message. */
   | { readonly kind: "full"; readonly reason: string };
 
-export interface Place {
+export interface QueuePosition {
   /** The ticket in this server's queue. Undefined if the caller does not wait, or the queue is full. */
   readonly ticket: number | undefined;
   /** Number of live waiters with earlier tickets, including the holder if it came through the queue. */

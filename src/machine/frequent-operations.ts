@@ -59,7 +59,7 @@ export function writeFrequent(put: NamePut | MemberPut): unknown {
 }
 
 /** Decodes a `claim` or `granted` message. Returns undefined for other messages. @throws MalformedError */
-export function readClaiming(wire: readonly unknown[]): ClaimMessage | undefined {
+export function readClaimMessage(wire: readonly unknown[]): ClaimMessage | undefined {
   if (wire[0] === GRANTED) {
     return {
       kind: "granted",
@@ -81,7 +81,7 @@ export function readClaiming(wire: readonly unknown[]): ClaimMessage | undefined
   };
 }
 
-export function writeClaiming(tagged: { readonly kind: string }): readonly unknown[] | undefined {
+export function writeClaimMessage(tagged: { readonly kind: string }): readonly unknown[] | undefined {
   const message = tagged as ClaimMessage;
   if (message.kind === "granted")
     return [GRANTED, message.scope, message.claim, message.name, granted.current.write(message.current)];

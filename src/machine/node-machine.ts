@@ -13,7 +13,7 @@ import { type MonitorEffect, type MonitorInput, Monitors } from "../monitor/watc
 import type { LogSizes } from "../replication/limits.ts";
 import type { Piece } from "../wire/pieces.ts";
 import { type MemoryLimits, ScopeBudgets } from "./budgets.ts";
-import { PieceTable } from "./piece-table.ts";
+import { PieceAssembler } from "./piece-table.ts";
 import { type ClusterMessage, PROTOCOL_VERSIONS } from "./protocol.ts";
 import { DEFAULT_SCOPE, ScopeSet } from "./scope-set.ts";
 import type {
@@ -51,12 +51,12 @@ export class NodeMachine implements NodeMachinePort {
   readonly #membership: Membership;
   readonly #monitors: Monitors;
   readonly #scopes: ScopeSet;
-  readonly #pieces = new PieceTable();
+  readonly #pieces = new PieceAssembler();
   /**
    * Held-back `down` effects, by node. If a log message is lost, a process's exit can be reported before its names and
    * memberships are removed here. A monitor fires only once the tables no longer contain the process.
    */
-  readonly #earlyDowns = new Map<NodeId, DownEffect[]>();
+  readonly #heldDowns = new Map<NodeId, DownEffect[]>();
   /** `down` effects to emit at the end of this step, provided that the tables no longer contain their processes. */
   #downs: DownEffect[] = [];
   #effects: NodeEffect[] = [];
@@ -65,8 +65,8 @@ export class NodeMachine implements NodeMachinePort {
   #discovered = false;
   #ready = false;
   /** True if log entries have been written but not yet broadcast. */
-  #unsent = false;
-  #unsentEnd = false;
+  #hasUnsentWrites = false;
+  #hasUnsentRelease = false;
   #stampsRefused = 0;
   #strangerMessages = 0;
 
@@ -94,7 +94,7 @@ export class NodeMachine implements NodeMachinePort {
       wrote: this.#wrote,
       discovered: () => this.#discovered,
       peers: () => this.#membership.peers(),
-      scopesChanged: (scopes) => this.#member({ kind: "scopes", scopes }),
+      scopesChanged: (scopes) => this.#stepMembership({ kind: "scopes", scopes }),
     });
   }
 
@@ -154,9 +154,9 @@ export class NodeMachine implements NodeMachinePort {
 
   step(input: NodeInput, now: Now): readonly NodeEffect[] {
     this.#now = now;
-    this.#take(input);
+    this.#handleInput(input);
     this.#scopes.review();
-    if (this.#downs.length > 0) this.#tellDowns();
+    if (this.#downs.length > 0) this.#emitDowns();
     if (!this.#ready && this.#discovered && this.#scopes.isJoined(DEFAULT_SCOPE)) {
       this.#ready = true;
       this.#emit({ kind: "ready" });
@@ -167,7 +167,7 @@ export class NodeMachine implements NodeMachinePort {
     return effects;
   }
 
-  #take(input: NodeInput): void {
+  #handleInput(input: NodeInput): void {
     switch (input.kind) {
       case "start":
       case "tick":
@@ -176,31 +176,31 @@ export class NodeMachine implements NodeMachinePort {
       case "noResponders":
       case "advisory":
       case "goodbye":
-        this.#takeFromBus(input);
+        this.#handleBusInput(input);
         return;
       case "busLagging":
-        this.#member(input);
+        this.#stepMembership(input);
         return;
       case "frame":
         this.#frame(input.from, input.stamp, input.messages);
         return;
       case "spawned":
-        this.#monitor(input);
+        this.#stepMonitors(input);
         return;
       case "exited":
         this.#exited(input.pid, input.reason);
         return;
       case "monitor":
-        this.#monitor({ kind: "watch", monitor: input.monitor, pid: input.pid });
+        this.#stepMonitors({ kind: "watch", monitor: input.monitor, pid: input.pid });
         return;
       case "monitorNode":
-        this.#monitor({ kind: "watchNode", monitor: input.monitor, node: input.node });
+        this.#stepMonitors({ kind: "watchNode", monitor: input.monitor, node: input.node });
         return;
       case "demonitor":
-        this.#monitor({ kind: "unwatch", monitor: input.monitor });
+        this.#stepMonitors({ kind: "unwatch", monitor: input.monitor });
         // The monitor may already have fired, with its `down` still held back.
-        for (const [node, downs] of this.#earlyDowns)
-          this.#earlyDowns.set(
+        for (const [node, downs] of this.#heldDowns)
+          this.#heldDowns.set(
             node,
             downs.filter(({ monitor }) => monitor !== input.monitor),
           );
@@ -228,7 +228,7 @@ export class NodeMachine implements NodeMachinePort {
     }
   }
 
-  #takeFromBus(
+  #handleBusInput(
     input: Extract<
       NodeInput,
       {
@@ -239,68 +239,68 @@ export class NodeMachine implements NodeMachinePort {
     switch (input.kind) {
       case "start":
         this.#busConnected = true;
-        this.#member({ ...input, scopes: this.#scopes.names });
+        this.#stepMembership({ ...input, scopes: this.#scopes.names });
         return;
       case "tick":
-        this.#member(input);
+        this.#stepMembership(input);
         this.#scopes.tick(this.#now);
-        this.#monitor(input);
-        for (const node of this.#earlyDowns.keys()) this.#lookAtDowns(node);
+        this.#stepMonitors(input);
+        for (const node of this.#heldDowns.keys()) this.#recheckDowns(node);
         return;
       case "busConnected":
         this.#busConnected = true;
-        this.#member(input);
-        this.#monitor({ kind: "busConnected" });
+        this.#stepMembership(input);
+        this.#stepMonitors({ kind: "busConnected" });
         return;
       case "busDisconnected":
         this.#busConnected = false;
-        this.#member(input);
+        this.#stepMembership(input);
         return;
       case "noResponders":
       case "advisory":
       case "goodbye":
-        this.#member(input);
+        this.#stepMembership(input);
         return;
     }
   }
 
   readonly #emit = (effect: NodeEffect): void => {
-    if (this.#unsent && this.#mustFollowWrites(effect)) this.#flush();
+    if (this.#hasUnsentWrites && this.#mustFollowWrites(effect)) this.#flush();
     this.#effects.push(effect);
   };
 
   #mustFollowWrites(effect: NodeEffect): boolean {
     if (effect.kind === "broadcast") return effect.message.kind !== "operations";
-    return effect.kind === "send" && (this.#unsentEnd || !mayOvertake(effect.message));
+    return effect.kind === "send" && (this.#hasUnsentRelease || !mayOvertake(effect.message));
   }
 
   readonly #wrote = (isEnd: boolean): void => {
-    if (isEnd) this.#unsentEnd = true;
-    if (this.#unsent) return;
-    this.#unsent = true;
+    if (isEnd) this.#hasUnsentRelease = true;
+    if (this.#hasUnsentWrites) return;
+    this.#hasUnsentWrites = true;
     this.#effects.push({ kind: "wrote" });
   };
 
   #flush(): void {
-    this.#unsent = false;
-    this.#unsentEnd = false;
+    this.#hasUnsentWrites = false;
+    this.#hasUnsentRelease = false;
     this.#scopes.flush();
   }
 
   #exited(pid: Pid, reason: ExitReason): void {
     if (!this.#locals.alive.has(serialOfPid(pid))) return;
     // Mark the process dead first, but send its exit to watchers only after the log entry that removes its names and memberships.
-    const told = this.#monitors.step({ kind: "exited", pid, reason }, this.#now);
+    const monitorEffects = this.#monitors.step({ kind: "exited", pid, reason }, this.#now);
     this.#scopes.processExited(pid, reason, this.#now);
-    for (const effect of told) this.#carryMonitor(effect);
+    for (const effect of monitorEffects) this.#onMonitorEffect(effect);
   }
 
   #frame(from: NodeId, stamp: Stamp, messages: readonly ClusterMessage[]): void {
     if (from === this.id) return;
     if (!this.#hlc.observe(stamp, this.#now)) this.#stampsRefused += 1;
-    this.#member({ kind: "heard", from });
+    this.#stepMembership({ kind: "heard", from });
     for (const message of messages) this.#message(from, message);
-    this.#lookAtDowns(from);
+    this.#recheckDowns(from);
   }
 
   #message(from: NodeId, message: ClusterMessage): void {
@@ -313,7 +313,7 @@ export class NodeMachine implements NodeMachinePort {
       case "duplicate":
       case "nodeNameAsk":
       case "nodeNameHeld":
-        this.#member({ kind: "message", from, message });
+        this.#stepMembership({ kind: "message", from, message });
         return;
       case "piece":
         // Accept pieces from nodes that are not up yet, because a hello can be large too.
@@ -347,7 +347,7 @@ export class NodeMachine implements NodeMachinePort {
       case "watchCheck":
       case "watchResync":
       case "watchAll":
-        this.#monitor({ kind: "message", from, message });
+        this.#stepMonitors({ kind: "message", from, message });
         return;
       case "leaseAsk":
       case "leaseAnswer":
@@ -359,11 +359,11 @@ export class NodeMachine implements NodeMachinePort {
     }
   }
 
-  #member(input: MembershipInput): void {
-    for (const effect of this.#membership.step(input, this.#now)) this.#carryMembership(effect);
+  #stepMembership(input: MembershipInput): void {
+    for (const effect of this.#membership.step(input, this.#now)) this.#onMembershipEffect(effect);
   }
 
-  #carryMembership(effect: MembershipEffect): void {
+  #onMembershipEffect(effect: MembershipEffect): void {
     switch (effect.kind) {
       case "send":
       case "probe":
@@ -386,11 +386,11 @@ export class NodeMachine implements NodeMachinePort {
         this.#emit({ kind: "fatal", error: new DuplicateNodeError(effect.other) });
         return;
       default:
-        this.#carryPeerChange(effect);
+        this.#onPeerChange(effect);
     }
   }
 
-  #carryPeerChange(
+  #onPeerChange(
     effect: Extract<
       MembershipEffect,
       { kind: "up" | "suspect" | "alive" | "down" | "rejoined" | "scopesOf" }
@@ -399,7 +399,7 @@ export class NodeMachine implements NodeMachinePort {
     switch (effect.kind) {
       case "up":
         this.#emit({ kind: "nodeEvent", event: { kind: "up", node: viewOf(effect.peer, "up") } });
-        this.#monitor({ kind: "peerUp", node: effect.peer.id });
+        this.#stepMonitors({ kind: "peerUp", node: effect.peer.id });
         this.#scopes.peerUp(effect.peer.id, effect.peer.scopes, this.#now);
         return;
       case "suspect":
@@ -411,7 +411,7 @@ export class NodeMachine implements NodeMachinePort {
         return;
       case "rejoined":
         this.#scopes.peerRejoined(effect.node, this.#now);
-        this.#monitor({ kind: "peerRejoined", node: effect.node });
+        this.#stepMonitors({ kind: "peerRejoined", node: effect.node });
         return;
       case "scopesOf":
         this.#scopes.peerUp(effect.node, effect.scopes, this.#now);
@@ -436,37 +436,37 @@ export class NodeMachine implements NodeMachinePort {
     const reason: ExitReason = { kind: "nodeDown", node, cause };
     this.#pieces.drop(node);
     this.#scopes.peerDown(node, reason, this.#now);
-    this.#lookAtDowns(node);
+    this.#recheckDowns(node);
     const view: NodeView = { id: node, name: nameOfNode(node), state: "suspect", scopes: [] };
     this.#emit({ kind: "nodeEvent", event: { kind: "down", node: view, reason } });
-    this.#monitor({ kind: "peerDown", node, cause });
+    this.#stepMonitors({ kind: "peerDown", node, cause });
   }
 
-  #monitor(input: MonitorInput): void {
-    for (const effect of this.#monitors.step(input, this.#now)) this.#carryMonitor(effect);
+  #stepMonitors(input: MonitorInput): void {
+    for (const effect of this.#monitors.step(input, this.#now)) this.#onMonitorEffect(effect);
   }
 
-  #carryMonitor(effect: MonitorEffect): void {
+  #onMonitorEffect(effect: MonitorEffect): void {
     if (effect.kind === "send") this.#emit(effect);
     else this.#downs.push({ kind: "down", monitor: effect.monitor, down: effect.down });
   }
 
   /** Rechecks the node's held-back `down` effects, because its table entries may have changed. */
-  #lookAtDowns(node: NodeId): void {
-    const early = this.#earlyDowns.get(node);
+  #recheckDowns(node: NodeId): void {
+    const early = this.#heldDowns.get(node);
     if (early === undefined) return;
-    this.#earlyDowns.delete(node);
+    this.#heldDowns.delete(node);
     this.#downs = [...early, ...this.#downs];
   }
 
-  #tellDowns(): void {
+  #emitDowns(): void {
     const downs = this.#downs;
     this.#downs = [];
     for (const effect of downs) {
       const { pid, node } = effect.down;
-      const early = this.#earlyDowns.get(node);
-      if (pid === undefined || !this.#scopes.isHolding(pid)) this.#emit(effect);
-      else if (early === undefined) this.#earlyDowns.set(node, [effect]);
+      const early = this.#heldDowns.get(node);
+      if (pid === undefined || !this.#scopes.hasEntriesOf(pid)) this.#emit(effect);
+      else if (early === undefined) this.#heldDowns.set(node, [effect]);
       else early.push(effect);
     }
   }

@@ -4,14 +4,14 @@ import type { TableMessage } from "./protocol.ts";
 /** How long to wait for a reply before resending `scopeAsk`, in milliseconds. */
 const RETRY_MS = 300;
 
-interface OpeningsPort {
+interface ScopeOpenerPort {
   send(to: NodeId, message: TableMessage): void;
   /** True if this node has joined the other nodes that have the scope open. */
   joined(scope: string): boolean;
   opened(requests: readonly number[]): void;
 }
 
-interface Opening {
+interface PendingOpen {
   readonly requests: number[];
   readonly waiting: Set<NodeId>;
   askedAtMs: number;
@@ -21,16 +21,16 @@ interface Opening {
  * Tracks scopes that are being opened. Two nodes that open a scope at the same time must not both believe that they are alone. So
  * this node announces the scope, then asks every live node whether it has it open. Later openers already know this node.
  */
-export class Openings {
-  readonly #port: OpeningsPort;
-  readonly #openings = new Map<string, Opening>();
+export class ScopeOpener {
+  readonly #port: ScopeOpenerPort;
+  readonly #openings = new Map<string, PendingOpen>();
 
-  constructor(port: OpeningsPort) {
+  constructor(port: ScopeOpenerPort) {
     this.#port = port;
   }
 
   begin(scope: string, request: number, peers: Iterable<NodeId>, nowMs: number): void {
-    const opening: Opening = { requests: [request], waiting: new Set(peers), askedAtMs: nowMs };
+    const opening: PendingOpen = { requests: [request], waiting: new Set(peers), askedAtMs: nowMs };
     this.#openings.set(scope, opening);
     this.#ask(scope, opening);
   }
@@ -40,7 +40,7 @@ export class Openings {
   }
 
   /** Adds a request for a scope that is already opening or open. It is answered as soon as the scope is open. */
-  also(scope: string, request: number): void {
+  addRequest(scope: string, request: number): void {
     const opening = this.#openings.get(scope);
     if (opening === undefined) this.#port.opened([request]);
     else opening.requests.push(request);
@@ -85,7 +85,7 @@ export class Openings {
     }
   }
 
-  #ask(scope: string, opening: Opening): void {
+  #ask(scope: string, opening: PendingOpen): void {
     for (const peer of opening.waiting) this.#port.send(peer, { kind: "scopeAsk", scope });
   }
 }

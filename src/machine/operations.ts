@@ -25,31 +25,31 @@ export const operation: Field<Operation> = {
     if (!Array.isArray(wire) || typeof wire[0] !== "number") return known.read(wire);
     return readFrequent(wire) ?? (CODES.has(wire[0]) ? known.read(wire) : UNKNOWN);
   },
-  write(held) {
-    if (held.kind === "namePut" || held.kind === "memberPut") return writeFrequent(held);
-    return held.kind === "unknown" ? [Number.MAX_SAFE_INTEGER] : known.write(held);
+  write(op) {
+    if (op.kind === "namePut" || op.kind === "memberPut") return writeFrequent(op);
+    return op.kind === "unknown" ? [Number.MAX_SAFE_INTEGER] : known.write(op);
   },
 };
 
 /** Returns the approximate size of an operation on the wire, in bytes. */
-export function sizeOfOperation(held: Operation): number {
-  switch (held.kind) {
+export function sizeOfOperation(op: Operation): number {
+  switch (op.kind) {
     case "namePut":
       return (
         64 +
-        held.name.length * 2 +
-        held.meta.bytes.length +
-        held.supersedes.length * 64 +
-        (held.settled === undefined ? 0 : sizeOfClash(held.settled)) +
-        sizeOfSuccessor(held.successor) +
-        sizeOfRefs(held.ended)
+        op.name.length * 2 +
+        op.meta.bytes.length +
+        op.supersedes.length * 64 +
+        (op.settled === undefined ? 0 : sizeOfClash(op.settled)) +
+        sizeOfSuccessor(op.successor) +
+        sizeOfRefs(op.ended)
       );
     case "nameDrop":
-      return 192 + held.name.length * 2 + sizeOfSuccessor(held.successor) + sizeOfRefs(held.ended);
+      return 192 + op.name.length * 2 + sizeOfSuccessor(op.successor) + sizeOfRefs(op.ended);
     case "memberPut":
-      return 32 + held.group.length * 2 + held.meta.bytes.length;
+      return 32 + op.group.length * 2 + op.meta.bytes.length;
     case "memberDrop":
-      return 32 + held.group.length * 2;
+      return 32 + op.group.length * 2;
     case "exit":
     case "unknown":
       return 256;
@@ -60,9 +60,9 @@ export function sizeOfOperation(held: Operation): number {
 const OPERATION_BYTES = 200;
 
 /** Returns the approximate memory that an operation retains, in bytes. */
-export function memoryOfOperation(held: Operation): number {
-  const meta = held.kind === "memberPut" || held.kind === "namePut" ? memoryOfMeta(held.meta) : 0;
-  return OPERATION_BYTES + sizeOfOperation(held) + meta;
+export function memoryOfOperation(op: Operation): number {
+  const meta = op.kind === "memberPut" || op.kind === "namePut" ? memoryOfMeta(op.meta) : 0;
+  return OPERATION_BYTES + sizeOfOperation(op) + meta;
 }
 
 function sizeOfSuccessor(successor: Successor | undefined): number {

@@ -22,7 +22,7 @@ import {
   type UnionOf,
   type Variants,
 } from "../wire/schema.ts";
-import { readClaiming, writeClaiming } from "./frequent-operations.ts";
+import { readClaimMessage, writeClaimMessage } from "./frequent-operations.ts";
 import { leaseMessages } from "./lease-messages.ts";
 import { operation } from "./operations.ts";
 
@@ -65,7 +65,7 @@ export const clusterMessages = defineMessages(
     ...leaseMessages,
     ...pieceMessages,
   },
-  { read: readClaiming, write: writeClaiming },
+  { read: readClaimMessage, write: writeClaimMessage },
 );
 
 export type ClusterMessage = MessageOf<typeof clusterMessages>;

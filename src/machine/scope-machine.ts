@@ -7,9 +7,9 @@ import { GroupTable } from "../groups/group-table.ts";
 import type { GroupEvent } from "../groups/types.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
-import type { Surroundings } from "../monitor/surroundings.ts";
+import type { NodeContext } from "../monitor/surroundings.ts";
 import type { LogSizes } from "../replication/limits.ts";
-import type { ReplicationMessage, Written } from "../replication/messages.ts";
+import type { ReplicationMessage, SequencedOp } from "../replication/messages.ts";
 import { Replication } from "../replication/replication.ts";
 import type { ScopeBudgets } from "./budgets.ts";
 import { memoryOfOperation, type Operation, sizeOfOperation } from "./operations.ts";
@@ -24,13 +24,13 @@ export type ScopeEffect =
 
 /** The node-level state and services that all scopes share. */
 export interface ScopePort {
-  readonly node: Surroundings;
+  readonly node: NodeContext;
   readonly limits: NameLimits;
   readonly budgets: ScopeBudgets;
   readonly logSizes?: LogSizes | undefined;
   emit(effect: ScopeEffect): void;
-  /** Signals that a log write needs a `flush`. `isEnd` is true if the write may free a name. */
-  wrote(isEnd: boolean): void;
+  /** Signals that a log write needs a `flush`. `mayFreeName` is true if the write may free a name. */
+  wrote(mayFreeName: boolean): void;
   /** Returns the number of name entries that this node has in all its scopes. */
   namesHere(): number;
 }
@@ -55,9 +55,11 @@ export class ScopeMachine {
       {
         apply: this.#apply,
         reset: this.#reset,
-        extend: this.#extend,
+        applySnapshotPart: this.#applySnapshotPart,
         ownEntries: () =>
-          (this.names.ownEntries() as readonly Written<Operation>[]).concat(this.groups.entriesOf(node.self)),
+          (this.names.ownEntries() as readonly SequencedOp<Operation>[]).concat(
+            this.groups.entriesOf(node.self),
+          ),
         digestOf: (owner) => this.digestOf(owner),
         sizeOf: sizeOfOperation,
         memoryOf: memoryOfOperation,
@@ -67,7 +69,7 @@ export class ScopeMachine {
         advanced: (owner) => {
           if (!this.#advanced.includes(owner)) this.#advanced.push(owner);
         },
-        unsent: (operation) => port.wrote(isEnd(operation)),
+        unsent: (operation) => port.wrote(mayFreeName(operation)),
       },
       port.logSizes,
       budgets.logs,
@@ -85,8 +87,8 @@ export class ScopeMachine {
   }
 
   /** By log owner, the position of the last write made by this node or on its behalf. `settled` waits for these. */
-  get written(): ReadonlyMap<NodeId, number> {
-    const written = new Map(this.names.written);
+  get writePositions(): ReadonlyMap<NodeId, number> {
+    const written = new Map(this.names.remoteWrites);
     if (this.position > 0) written.set(this.#port.node.self, this.position);
     return written;
   }
@@ -103,13 +105,13 @@ export class ScopeMachine {
   peerUp(node: NodeId, nowMs: number): void {
     this.log.peerUp(node, nowMs);
     this.names.peerUp(node, nowMs);
-    this.settle(nowMs);
+    this.processPending(nowMs);
   }
 
   peerRejoined(node: NodeId, nowMs: number): void {
     if (!this.log.follows(node)) return;
     this.names.peerRejoined(node, nowMs);
-    this.settle(nowMs);
+    this.processPending(nowMs);
   }
 
   peerDown(node: NodeId, reason: ExitReason, nowMs: number): void {
@@ -117,7 +119,7 @@ export class ScopeMachine {
     this.log.peerDown(node);
     this.#emit(this.groups.purge(node, reason));
     this.names.peerDown(node, reason, nowMs);
-    this.settle(nowMs);
+    this.processPending(nowMs);
   }
 
   beat(from: NodeId, position: number, digest: number, nowMs: number): void {
@@ -126,13 +128,13 @@ export class ScopeMachine {
 
   replicationMessage(from: NodeId, message: ReplicationMessage<Operation>, nowMs: number): void {
     this.log.message(from, message, nowMs);
-    this.settle(nowMs);
+    this.processPending(nowMs);
   }
 
   nameMessage(from: NodeId, message: NameMessage, nowMs: number): void {
     if (!this.log.follows(from)) return;
     this.names.message(from, message, nowMs);
-    this.settle(nowMs);
+    this.processPending(nowMs);
   }
 
   /** Handles a command from a caller on this node. */
@@ -154,50 +156,50 @@ export class ScopeMachine {
       default:
         this.names.command(command, nowMs);
     }
-    this.settle(nowMs);
+    this.processPending(nowMs);
   }
 
   abandon(request: number, nowMs: number): void {
     this.names.abandon(request, nowMs);
-    this.settle(nowMs);
+    this.processPending(nowMs);
   }
 
   /** Removes the names and memberships of a local process that has exited. */
   processExited(pid: Pid, serial: number, reason: ExitReason, nowMs: number): void {
     const named = this.names.prepareExit(pid, reason);
     if (named || this.groups.groupsOf(pid).length > 0) this.log.write({ kind: "exit", serial, reason });
-    this.settle(nowMs);
+    this.processPending(nowMs);
   }
 
   resolved(clash: string, outcome: Parameters<NameMachine["resolved"]>[1], nowMs: number): void {
     this.names.resolved(clash, outcome, nowMs);
-    this.settle(nowMs);
+    this.processPending(nowMs);
   }
 
   /** Starts handing this node's arbiter role over to its peers. */
   leave(nowMs: number): void {
     this.names.leave(nowMs);
-    this.settle(nowMs);
+    this.processPending(nowMs);
   }
 
   /** Called when a peer becomes suspected or is heard again. Joins and leaves do not wait for suspected peers. */
   suspicionChanged(nowMs: number): void {
     this.names.suspicionChanged(nowMs);
-    this.settle(nowMs);
+    this.processPending(nowMs);
   }
 
   tick(nowMs: number): void {
     this.log.tick(nowMs);
     this.names.tick(nowMs);
-    this.settle(nowMs);
+    this.processPending(nowMs);
   }
 
   /** Processes log advances and name changes until none are left. */
-  settle(nowMs: number): void {
+  processPending(nowMs: number): void {
     do {
       for (let owner = this.#advanced.pop(); owner !== undefined; owner = this.#advanced.pop())
-        this.names.advanced(owner, nowMs);
-      this.names.settle(nowMs);
+        this.names.logAdvanced(owner, nowMs);
+      this.names.processPending(nowMs);
     } while (this.#advanced.length > 0);
   }
 
@@ -224,9 +226,9 @@ export class ScopeMachine {
     }
   };
 
-  readonly #deduplicate = (owner: NodeId, entry: Written<Operation>): Written<Operation> => {
+  readonly #deduplicate = (owner: NodeId, entry: SequencedOp<Operation>): SequencedOp<Operation> => {
     const { operation, sequence } = entry;
-    let known: Written<Operation> | undefined;
+    let known: SequencedOp<Operation> | undefined;
     if (operation.kind === "memberPut") known = this.groups.entryOf(owner, operation.group, operation.serial);
     // Keep a snapshot entry that carries a clash verdict, because the table's copy does not have it.
     else if (operation.kind === "namePut" && operation.settled === undefined)
@@ -234,16 +236,20 @@ export class ScopeMachine {
     return known?.sequence === sequence ? known : entry;
   };
 
-  readonly #reset = (owner: NodeId, entries: readonly Written<Operation>[]): void => {
-    const { names, members } = sorted(entries);
+  readonly #reset = (owner: NodeId, entries: readonly SequencedOp<Operation>[]): void => {
+    const { names, members } = splitSnapshot(entries);
     this.names.reset(owner, this.log.positionOf(owner), names);
     this.#emit(this.groups.reset(owner, members));
   };
 
-  readonly #extend = (owner: NodeId, entries: readonly Written<Operation>[], isLast: boolean): void => {
-    const { names, members } = sorted(entries);
-    this.names.extend(owner, isLast ? this.log.positionOf(owner) : undefined, names);
-    this.#emit(this.groups.extend(owner, members));
+  readonly #applySnapshotPart = (
+    owner: NodeId,
+    entries: readonly SequencedOp<Operation>[],
+    isLast: boolean,
+  ): void => {
+    const { names, members } = splitSnapshot(entries);
+    this.names.applySnapshotPart(owner, isLast ? this.log.positionOf(owner) : undefined, names);
+    this.#emit(this.groups.applySnapshotPart(owner, members));
   };
 
   #emit(events: readonly GroupEvent[]): void {
@@ -252,18 +258,18 @@ export class ScopeMachine {
 }
 
 /** Splits a snapshot's entries into names and group members. */
-function sorted(entries: readonly Written<Operation>[]) {
-  const names: Written<NamePut>[] = [];
-  const members: Written<MemberPut>[] = [];
+function splitSnapshot(entries: readonly SequencedOp<Operation>[]) {
+  const names: SequencedOp<NamePut>[] = [];
+  const members: SequencedOp<MemberPut>[] = [];
   for (const entry of entries) {
-    if (entry.operation.kind === "namePut") names.push(entry as Written<NamePut>);
-    else if (entry.operation.kind === "memberPut") members.push(entry as Written<MemberPut>);
+    if (entry.operation.kind === "namePut") names.push(entry as SequencedOp<NamePut>);
+    else if (entry.operation.kind === "memberPut") members.push(entry as SequencedOp<MemberPut>);
   }
   return { names, members };
 }
 
 /** True if the operation may free a name. */
-function isEnd(operation: Operation): boolean {
+function mayFreeName(operation: Operation): boolean {
   return (
     operation.kind === "nameDrop" ||
     operation.kind === "exit" ||

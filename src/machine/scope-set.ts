@@ -4,11 +4,11 @@ import { invariant } from "../kernel/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import { type NodeId, type Pid, serialOfPid } from "../kernel/ids.ts";
 import type { ReplicationMessage } from "../replication/messages.ts";
-import { Openings } from "./openings.ts";
+import { ScopeOpener } from "./openings.ts";
 import type { Operation } from "./operations.ts";
 import type { ClusterMessage, TableMessage } from "./protocol.ts";
 import { ScopeMachine, type ScopePort } from "./scope-machine.ts";
-import { Settlings } from "./settling.ts";
+import { SettleTracker } from "./settling.ts";
 import type { NodeEffect, NodeInput, ScopeCommand } from "./types.ts";
 
 /** The scope that every node has open. */
@@ -29,9 +29,9 @@ export class ScopeSet {
   readonly #port: ScopeSetPort;
   readonly #scopePort: ScopePort;
   readonly #scopes = new Map<string, ScopeMachine>();
-  readonly #openings: Openings;
-  readonly #settlings: Settlings;
-  readonly #retirings = new Set<number>();
+  readonly #openings: ScopeOpener;
+  readonly #settleTracker: SettleTracker;
+  readonly #retireRequests = new Set<number>();
   /** Never reset. A scope that is opened after retirement began is left at once. */
   #isRetiring = false;
   #nowMs = 0;
@@ -40,17 +40,17 @@ export class ScopeSet {
     this.#port = port;
     const done = (request: number) => port.emit({ kind: "answer", request, answer: { kind: "done" } });
     const send = (to: NodeId, message: TableMessage) => this.#send(to, message);
-    this.#openings = new Openings({
+    this.#openings = new ScopeOpener({
       send,
       joined: (scope) => port.discovered() && this.isJoined(scope),
       opened: (requests) => requests.forEach(done),
     });
-    this.#settlings = new Settlings({
+    this.#settleTracker = new SettleTracker({
       send,
-      wants: () => this.#wants(),
+      requiredPositions: () => this.#requiredPositions(),
       hasOpen: (peer, scope) => this.#scopes.get(scope)?.log.follows(peer) === true,
-      isBusyBefore: (request) =>
-        [...this.#scopes.values()].some((scope) => scope.names.isBusyBefore(request)),
+      hasPendingBefore: (request) =>
+        [...this.#scopes.values()].some((scope) => scope.names.hasPendingBefore(request)),
       peers: () => port.peers().map((peer) => peer.id),
       settled: done,
     });
@@ -67,7 +67,7 @@ export class ScopeSet {
   }
 
   /** True if this node's tables show the process as holding a name or belonging to a group. */
-  isHolding(pid: Pid): boolean {
+  hasEntriesOf(pid: Pid): boolean {
     for (const { groups, names } of this.#scopes.values())
       if (names.table.namesOf(pid).length > 0 || groups.groupsOf(pid).length > 0) return true;
     return false;
@@ -78,10 +78,10 @@ export class ScopeSet {
   }
 
   lagging(request: number): readonly NodeId[] {
-    if (this.#retirings.has(request)) {
+    if (this.#retireRequests.has(request)) {
       return [...new Set([...this.#scopes.values()].flatMap((scope) => scope.names.membership.waitingFor()))];
     }
-    return [...this.#settlings.lagging(request), ...this.#openings.lagging(request)];
+    return [...this.#settleTracker.lagging(request), ...this.#openings.lagging(request)];
   }
 
   counters(): Record<string, number> {
@@ -101,7 +101,7 @@ export class ScopeSet {
     const known = this.#scopes.get(name);
     if (known !== undefined) {
       known.names.useResolver(resolver);
-      this.#openings.also(name, request);
+      this.#openings.addRequest(name, request);
       return;
     }
     const scope = new ScopeMachine(name, this.#scopePort);
@@ -130,20 +130,20 @@ export class ScopeSet {
   }
 
   settle(request: number): void {
-    this.#settlings.begin(request);
+    this.#settleTracker.begin(request);
   }
 
   /** Hands this node's arbiter role over to its peers, in every scope. */
   retire(request: number, now: Now): void {
-    this.#retirings.add(request);
+    this.#retireRequests.add(request);
     this.#isRetiring = true;
     this.#each((scope) => scope.leave(now.monotonicMs));
   }
 
   abandon(request: number, now: Now): void {
-    this.#settlings.abandon(request);
+    this.#settleTracker.abandon(request);
     this.#openings.abandon(request);
-    this.#retirings.delete(request);
+    this.#retireRequests.delete(request);
     this.#each((scope) => scope.abandon(request, now.monotonicMs));
   }
 
@@ -161,18 +161,18 @@ export class ScopeSet {
       const scope = this.#scopes.get(name);
       if (scope !== undefined && !scope.log.follows(node)) scope.peerUp(node, now.monotonicMs);
     }
-    this.#settlings.peerUp(node);
+    this.#settleTracker.peerUp(node);
   }
 
   peerRejoined(node: NodeId, now: Now): void {
     this.#each((scope) => scope.peerRejoined(node, now.monotonicMs));
-    this.#settlings.peerUp(node);
+    this.#settleTracker.peerUp(node);
   }
 
   peerDown(node: NodeId, reason: ExitReason, now: Now): void {
     this.#each((scope) => scope.peerDown(node, reason, now.monotonicMs));
     this.#openings.peerDown(node);
-    this.#settlings.peerDown(node);
+    this.#settleTracker.peerDown(node);
   }
 
   suspicionChanged(now: Now): void {
@@ -182,18 +182,18 @@ export class ScopeSet {
   tick(now: Now): void {
     for (const scope of this.#scopes.values()) scope.tick(now.monotonicMs);
     this.#openings.tick(now.monotonicMs);
-    this.#settlings.tick();
+    this.#settleTracker.tick();
   }
 
   /** Answers the open, settle and retire requests that have completed. Called at the end of each step. */
   review(): void {
     this.#openings.review();
-    this.#settlings.review();
-    if (this.#retirings.size === 0) return;
+    this.#settleTracker.review();
+    if (this.#retireRequests.size === 0) return;
     if (![...this.#scopes.values()].every((scope) => scope.names.membership.left)) return;
-    for (const request of this.#retirings)
+    for (const request of this.#retireRequests)
       this.#port.emit({ kind: "answer", request, answer: { kind: "done" } });
-    this.#retirings.clear();
+    this.#retireRequests.clear();
   }
 
   /** Builds the heartbeat message with this node's log positions, digests and clock. */
@@ -242,7 +242,7 @@ export class ScopeSet {
         }
         return;
       case "settled":
-        this.#settlings.answered(from, message.request);
+        this.#settleTracker.answered(from, message.request);
         return;
     }
   }
@@ -254,9 +254,9 @@ export class ScopeSet {
     return scope.log.positionOf(want.owner) >= want.position;
   }
 
-  #wants() {
+  #requiredPositions() {
     return [...this.#scopes].flatMap(([name, scope]) =>
-      [...scope.written].map(([owner, position]) => ({ scope: name, owner, position })),
+      [...scope.writePositions].map(([owner, position]) => ({ scope: name, owner, position })),
     );
   }
 

@@ -1,23 +1,23 @@
 import type { NodeId } from "../kernel/ids.ts";
 import type { TableMessage } from "./protocol.ts";
 
-type Want = Extract<TableMessage, { kind: "settleAsk" }>["wants"][number];
+type RequiredPosition = Extract<TableMessage, { kind: "settleAsk" }>["wants"][number];
 
-interface SettlingPort {
+interface SettleTrackerPort {
   send(to: NodeId, message: TableMessage): void;
   /** Returns the log positions that cover all writes made so far by this node or on its behalf. */
-  wants(): readonly Want[];
+  requiredPositions(): readonly RequiredPosition[];
   /** True if the peer is known to have the scope open. */
   hasOpen(peer: NodeId, scope: string): boolean;
   /** True if a command submitted before this request is still running, so its writes are not known yet. */
-  isBusyBefore(request: number): boolean;
+  hasPendingBefore(request: number): boolean;
   peers(): Iterable<NodeId>;
   settled(request: number): void;
 }
 
-interface Settling {
+interface SettleRequest {
   /** The log positions that peers must reach. Undefined until earlier commands have finished. */
-  wants: readonly Want[] | undefined;
+  wants: readonly RequiredPosition[] | undefined;
   readonly waiting: Set<NodeId>;
 }
 
@@ -25,29 +25,29 @@ interface Settling {
  * Implements `settled()`, which waits until every live node has applied this node's writes. Each peer is asked until it confirms
  * or goes down. A peer that comes up meanwhile is asked too, since it may have been disconnected and dropped the entries.
  */
-export class Settlings {
-  readonly #port: SettlingPort;
-  readonly #settlings = new Map<number, Settling>();
+export class SettleTracker {
+  readonly #port: SettleTrackerPort;
+  readonly #requests = new Map<number, SettleRequest>();
 
-  constructor(port: SettlingPort) {
+  constructor(port: SettleTrackerPort) {
     this.#port = port;
   }
 
   begin(request: number): void {
-    this.#settlings.set(request, { wants: undefined, waiting: new Set() });
+    this.#requests.set(request, { wants: undefined, waiting: new Set() });
     this.review();
   }
 
   abandon(request: number): void {
-    this.#settlings.delete(request);
+    this.#requests.delete(request);
   }
 
   answered(from: NodeId, request: number): void {
-    this.#settlings.get(request)?.waiting.delete(from);
+    this.#requests.get(request)?.waiting.delete(from);
   }
 
   peerUp(node: NodeId): void {
-    for (const [request, { wants, waiting }] of this.#settlings) {
+    for (const [request, { wants, waiting }] of this.#requests) {
       if (wants === undefined) continue;
       waiting.add(node);
       this.#ask(request, wants, waiting);
@@ -61,36 +61,36 @@ export class Settlings {
    * this, asks n3 whether it has applied n2's write.
    */
   peerDown(node: NodeId): void {
-    for (const settling of this.#settlings.values()) {
+    for (const settling of this.#requests.values()) {
       settling.waiting.delete(node);
       settling.wants = settling.wants?.filter((want) => want.owner !== node);
     }
   }
 
   lagging(request: number): readonly NodeId[] {
-    return [...(this.#settlings.get(request)?.waiting ?? [])];
+    return [...(this.#requests.get(request)?.waiting ?? [])];
   }
 
   review(): void {
-    for (const [request, settling] of this.#settlings) {
-      if (settling.wants === undefined && !this.#port.isBusyBefore(request)) {
-        settling.wants = this.#port.wants();
+    for (const [request, settling] of this.#requests) {
+      if (settling.wants === undefined && !this.#port.hasPendingBefore(request)) {
+        settling.wants = this.#port.requiredPositions();
         for (const peer of this.#port.peers()) settling.waiting.add(peer);
         this.#ask(request, settling.wants, settling.waiting);
       }
       if (settling.wants === undefined || settling.waiting.size > 0) continue;
-      this.#settlings.delete(request);
+      this.#requests.delete(request);
       this.#port.settled(request);
     }
   }
 
   tick(): void {
-    for (const [request, { wants, waiting }] of this.#settlings) {
+    for (const [request, { wants, waiting }] of this.#requests) {
       if (wants !== undefined) this.#ask(request, wants, waiting);
     }
   }
 
-  #ask(request: number, wants: readonly Want[], waiting: Set<NodeId>): void {
+  #ask(request: number, wants: readonly RequiredPosition[], waiting: Set<NodeId>): void {
     for (const peer of waiting) {
       const concerning = wants.filter((want) => this.#port.hasOpen(peer, want.scope));
       if (concerning.length === 0) waiting.delete(peer);

@@ -3,7 +3,7 @@ import type { Discovery } from "./discovery.ts";
 import type { EffectCollector } from "./effect-collector.ts";
 import { Handshake } from "./handshake.ts";
 import type { MembershipCounts, VersionRange } from "./membership-types.ts";
-import { judgeNamesake } from "./namesakes.ts";
+import { resolveDuplicateName } from "./namesakes.ts";
 import type { Peer } from "./peer.ts";
 import type { Peers } from "./peers.ts";
 import type { Hello, MembershipMessage } from "./protocol.ts";
@@ -14,7 +14,7 @@ type SelfDescription = Pick<Hello, "serverId" | "replaces" | "scopes" | "scopesR
 interface AdmissionPort {
   describeSelf(): SelfDescription;
   /** True if this node was recently away for so long that it may have been declared down and replaced. */
-  isBackFromAway(nowMs: number): boolean;
+  mayBeReplaced(nowMs: number): boolean;
   /** Marks a node as up, after it has echoed a nonce. */
   admit(node: NodeId, hello: Hello, version: number, nowMs: number): void;
   /** Updates a peer from a new hello. */
@@ -24,7 +24,7 @@ interface AdmissionPort {
 }
 
 /** The fields that differ from one hello to the next. */
-type Greeting = Partial<Pick<Hello, "nonce" | "echo" | "wantReply" | "anew">>;
+type HandshakeFields = Partial<Pick<Hello, "nonce" | "echo" | "wantReply" | "anew">>;
 
 /** Runs the hello handshake, which admits peers to this node's membership and this node to theirs. */
 export class Admission {
@@ -67,17 +67,17 @@ export class Admission {
   }
 
   /** True if a handshake may still succeed with a node that was first heard by `firstHeardByMs`. */
-  isAnyOpen(firstHeardByMs: number, nowMs: number): boolean {
-    return this.#handshake.isAnyOpen(firstHeardByMs, nowMs);
+  hasPendingHandshake(firstHeardByMs: number, nowMs: number): boolean {
+    return this.#handshake.hasPendingHandshake(firstHeardByMs, nowMs);
   }
 
   /** Invalidates all outstanding nonces, so that peers must prove again that they are alive. */
-  renounce(): void {
-    this.#handshake.renounce();
+  invalidateNonces(): void {
+    this.#handshake.invalidateNonces();
   }
 
   /** @param repeats true if this only repeats the previous hello in case it was lost */
-  greetAll(nowMs: number, repeats: boolean): void {
+  broadcastHello(nowMs: number, repeats: boolean): void {
     const nonce = this.#handshake.broadcastNonce(nowMs, repeats);
     this.#counts.hellos += 1;
     this.#effects.broadcast(this.#makeHello({ nonce, wantReply: true }));
@@ -90,8 +90,8 @@ export class Admission {
   /** Handles a frame from an incarnation that is not up. */
   heard(from: NodeId, nowMs: number): void {
     const successor = this.#peers.successorOf(from);
-    if (successor !== undefined) successor.shutOut = from;
-    else if (this.#peers.isWelcome(from) && !this.#handshake.heard(from, nowMs))
+    if (successor !== undefined) successor.blockedPredecessor = from;
+    else if (this.#peers.isAdmissible(from) && !this.#handshake.heard(from, nowMs))
       this.#counts.strangersRefused += 1;
   }
 
@@ -101,7 +101,7 @@ export class Admission {
    * 1. The earlier n1 briefly disconnects. 2. A later n1 finds the name unused, and takes over. 3. The earlier n1 returns,
    * broadcasts a hello that peers ignore, and makes the later one close. 4. It would stay unknown until its next heartbeat.
    */
-  gone({ shutOut }: Peer, nowMs: number): void {
+  peerDown({ blockedPredecessor: shutOut }: Peer, nowMs: number): void {
     if (shutOut === undefined) return;
     // Reset its handshake: it may have been challenged just before it was blocked, and its reply ignored.
     this.#handshake.forget(shutOut);
@@ -111,37 +111,37 @@ export class Admission {
   /** Records the goodbye of an incarnation that is not up, so that its delayed frames are not mistaken for a new node. */
   goodbye(from: NodeId): void {
     this.#handshake.forget(from);
-    this.#peers.bury(from, "left", this.lastNonce);
+    this.#peers.addTombstone(from, "left", this.lastNonce);
   }
 
   /** Asks a peer for a fresh hello. */
-  inquire(peer: Peer): void {
+  requestHello(peer: Peer): void {
     this.#sendHello(peer.id, { wantReply: true });
   }
 
   hello(from: NodeId, hello: Hello, nowMs: number): void {
     const peer = this.#peers.get(from);
     if (nameOfNode(from) === this.#name) {
-      this.#helloFromNamesake(from, hello, nowMs);
+      this.#helloFromSameName(from, hello, nowMs);
     } else if (peer !== undefined) {
       this.#helloFromPeer(peer, hello);
-    } else if (this.#peers.isWelcome(from)) {
-      this.#helloFromStranger(from, hello, nowMs);
+    } else if (this.#peers.isAdmissible(from)) {
+      this.#helloFromNewNode(from, hello, nowMs);
     }
   }
 
   duplicate(from: NodeId, message: Extract<MembershipMessage, { kind: "duplicate" }>, nowMs: number): void {
     // Only an earlier node with our name may close us, and only by echoing a current nonce.
     if (nameOfNode(from) !== this.#name || from >= this.#self) return;
-    if (this.#isProven(from, message.echo, nowMs)) this.#port.yieldTo(from);
-    else this.#challengeUnlessLately(from, nowMs);
+    if (this.#isValidEcho(from, message.echo, nowMs)) this.#port.yieldTo(from);
+    else this.#challengeThrottled(from, nowMs);
   }
 
-  #helloFromStranger(from: NodeId, hello: Hello, nowMs: number): void {
+  #helloFromNewNode(from: NodeId, hello: Hello, nowMs: number): void {
     const version = Math.min(this.#versions.max, hello.maxVersion);
     if (version < Math.max(this.#versions.min, hello.minVersion)) {
-      this.#refuse(from, hello, nowMs);
-    } else if (this.#isProven(from, hello.echo, nowMs)) {
+      this.#rejectIncompatible(from, hello, nowMs);
+    } else if (this.#isValidEcho(from, hello.echo, nowMs)) {
       // Reply before the upper layers send anything, because the peer drops our messages until it has seen this echo.
       if (hello.wantReply) this.#sendHello(from, { echo: hello.nonce });
       this.#handshake.forget(from);
@@ -149,7 +149,7 @@ export class Admission {
     } else if (hello.wantReply) {
       this.#challenge(from, nowMs, hello.nonce);
     } else {
-      this.#challengeUnlessLately(from, nowMs);
+      this.#challengeThrottled(from, nowMs);
     }
   }
 
@@ -171,13 +171,13 @@ export class Admission {
     this.#effects.emit({ kind: "rejoined", node: peer.id });
   }
 
-  #helloFromNamesake(from: NodeId, hello: Hello, nowMs: number): void {
-    if (!this.#peers.isWelcome(from)) return;
-    const proven = this.#isProven(from, hello.echo, nowMs);
-    switch (judgeNamesake(this.#self, from, hello, this.#port.isBackFromAway(nowMs), proven)) {
+  #helloFromSameName(from: NodeId, hello: Hello, nowMs: number): void {
+    if (!this.#peers.isAdmissible(from)) return;
+    const proven = this.#isValidEcho(from, hello.echo, nowMs);
+    switch (resolveDuplicateName(this.#self, from, hello, this.#port.mayBeReplaced(nowMs), proven)) {
       case "greet":
         if (hello.wantReply) this.#challenge(from, nowMs, hello.nonce);
-        else this.#challengeUnlessLately(from, nowMs);
+        else this.#challengeThrottled(from, nowMs);
         break;
       case "dismiss":
         this.#effects.send(from, { kind: "duplicate", echo: hello.nonce });
@@ -189,7 +189,7 @@ export class Admission {
   }
 
   /** Rejects an incompatible node. It still gets a reply, because it may be starting and must report why it cannot. */
-  #refuse(from: NodeId, hello: Hello, nowMs: number): void {
+  #rejectIncompatible(from: NodeId, hello: Hello, nowMs: number): void {
     const isNew = this.#handshake.refuse(from, nowMs);
     this.#discovery.metIncompatible(from, [hello.minVersion, hello.maxVersion]);
     if (hello.wantReply) this.#sendHello(from, { echo: hello.nonce });
@@ -200,16 +200,16 @@ export class Admission {
     this.#effects.emit({ kind: "log", level: "warn", message, details: { node: from, theirs } });
   }
 
-  #isProven(node: NodeId, echo: number, nowMs: number): boolean {
+  #isValidEcho(node: NodeId, echo: number, nowMs: number): boolean {
     return this.#handshake.accepts(node, echo, this.#peers.nonceFloor(node), nowMs);
   }
 
-  #challengeUnlessLately(node: NodeId, nowMs: number): void {
-    if (!this.#handshake.challengedLately(node, nowMs)) this.#challenge(node, nowMs);
+  #challengeThrottled(node: NodeId, nowMs: number): void {
+    if (!this.#handshake.wasJustChallenged(node, nowMs)) this.#challenge(node, nowMs);
   }
 
   #challenge(node: NodeId, nowMs: number, echo = 0): void {
-    if (!this.#peers.isWelcome(node)) {
+    if (!this.#peers.isAdmissible(node)) {
       this.#handshake.forget(node);
       return;
     }
@@ -219,12 +219,12 @@ export class Admission {
     this.#sendHello(node, { nonce, echo, wantReply: nonce !== 0, anew: nonce !== 0 });
   }
 
-  #sendHello(to: NodeId, greeting: Greeting): void {
+  #sendHello(to: NodeId, greeting: HandshakeFields): void {
     this.#counts.hellos += 1;
     this.#effects.send(to, this.#makeHello(greeting));
   }
 
-  #makeHello(greeting: Greeting): Hello {
+  #makeHello(greeting: HandshakeFields): Hello {
     return {
       kind: "hello",
       nonce: greeting.nonce ?? 0,

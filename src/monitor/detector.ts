@@ -1,13 +1,13 @@
 import type { NodeDownCause } from "../kernel/exit-reason.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import { Accusations, type AccusationsPort } from "./accusations.ts";
+import { DisconnectTracker, type DisconnectTrackerPort } from "./accusations.ts";
 import {
-  LAG_HOLDS_MS,
+  FAILED_PROBES_PER_REPORT,
+  LAG_REPORT_TTL_MS,
   MAX_BEAT_MS,
   MAX_POSTPONED_MS,
-  REFUSALS_PER_RUMOUR,
-  RUMOURS_PER_EVIDENCE,
-  SETTLE_MS,
+  POST_STALL_GRACE_MS,
+  REPORTS_PER_DISCONNECT,
 } from "./limits.ts";
 import type { MembershipCounts } from "./membership-types.ts";
 import type { Peer } from "./peer.ts";
@@ -15,9 +15,9 @@ import { Ring } from "./ring.ts";
 import { beatIntervalMs, type DetectionTimes } from "./settings.ts";
 
 /** The actions that the detector can take. They are called synchronously, within the step. */
-interface DetectorPort extends AccusationsPort {
+interface DetectorPort extends DisconnectTrackerPort {
   /** Asks a silent peer to show that it is alive. */
-  ask(peer: Peer): void;
+  pingSuspect(peer: Peer): void;
   suspect(peer: Peer): void;
   alive(peer: Peer): void;
 }
@@ -27,25 +27,25 @@ interface DetectorPort extends AccusationsPort {
  * connection within milliseconds, because the bus replies "no responders". Probes follow a ring, so each added node costs one
  * more probe. All times are on the observed clock.
  */
-export class Detector {
+export class FailureDetector {
   readonly #times: DetectionTimes;
   readonly #port: DetectorPort;
   readonly #counts: MembershipCounts;
   readonly #ring: Ring;
-  readonly #accusations: Accusations;
+  readonly #disconnects: DisconnectTracker;
   /** Number of this node's current bus connection. Increases with each reconnect. */
   #connection = 0;
   #connectedAtMs = 0;
   /** Number of peers heard on the current connection. */
-  #heardNow = 0;
+  #heardCount = 0;
   #disconnectedAtMs: number | undefined;
   /** No peer is declared down before this time, so that frames that arrived during a stall are read first. */
-  #settledAtMs = 0;
+  #pausedUntilMs = 0;
   /** The last time that the detector was allowed to declare peers down. */
-  #judgedAtMs = 0;
+  #lastCheckAtMs = 0;
   #probeRingAtMs = 0;
   /** The earliest time at which a peer's silence can require any action. */
-  #silenceAtMs = Number.POSITIVE_INFINITY;
+  #silenceCheckAtMs = Number.POSITIVE_INFINITY;
   /** How long incoming heartbeats are delayed behind other data. Assumed until `#lagEndsAtMs`. */
   #lagMs = 0;
   #lagEndsAtMs = 0;
@@ -55,7 +55,7 @@ export class Detector {
     this.#port = port;
     this.#counts = counts;
     this.#ring = new Ring(self);
-    this.#accusations = new Accusations(times, counts, port);
+    this.#disconnects = new DisconnectTracker(times, counts, port);
   }
 
   get connection(): number {
@@ -76,38 +76,38 @@ export class Detector {
   nextMs(): number {
     if (this.#disconnectedAtMs !== undefined) {
       const allDownAtMs = this.#disconnectedAtMs + this.#times.busGraceMs;
-      return this.#ring.size === 0 ? Number.POSITIVE_INFINITY : Math.max(allDownAtMs, this.#settledAtMs);
+      return this.#ring.size === 0 ? Number.POSITIVE_INFINITY : Math.max(allDownAtMs, this.#pausedUntilMs);
     }
     const probeMs = this.#ring.size === 0 ? Number.POSITIVE_INFINITY : this.#probeRingAtMs;
-    const judgeMs = Math.min(this.#silenceAtMs, this.#accusations.judgeMs());
-    return Math.min(probeMs, this.#accusations.probeMs(), Math.max(judgeMs, this.#settledAtMs));
+    const judgeMs = Math.min(this.#silenceCheckAtMs, this.#disconnects.nextGraceEndMs());
+    return Math.min(probeMs, this.#disconnects.nextProbeAtMs(), Math.max(judgeMs, this.#pausedUntilMs));
   }
 
   add(peer: Peer): void {
     if (this.#ring.size === 0) this.#probeRingAtMs = peer.heardAtMs;
     this.#ring.add(peer);
-    this.#heardNow += 1;
-    this.#silenceAtMs = Math.min(
-      this.#silenceAtMs,
-      peer.heardAtMs + this.#stretched(peer, this.#times.suspectAfterMs),
+    this.#heardCount += 1;
+    this.#silenceCheckAtMs = Math.min(
+      this.#silenceCheckAtMs,
+      peer.heardAtMs + this.#scaledTimeout(peer, this.#times.suspectAfterMs),
     );
   }
 
   remove(peer: Peer): void {
     this.#ring.remove(peer);
-    if (peer.heardOn === this.#connection) this.#heardNow -= 1;
-    this.#accusations.remove(peer);
+    if (peer.heardOnConnection === this.#connection) this.#heardCount -= 1;
+    this.#disconnects.remove(peer);
     // A smaller cluster has a shorter heartbeat interval, so the silence deadlines must be recomputed.
-    this.#silenceAtMs = Number.NEGATIVE_INFINITY;
+    this.#silenceCheckAtMs = Number.NEGATIVE_INFINITY;
   }
 
   heard(peer: Peer, nowMs: number): void {
     peer.heardAtMs = nowMs;
-    if (peer.heardOn !== this.#connection) {
-      peer.heardOn = this.#connection;
-      this.#heardNow += 1;
+    if (peer.heardOnConnection !== this.#connection) {
+      peer.heardOnConnection = this.#connection;
+      this.#heardCount += 1;
     }
-    this.#accusations.heard(peer);
+    this.#disconnects.heard(peer);
     if (!peer.suspect) return;
     peer.suspect = false;
     this.#counts.refutations += 1;
@@ -116,12 +116,12 @@ export class Detector {
 
   connected(serverId: string, nowMs: number): void {
     this.#connection += 1;
-    this.#heardNow = 0;
+    this.#heardCount = 0;
     this.#connectedAtMs = nowMs;
     this.#disconnectedAtMs = undefined;
-    this.#accusations.connected(serverId);
+    this.#disconnects.connected(serverId);
     this.#probeRingAtMs = nowMs;
-    this.#silenceAtMs = Number.NEGATIVE_INFINITY;
+    this.#silenceCheckAtMs = Number.NEGATIVE_INFINITY;
   }
 
   disconnected(nowMs: number): void {
@@ -131,18 +131,18 @@ export class Detector {
   /** Called after this node stalled. Earlier probe results are stale, and newer frames have yet to be read. */
   stalled(nowMs: number): void {
     // Cap the postponement, or a node that stalls constantly would never declare a peer down.
-    const latestMs = Math.max(nowMs, this.#judgedAtMs + MAX_POSTPONED_MS);
-    this.#settledAtMs = Math.min(nowMs + SETTLE_MS, latestMs);
-    this.#accusations.stalled(nowMs);
+    const latestMs = Math.max(nowMs, this.#lastCheckAtMs + MAX_POSTPONED_MS);
+    this.#pausedUntilMs = Math.min(nowMs + POST_STALL_GRACE_MS, latestMs);
+    this.#disconnects.stalled(nowMs);
   }
 
   /** Excludes the last `lagMs` from silence, because heartbeats sent in that time may still be in flight. */
   lagging(lagMs: number, nowMs: number): void {
     // Whole milliseconds keep deadlines exact.
     const wholeMs = Math.ceil(lagMs);
-    this.#silenceAtMs -= Math.max(0, this.#lagMs - wholeMs);
+    this.#silenceCheckAtMs -= Math.max(0, this.#lagMs - wholeMs);
     this.#lagMs = wholeMs;
-    this.#lagEndsAtMs = nowMs + LAG_HOLDS_MS;
+    this.#lagEndsAtMs = nowMs + LAG_REPORT_TTL_MS;
   }
 
   noResponders(peer: Peer, nowMs: number): void {
@@ -150,48 +150,53 @@ export class Detector {
     // Ignore the reply if the peer has not been heard on this connection: a restarted or newly chosen server may not know remote
     // subscriptions yet. The exceptions have independent proof: the node that took the peer's name found no responders either, or
     // a bus advisory reported the disconnect.
-    if (peer.heardOn !== this.#connection && !peer.doubted && peer.evidence?.advised !== true) {
+    if (
+      peer.heardOnConnection !== this.#connection &&
+      !peer.maybeReplaced &&
+      peer.evidence?.hasAdvisory !== true
+    ) {
       this.#counts.refusalsIgnored += 1;
-      peer.refusals += 1;
-      if (this.#mayTellOthers(peer)) this.#port.spread(peer);
+      peer.failedProbes += 1;
+      if (this.#shouldReport(peer)) this.#port.broadcastDisconnect(peer);
       return;
     }
-    this.#accusations.refused(peer, this.#looksAfter(peer), nowMs, this.#settledAtMs);
+    this.#disconnects.noResponders(peer, this.#isResponsibleFor(peer), nowMs, this.#pausedUntilMs);
   }
 
   advisory(peer: Peer, nowMs: number): void {
-    if (this.#disconnectedAtMs === undefined) this.#accusations.advised(peer, this.#looksAfter(peer), nowMs);
+    if (this.#disconnectedAtMs === undefined)
+      this.#disconnects.advisory(peer, this.#isResponsibleFor(peer), nowMs);
   }
 
   /** Probes a peer that another node reported as disconnected. Only this node's own probes count as evidence. */
-  rumoured(peer: Peer): void {
+  disconnectReported(peer: Peer): void {
     if (this.#disconnectedAtMs === undefined && peer.evidence === undefined) this.#port.probe(peer);
   }
 
   /** Called when a new node has come up under the name of `peer`, after finding `peer` gone. */
-  doubt(peer: Peer, nowMs: number): void {
-    if (peer.suspect || peer.evidence !== undefined) this.#port.giveUp(peer, "replaced");
-    else if (this.#disconnectedAtMs === undefined) this.#accusations.doubt(peer, nowMs);
+  markMaybeReplaced(peer: Peer, nowMs: number): void {
+    if (peer.suspect || peer.evidence !== undefined) this.#port.declareDown(peer, "replaced");
+    else if (this.#disconnectedAtMs === undefined) this.#disconnects.markMaybeReplaced(peer, nowMs);
   }
 
   tick(nowMs: number): void {
     if (this.#lagMs > 0 && nowMs >= this.#lagEndsAtMs) this.lagging(0, nowMs);
-    const mayJudge = nowMs >= this.#settledAtMs;
-    if (mayJudge) this.#judgedAtMs = nowMs;
+    const mayJudge = nowMs >= this.#pausedUntilMs;
+    if (mayJudge) this.#lastCheckAtMs = nowMs;
     if (this.#disconnectedAtMs !== undefined) {
-      if (mayJudge && nowMs >= this.#disconnectedAtMs + this.#times.busGraceMs) this.#giveUpAll();
+      if (mayJudge && nowMs >= this.#disconnectedAtMs + this.#times.busGraceMs) this.#declareAllDown();
       return;
     }
     if (this.#ring.size > 0 && nowMs >= this.#probeRingAtMs) {
       this.#probeRingAtMs = nowMs + this.#times.probeEveryMs;
-      const [successor, judged] = [this.#successor(), this.#judged()];
+      const [successor, judged] = [this.#successor(), this.#nextHeardPeer()];
       if (successor !== undefined) this.#port.probe(successor);
       if (judged !== undefined && judged !== successor) this.#port.probe(judged);
     }
-    this.#accusations.probeDue(nowMs);
+    this.#disconnects.probeDue(nowMs);
     if (!mayJudge) return;
-    this.#accusations.judgeDue(nowMs);
-    if (nowMs >= this.#silenceAtMs) this.#judgeSilence(nowMs);
+    this.#disconnects.expireGracePeriods(nowMs);
+    if (nowMs >= this.#silenceCheckAtMs) this.#checkSilence(nowMs);
   }
 
   /** Returns the next peer in the ring, skipping disconnected ones, so that neighbours that die together are detected together. */
@@ -203,12 +208,14 @@ export class Detector {
    * Returns the next peer in the ring that was heard on the current connection. The direct successor may have died while the bus
    * was down. It gets extra time, during which it must not hide a failure of the peer behind it.
    */
-  #judged(): Peer | undefined {
-    return this.#ring.successor((peer) => peer.evidence === undefined && peer.heardOn === this.#connection);
+  #nextHeardPeer(): Peer | undefined {
+    return this.#ring.successor(
+      (peer) => peer.evidence === undefined && peer.heardOnConnection === this.#connection,
+    );
   }
 
-  #looksAfter(peer: Peer): boolean {
-    return peer === this.#successor() || peer === this.#judged();
+  #isResponsibleFor(peer: Peer): boolean {
+    return peer === this.#successor() || peer === this.#nextHeardPeer();
   }
 
   /**
@@ -219,24 +226,24 @@ export class Detector {
    *
    * False while the whole bus is recovering: most peers are then unheard, and almost all of them will return.
    */
-  #mayTellOthers(peer: Peer): boolean {
+  #shouldReport(peer: Peer): boolean {
     if (
-      peer.refusals % REFUSALS_PER_RUMOUR !== 2 ||
-      peer.refusals > RUMOURS_PER_EVIDENCE * REFUSALS_PER_RUMOUR
+      peer.failedProbes % FAILED_PROBES_PER_REPORT !== 2 ||
+      peer.failedProbes > REPORTS_PER_DISCONNECT * FAILED_PROBES_PER_REPORT
     )
       return false;
-    return this.#heardNow * 2 >= this.#ring.size && this.#successor() === peer;
+    return this.#heardCount * 2 >= this.#ring.size && this.#successor() === peer;
   }
 
-  #judgeSilence(nowMs: number): void {
+  #checkSilence(nowMs: number): void {
     const dead: Peer[] = [];
     let nextMs = Number.POSITIVE_INFINITY;
     for (const peer of this.#ring.peers) {
       const sinceMs = this.#silentSince(peer) + this.#lagMs;
       // A peer affected by a bus fault has until the end of the bus grace period.
-      const deadAtMs = Math.max(sinceMs + this.#deadAfter(peer), this.#accusations.busFaultEnd(peer));
-      const suspectAtMs = sinceMs + this.#stretched(peer, this.#times.suspectAfterMs);
-      if (nowMs >= deadAtMs || (nowMs >= suspectAtMs && peer.doubted)) {
+      const deadAtMs = Math.max(sinceMs + this.#deadAfter(peer), this.#disconnects.busFaultEnd(peer));
+      const suspectAtMs = sinceMs + this.#scaledTimeout(peer, this.#times.suspectAfterMs);
+      if (nowMs >= deadAtMs || (nowMs >= suspectAtMs && peer.maybeReplaced)) {
         dead.push(peer);
       } else if (nowMs >= suspectAtMs) {
         nextMs = Math.min(nextMs, deadAtMs, this.#suspect(peer, nowMs));
@@ -244,8 +251,8 @@ export class Detector {
         nextMs = Math.min(nextMs, deadAtMs, suspectAtMs);
       }
     }
-    this.#silenceAtMs = nextMs;
-    for (const peer of dead) this.#port.giveUp(peer, silenceCause(peer));
+    this.#silenceCheckAtMs = nextMs;
+    for (const peer of dead) this.#port.declareDown(peer, silenceCause(peer));
   }
 
   /** @returns when to ask the peer again, in case the request is lost */
@@ -259,18 +266,20 @@ export class Detector {
       return peer.askedAtMs + askEveryMs;
     }
     peer.askedAtMs = nowMs;
-    this.#port.ask(peer);
+    this.#port.pingSuspect(peer);
     return nowMs + askEveryMs;
   }
 
   /** Returns when the peer's silence began. Frames sent before this node reconnected may be lost, so that time does not count. */
   #silentSince(peer: Peer): number {
-    return peer.heardOn === this.#connection ? peer.heardAtMs : Math.max(peer.heardAtMs, this.#connectedAtMs);
+    return peer.heardOnConnection === this.#connection
+      ? peer.heardAtMs
+      : Math.max(peer.heardAtMs, this.#connectedAtMs);
   }
 
   #deadAfter(peer: Peer): number {
-    const deadAfterMs = this.#stretched(peer, this.#times.deadAfterMs);
-    if (peer.heardOn === this.#connection) return deadAfterMs;
+    const deadAfterMs = this.#scaledTimeout(peer, this.#times.deadAfterMs);
+    if (peer.heardOnConnection === this.#connection) return deadAfterMs;
     // The whole bus may have restarted, so allow `busGraceMs` for the peer to return, or longer if heartbeats are infrequent.
     return deadAfterMs > this.#times.deadAfterMs
       ? Math.max(deadAfterMs, this.#times.busGraceMs)
@@ -282,17 +291,17 @@ export class Detector {
     return Math.max(this.beatMs, Math.min(peer.beatMs, MAX_BEAT_MS));
   }
 
-  #stretched(peer: Peer, timeMs: number): number {
+  #scaledTimeout(peer: Peer, timeMs: number): number {
     return (timeMs * this.#interval(peer)) / this.#times.heartbeatMs;
   }
 
-  #giveUpAll(): void {
-    for (const peer of [...this.#ring.peers]) this.#port.giveUp(peer, silenceCause(peer));
+  #declareAllDown(): void {
+    for (const peer of [...this.#ring.peers]) this.#port.declareDown(peer, silenceCause(peer));
   }
 }
 
 /** Returns the down cause for a peer that timed out. Probes may have found a more specific cause than "silent". */
 function silenceCause(peer: Peer): NodeDownCause {
-  if (peer.doubted) return "replaced";
+  if (peer.maybeReplaced) return "replaced";
   return peer.evidence === undefined ? "silent" : "disconnected";
 }

@@ -5,6 +5,6 @@ export function addToDigest(digest: number, serial: number): number {
   return (digest + hashNumber(serial)) >>> 0;
 }
 
-export function takeFromDigest(digest: number, serial: number): number {
+export function removeFromDigest(digest: number, serial: number): number {
   return (digest - hashNumber(serial)) >>> 0;
 }

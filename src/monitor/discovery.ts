@@ -15,7 +15,7 @@ export class Discovery {
   readonly #jitter: () => number;
   readonly #incompatible = new Map<NodeId, readonly [number, number]>();
   #endsMs = 0;
-  #greetAtMs = 0;
+  #helloAtMs = 0;
   #open = false;
 
   constructor(discoveryMs: number, jitter: () => number) {
@@ -32,12 +32,12 @@ export class Discovery {
   restart(nowMs: number): void {
     if (!this.#open) return;
     this.#endsMs = nowMs + this.#discoveryMs;
-    this.#plan(nowMs);
+    this.#scheduleHello(nowMs);
   }
 
   nextMs(nowMs: number): number {
     if (!this.#open) return Number.POSITIVE_INFINITY;
-    return this.#endsMs > nowMs ? Math.min(this.#greetAtMs, this.#endsMs) : this.#greetAtMs;
+    return this.#endsMs > nowMs ? Math.min(this.#helloAtMs, this.#endsMs) : this.#helloAtMs;
   }
 
   metIncompatible(node: NodeId, theirs: readonly [number, number]): void {
@@ -58,18 +58,21 @@ export class Discovery {
     return this.#open;
   }
 
-  /** @param isAnyOpen returns whether a handshake may still succeed with a node first heard by the given time */
-  tick(nowMs: number, isAnyOpen: (firstHeardByMs: number) => boolean): "greet" | "ended" | "waiting" {
-    if (nowMs >= this.#endsMs && !isAnyOpen(this.#endsMs)) {
+  /** @param hasPendingHandshake returns whether a handshake may still succeed with a node first heard by the given time */
+  tick(
+    nowMs: number,
+    hasPendingHandshake: (firstHeardByMs: number) => boolean,
+  ): "greet" | "ended" | "waiting" {
+    if (nowMs >= this.#endsMs && !hasPendingHandshake(this.#endsMs)) {
       this.#open = false;
       return "ended";
     }
-    if (nowMs < this.#greetAtMs) return "waiting";
-    this.#plan(nowMs);
+    if (nowMs < this.#helloAtMs) return "waiting";
+    this.#scheduleHello(nowMs);
     return "greet";
   }
 
-  #plan(nowMs: number): void {
-    this.#greetAtMs = nowMs + HELLO_EVERY_MS + Math.floor((HELLO_EVERY_MS / 2) * this.#jitter());
+  #scheduleHello(nowMs: number): void {
+    this.#helloAtMs = nowMs + HELLO_EVERY_MS + Math.floor((HELLO_EVERY_MS / 2) * this.#jitter());
   }
 }

@@ -2,15 +2,15 @@ import type { NodeId } from "../kernel/ids.ts";
 import {
   CHALLENGE_DELAY_MS,
   CHALLENGE_EVERY_MS,
-  CHALLENGES_IN_A_ROW,
-  CHALLENGES_IN_DISCOVERY,
-  MAX_STRANGERS,
-  NONCE_LIFE_MS,
-  STRANGER_LIFE_MS,
+  HANDSHAKE_TTL_MS,
+  MAX_CHALLENGES_IN_A_ROW,
+  MAX_DISCOVERY_CHALLENGES,
+  MAX_PENDING_HANDSHAKES,
+  NONCE_TTL_MS,
 } from "./limits.ts";
 
 /** A node that has been heard but is not up, because it has not echoed a nonce yet. */
-interface Stranger {
+interface PendingHandshake {
   /** The nonce issued to this node alone, or 0 if none has been issued. */
   nonce: number;
   nonceAtMs: number;
@@ -34,7 +34,7 @@ interface Stranger {
  * Any of these may be lost. A node that keeps hearing a node that is not up challenges it, which is step 2 without an echo.
  */
 export class Handshake {
-  readonly #strangers = new Map<NodeId, Stranger>();
+  readonly #pending = new Map<NodeId, PendingHandshake>();
   #lastNonce = 0;
   #broadcastNonce = 0;
   #broadcastAtMs = 0;
@@ -47,7 +47,7 @@ export class Handshake {
   }
 
   get strangers(): number {
-    return this.#strangers.size;
+    return this.#pending.size;
   }
 
   /** When `takeDue` next has work to do. */
@@ -57,7 +57,7 @@ export class Handshake {
 
   /** Returns the nonce for a broadcast hello. A repeated hello reuses its nonce, so that replies in flight stay valid. */
   broadcastNonce(nowMs: number, repeats: boolean): number {
-    if (!repeats || this.#broadcastNonce === 0 || nowMs > this.#broadcastAtMs + NONCE_LIFE_MS) {
+    if (!repeats || this.#broadcastNonce === 0 || nowMs > this.#broadcastAtMs + NONCE_TTL_MS) {
       this.#lastNonce += 1;
       this.#broadcastNonce = this.#lastNonce;
       this.#broadcastAtMs = nowMs;
@@ -66,17 +66,17 @@ export class Handshake {
   }
 
   /** Invalidates all outstanding nonces, because their echoes would only prove that a node was alive in the past. */
-  renounce(): void {
+  invalidateNonces(): void {
     this.#broadcastNonce = 0;
-    for (const stranger of this.#strangers.values()) stranger.nonce = 0;
+    for (const stranger of this.#pending.values()) stranger.nonce = 0;
   }
 
   /** True if `echo` proves that `node` is alive. @param floor nonces up to this one are too old to count */
   accepts(node: NodeId, echo: number, floor: number, nowMs: number): boolean {
     if (echo === 0 || echo <= floor) return false;
-    if (echo === this.#broadcastNonce) return nowMs <= this.#broadcastAtMs + NONCE_LIFE_MS;
-    const stranger = this.#strangers.get(node);
-    return stranger !== undefined && stranger.nonce === echo && nowMs <= stranger.nonceAtMs + NONCE_LIFE_MS;
+    if (echo === this.#broadcastNonce) return nowMs <= this.#broadcastAtMs + NONCE_TTL_MS;
+    const stranger = this.#pending.get(node);
+    return stranger !== undefined && stranger.nonce === echo && nowMs <= stranger.nonceAtMs + NONCE_TTL_MS;
   }
 
   /**
@@ -84,7 +84,7 @@ export class Handshake {
    * Returns false if there are too many pending handshakes.
    */
   heard(node: NodeId, nowMs: number): boolean {
-    const stranger = this.#meet(node, nowMs);
+    const stranger = this.#getOrCreate(node, nowMs);
     if (stranger === undefined) return false;
     stranger.heardAtMs = nowMs;
     if (stranger.refused) return true;
@@ -98,9 +98,9 @@ export class Handshake {
 
   /** Records a challenge to `node` and returns its nonce. Returns 0 if the node is rejected or too many handshakes are pending. */
   challenge(node: NodeId, nowMs: number): number {
-    const stranger = this.#meet(node, nowMs);
+    const stranger = this.#getOrCreate(node, nowMs);
     if (stranger === undefined || stranger.refused) return 0;
-    if (stranger.nonce === 0 || nowMs > stranger.nonceAtMs + NONCE_LIFE_MS) {
+    if (stranger.nonce === 0 || nowMs > stranger.nonceAtMs + NONCE_TTL_MS) {
       this.#lastNonce += 1;
       stranger.nonce = this.#lastNonce;
       stranger.nonceAtMs = nowMs;
@@ -109,19 +109,20 @@ export class Handshake {
     stranger.challengesInARow += 1;
     stranger.challengedAtMs = nowMs;
     stranger.dueMs = Number.POSITIVE_INFINITY;
-    if (stranger.challengesInARow < CHALLENGES_IN_A_ROW) this.#schedule(stranger, nowMs + CHALLENGE_EVERY_MS);
+    if (stranger.challengesInARow < MAX_CHALLENGES_IN_A_ROW)
+      this.#schedule(stranger, nowMs + CHALLENGE_EVERY_MS);
     return stranger.nonce;
   }
 
   /** True if the node was challenged within the last `CHALLENGE_EVERY_MS`. */
-  challengedLately(node: NodeId, nowMs: number): boolean {
-    const stranger = this.#strangers.get(node);
+  wasJustChallenged(node: NodeId, nowMs: number): boolean {
+    const stranger = this.#pending.get(node);
     return stranger !== undefined && nowMs < stranger.challengedAtMs + CHALLENGE_EVERY_MS;
   }
 
   /** Rejects a node, so that it is not challenged for as long as it is remembered. Returns true the first time. */
   refuse(node: NodeId, nowMs: number): boolean {
-    const stranger = this.#meet(node, nowMs);
+    const stranger = this.#getOrCreate(node, nowMs);
     if (stranger === undefined || stranger.refused) return false;
     stranger.refused = true;
     stranger.nonce = 0;
@@ -131,18 +132,18 @@ export class Handshake {
 
   /** Drops the pending handshake of a node that has come up or ended. */
   forget(node: NodeId): void {
-    this.#strangers.delete(node);
+    this.#pending.delete(node);
   }
 
-  /** Returns the nodes to challenge now, sorted. Forgets nodes that have been silent for `STRANGER_LIFE_MS`. */
+  /** Returns the nodes to challenge now, sorted. Forgets nodes that have been silent for `HANDSHAKE_TTL_MS`. */
   takeDue(nowMs: number): readonly NodeId[] {
     if (nowMs < this.#dueMs) return [];
     const due: NodeId[] = [];
     this.#dueMs = Number.POSITIVE_INFINITY;
-    for (const [node, stranger] of this.#strangers) {
-      const endsMs = stranger.heardAtMs + STRANGER_LIFE_MS;
+    for (const [node, stranger] of this.#pending) {
+      const endsMs = stranger.heardAtMs + HANDSHAKE_TTL_MS;
       if (endsMs <= nowMs) {
-        this.#strangers.delete(node);
+        this.#pending.delete(node);
         continue;
       }
       if (stranger.dueMs <= nowMs) {
@@ -155,22 +156,22 @@ export class Handshake {
   }
 
   /** True if a handshake may still succeed with a node that was first heard by `firstHeardByMs`. */
-  isAnyOpen(firstHeardByMs: number, nowMs: number): boolean {
-    for (const stranger of this.#strangers.values()) {
+  hasPendingHandshake(firstHeardByMs: number, nowMs: number): boolean {
+    for (const stranger of this.#pending.values()) {
       if (stranger.refused || stranger.firstHeardAtMs > firstHeardByMs) continue;
-      if (stranger.challenges > CHALLENGES_IN_DISCOVERY) continue;
+      if (stranger.challenges > MAX_DISCOVERY_CHALLENGES) continue;
       if (nowMs < stranger.challengedAtMs + CHALLENGE_EVERY_MS) return true;
       const isPlanned = stranger.dueMs !== Number.POSITIVE_INFINITY;
-      if (isPlanned && stranger.challenges < CHALLENGES_IN_DISCOVERY) return true;
+      if (isPlanned && stranger.challenges < MAX_DISCOVERY_CHALLENGES) return true;
     }
     return false;
   }
 
-  #meet(node: NodeId, nowMs: number): Stranger | undefined {
-    const known = this.#strangers.get(node);
+  #getOrCreate(node: NodeId, nowMs: number): PendingHandshake | undefined {
+    const known = this.#pending.get(node);
     if (known !== undefined) return known;
-    if (this.#strangers.size >= MAX_STRANGERS) return undefined;
-    const stranger: Stranger = {
+    if (this.#pending.size >= MAX_PENDING_HANDSHAKES) return undefined;
+    const stranger: PendingHandshake = {
       nonce: 0,
       nonceAtMs: 0,
       firstHeardAtMs: nowMs,
@@ -181,12 +182,12 @@ export class Handshake {
       challenges: 0,
       refused: false,
     };
-    this.#strangers.set(node, stranger);
-    this.#dueMs = Math.min(this.#dueMs, nowMs + STRANGER_LIFE_MS);
+    this.#pending.set(node, stranger);
+    this.#dueMs = Math.min(this.#dueMs, nowMs + HANDSHAKE_TTL_MS);
     return stranger;
   }
 
-  #schedule(stranger: Stranger, atMs: number): void {
+  #schedule(stranger: PendingHandshake, atMs: number): void {
     stranger.dueMs = Math.min(stranger.dueMs, atMs);
     this.#dueMs = Math.min(this.#dueMs, stranger.dueMs);
   }

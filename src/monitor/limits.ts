@@ -1,5 +1,5 @@
 /** Minimum heartbeat interval per node in the cluster, so that a node receives at most 100 heartbeats a second. */
-export const MS_PER_NODE = 10;
+export const BEAT_MS_PER_NODE = 10;
 
 /** Heartbeat intervals vary by up to this fraction either way, so that nodes do not send in lockstep. */
 export const BEAT_JITTER = 0.1;
@@ -8,19 +8,19 @@ export const BEAT_JITTER = 0.1;
  * Maximum time that one step adds to the observed clock. It is shorter than every failure timeout, so that even a long stall of
  * this node counts as a moment, and longer than `TICK_MS`, so that a slightly late tick loses no time.
  */
-export const CLOCK_STEP_MS = 200;
+export const MAX_CLOCK_STEP_MS = 200;
 
 /** Maximum interval between ticks, which keep the observed clock running. */
 export const TICK_MS = 100;
 
 /** After a stall, no peer is declared down for this long, so that frames that arrived meanwhile are read first. */
-export const SETTLE_MS = 100;
+export const POST_STALL_GRACE_MS = 100;
 
 /** Maximum total time that consecutive stalls (ten of them) can postpone failure detection. */
 export const MAX_POSTPONED_MS = 2_000;
 
 /** How long a report of bus lag stays valid. The report is repeated while the backlog lasts. */
-export const LAG_HOLDS_MS = 2_000;
+export const LAG_REPORT_TTL_MS = 2_000;
 
 /** Minimum interval between handshake challenges to a node that is not up yet. */
 export const CHALLENGE_EVERY_MS = 250;
@@ -29,19 +29,19 @@ export const CHALLENGE_EVERY_MS = 250;
 export const CHALLENGE_DELAY_MS = 20;
 
 /** Maximum consecutive challenges to a node that stays silent. Its next frame resets the count. */
-export const CHALLENGES_IN_A_ROW = 4;
+export const MAX_CHALLENGES_IN_A_ROW = 4;
 
 /** Discovery stops waiting for a node after this many challenges, even if the node is still heard. */
-export const CHALLENGES_IN_DISCOVERY = 5;
+export const MAX_DISCOVERY_CHALLENGES = 5;
 
 /** Maximum age of an accepted nonce. Longer than any round trip at which a cluster can work. */
-export const NONCE_LIFE_MS = 5_000;
+export const NONCE_TTL_MS = 5_000;
 
 /** A node that never came up is forgotten after this much silence. Its nonce has expired by then. */
-export const STRANGER_LIFE_MS = 10_000;
+export const HANDSHAKE_TTL_MS = 10_000;
 
 /** Maximum pending handshakes: four times the largest cluster. Further nodes wait until others come up or are forgotten. */
-export const MAX_STRANGERS = 4_096;
+export const MAX_PENDING_HANDSHAKES = 4_096;
 
 /** Number of most recent down incarnations that are remembered. A forgotten one still needs a new handshake to return. */
 export const MAX_TOMBSTONES = 4_096;
@@ -65,10 +65,10 @@ export const PROBES_UNTIL_CLEARED = 5;
 export const PROBES_IN_BUS_FAULT = 10;
 
 /** How many times a node broadcasts a peer's disconnect, in case the first broadcast is lost. */
-export const RUMOURS_PER_EVIDENCE = 3;
+export const REPORTS_PER_DISCONNECT = 3;
 
-/** A node that cannot judge a peer reports it on the second of every four "no responders", up to `RUMOURS_PER_EVIDENCE` times. */
-export const REFUSALS_PER_RUMOUR = 4;
+/** A node that cannot judge a peer reports it on the second of every four "no responders", up to `REPORTS_PER_DISCONNECT` times. */
+export const FAILED_PROBES_PER_REPORT = 4;
 
 /** Minimum interval between extra heartbeats, however many peers ask whether this node is alive. */
 export const REFUTE_EVERY_MS = 100;
@@ -80,22 +80,22 @@ export const MAX_BEAT_MS = 60_000;
 export const NAME_PROBE_EVERY_MS = 100;
 
 /** Number of most recent local exit reasons that are kept for monitors created after the exit. */
-export const EXIT_REASONS_KEPT = 10_000;
+export const MAX_EXIT_REASONS = 10_000;
 
 /** Number of most recent node-down causes that are kept for monitors created after the node went down. */
-export const DOWN_CAUSES_KEPT = 4_096;
+export const MAX_DOWN_CAUSES = 4_096;
 
 /** Maximum process serials in one watch message. Each takes at most 9 bytes. */
 export const SERIALS_PER_MESSAGE = 1_000;
 
 /** Maximum exits in one message. With the longest possible errors they take 256 KiB, well under the bus's message limit. */
-export const ENDS_PER_MESSAGE = 32;
+export const EXITS_PER_MESSAGE = 32;
 
 /** Number of recent exit notifications kept per watcher, since they may still be in flight when it sends its checksum. */
-export const ENDS_UNDER_WAY = 1_024;
+export const MAX_EXITS_IN_FLIGHT = 1_024;
 
 /** Number of checksums that a watcher still sends after its last watch on a node has ended. */
-export const EMPTY_CHECKS = 2;
+export const CHECKS_AFTER_LAST_WATCH = 2;
 
 /** A watcher that is silent this long is asked for its full watch list. Longer than three checks in a cluster of 1,000 nodes. */
-export const UNHEARD_WATCHER_MS = 35_000;
+export const WATCHER_SILENCE_MS = 35_000;

@@ -1,7 +1,7 @@
 import type { ExitReason } from "../kernel/exit-reason.ts";
-import { forgetOldest } from "../kernel/forget-oldest.ts";
-import { livesOn, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
-import { EXIT_REASONS_KEPT } from "./limits.ts";
+import { evictOldest } from "../kernel/forget-oldest.ts";
+import { isPidOnNode, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
+import { MAX_EXIT_REASONS } from "./limits.ts";
 
 /** Tracks this node's live processes, and the exit reasons of recently ended ones, by serial. */
 export class LocalProcesses {
@@ -19,7 +19,7 @@ export class LocalProcesses {
 
   isAlive(pid: Pid): boolean {
     if (pid === this.#lastAlive) return true;
-    if (!livesOn(pid, this.#self) || !this.#alive.has(serialOfPid(pid))) return false;
+    if (!isPidOnNode(pid, this.#self) || !this.#alive.has(serialOfPid(pid))) return false;
     this.#lastAlive = pid;
     return true;
   }
@@ -34,7 +34,7 @@ export class LocalProcesses {
     if (nodeOfPid(pid) !== this.#self || !this.#alive.delete(serial)) return false;
     this.#lastAlive = undefined;
     this.#ended.set(serial, reason);
-    forgetOldest(this.#ended, EXIT_REASONS_KEPT);
+    evictOldest(this.#ended, MAX_EXIT_REASONS);
     return true;
   }
 

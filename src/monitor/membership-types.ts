@@ -106,7 +106,7 @@ export interface MembershipCounts {
   downReplaced: number;
 }
 
-export function noCounts(): MembershipCounts {
+export function zeroCounts(): MembershipCounts {
   return {
     beats: 0,
     probes: 0,

@@ -4,17 +4,17 @@ import type { NodeDownCause } from "../kernel/exit-reason.ts";
 import { hashText } from "../kernel/hash.ts";
 import { type NodeId, nameOfNode } from "../kernel/ids.ts";
 import { Admission } from "./admission.ts";
-import { Detector } from "./detector.ts";
+import { FailureDetector } from "./detector.ts";
 import { Discovery } from "./discovery.ts";
 import { EffectCollector } from "./effect-collector.ts";
-import { BEAT_JITTER, CLOCK_STEP_MS, MAX_SCOPES, REFUTE_EVERY_MS, TICK_MS } from "./limits.ts";
+import { BEAT_JITTER, MAX_CLOCK_STEP_MS, MAX_SCOPES, REFUTE_EVERY_MS, TICK_MS } from "./limits.ts";
 import {
   type MembershipCounts,
   type MembershipEffect,
   type MembershipInput,
-  noCounts,
   type PeerView,
   type VersionRange,
+  zeroCounts,
 } from "./membership-types.ts";
 import { ObservedClock } from "./observed-clock.ts";
 import type { Peer } from "./peer.ts";
@@ -33,7 +33,7 @@ interface MembershipOptions {
  * when it says goodbye, disconnects, stays silent, or is replaced by a new node with its name.
  */
 export class Membership {
-  readonly counts: MembershipCounts = noCounts();
+  readonly counts: MembershipCounts = zeroCounts();
   readonly #self: NodeId;
   readonly #times: DetectionTimes;
   readonly #clock = new ObservedClock();
@@ -41,7 +41,7 @@ export class Membership {
   readonly #peers: Peers;
   readonly #discovery: Discovery;
   readonly #admission: Admission;
-  readonly #detector: Detector;
+  readonly #detector: FailureDetector;
   #phase: "new" | "running" | "gone" = "new";
   #disconnectedAtMs: number | undefined;
   #serverId = "";
@@ -51,7 +51,7 @@ export class Membership {
   #beatAtMs = 0;
   #lastBeatMs = Number.NEGATIVE_INFINITY;
   /** Until this time, this node assumes that its peers may have declared it down and that it may have been replaced. */
-  #awayUntilMs = Number.NEGATIVE_INFINITY;
+  #maybeReplacedUntilMs = Number.NEGATIVE_INFINITY;
   #jitterDraws = 0;
 
   constructor(options: MembershipOptions) {
@@ -74,7 +74,7 @@ export class Membership {
         scopesRevision: this.#scopesRevision,
         beatMs: this.#detector.beatMs,
       }),
-      isBackFromAway: (nowMs) => nowMs < this.#awayUntilMs,
+      mayBeReplaced: (nowMs) => nowMs < this.#maybeReplacedUntilMs,
       admit: (node, hello, version, nowMs) => this.#admit(node, hello, version, nowMs),
       refresh: (peer, hello) => this.#refresh(peer, hello),
       yieldTo: (other) => this.#yieldTo(other),
@@ -99,8 +99,8 @@ export class Membership {
     if (this.#phase === "new") {
       if (input.kind === "start") this.#start(input.serverId, input.scopes, input.replaces, nowMs);
     } else {
-      if (elapsedMs > CLOCK_STEP_MS) this.#wake(elapsedMs, nowMs);
-      this.#take(input, nowMs);
+      if (elapsedMs > MAX_CLOCK_STEP_MS) this.#onStall(elapsedMs, nowMs);
+      this.#handleInput(input, nowMs);
     }
     return this.#effects.take();
   }
@@ -134,25 +134,25 @@ export class Membership {
     };
   }
 
-  #makeDetector(times: DetectionTimes): Detector {
-    return new Detector(this.#self, times, this.counts, {
+  #makeDetector(times: DetectionTimes): FailureDetector {
+    return new FailureDetector(this.#self, times, this.counts, {
       probe: (peer) => {
         this.counts.probes += 1;
         this.#effects.emit({ kind: "probe", node: peer.id });
       },
       // Ask only the suspect. With a broadcast, one hung node would cost O(n²) messages.
-      ask: (peer) => this.#effects.send(peer.id, { kind: "rumour", about: peer.id, silent: true }),
-      spread: (peer) => {
+      pingSuspect: (peer) => this.#effects.send(peer.id, { kind: "rumour", about: peer.id, silent: true }),
+      broadcastDisconnect: (peer) => {
         this.counts.rumoursSent += 1;
         this.#effects.broadcast({ kind: "rumour", about: peer.id, silent: false });
       },
       suspect: (peer) => this.#effects.emit({ kind: "suspect", node: peer.id }),
       alive: (peer) => this.#effects.emit({ kind: "alive", node: peer.id }),
-      giveUp: (peer, cause) => this.#giveUp(peer, cause),
+      declareDown: (peer, cause) => this.#declareDown(peer, cause),
     });
   }
 
-  #take(input: MembershipInput, nowMs: number): void {
+  #handleInput(input: MembershipInput, nowMs: number): void {
     switch (input.kind) {
       case "start":
         invariant(false, "membership starts once");
@@ -207,7 +207,7 @@ export class Membership {
   #reconnected(serverId: string, nowMs: number): void {
     const cutOffMs = this.#disconnectedAtMs === undefined ? 0 : nowMs - this.#disconnectedAtMs;
     this.#disconnectedAtMs = undefined;
-    if (cutOffMs >= this.#times.deadAfterMs) this.#wasAway(nowMs);
+    if (cutOffMs >= this.#times.deadAfterMs) this.#markLongAbsence(nowMs);
     this.#discovery.restart(nowMs);
     this.#connected(serverId, nowMs);
   }
@@ -216,7 +216,7 @@ export class Membership {
     this.#effects.connected = true;
     this.#serverId = serverId;
     this.#detector.connected(serverId, nowMs);
-    this.#admission.greetAll(nowMs, false);
+    this.#admission.broadcastHello(nowMs, false);
     this.#beat(nowMs);
   }
 
@@ -234,7 +234,7 @@ export class Membership {
         this.#admission.hello(from, message, nowMs);
         break;
       case "goodbye":
-        if (peer !== undefined) this.#giveUp(peer, "left");
+        if (peer !== undefined) this.#declareDown(peer, "left");
         else this.#admission.goodbye(from);
         break;
       case "rumour":
@@ -244,7 +244,7 @@ export class Membership {
         if (peer === undefined) break;
         peer.beatMs = message.beatMs;
         // A `scopesChanged` message was lost. Request a hello, which also lists the scopes.
-        if (message.scopesRevision > peer.scopesRevision) this.#admission.inquire(peer);
+        if (message.scopesRevision > peer.scopesRevision) this.#admission.requestHello(peer);
         break;
       case "scopesChanged":
         if (peer !== undefined) this.#setScopes(peer, message.revision, message.scopes);
@@ -263,8 +263,8 @@ export class Membership {
   #rumour(about: NodeId, nowMs: number): void {
     this.counts.rumoursHeard += 1;
     const peer = this.#peers.get(about);
-    if (about === this.#self) this.#refute(nowMs);
-    else if (peer !== undefined) this.#detector.rumoured(peer);
+    if (about === this.#self) this.#sendEarlyHeartbeat(nowMs);
+    else if (peer !== undefined) this.#detector.disconnectReported(peer);
   }
 
   #tick(nowMs: number): void {
@@ -275,9 +275,9 @@ export class Membership {
     }
     this.#detector.tick(nowMs);
     if (!connected || !this.#discovery.isOpen) return;
-    switch (this.#discovery.tick(nowMs, (byMs) => this.#admission.isAnyOpen(byMs, nowMs))) {
+    switch (this.#discovery.tick(nowMs, (byMs) => this.#admission.hasPendingHandshake(byMs, nowMs))) {
       case "greet":
-        this.#admission.greetAll(nowMs, true);
+        this.#admission.broadcastHello(nowMs, true);
         break;
       case "ended":
         this.#endDiscovery();
@@ -304,22 +304,22 @@ export class Membership {
   }
 
   /** Sends an early heartbeat, because a peer suspects this node. */
-  #refute(nowMs: number): void {
+  #sendEarlyHeartbeat(nowMs: number): void {
     const earliestMs = this.#lastBeatMs + REFUTE_EVERY_MS;
     if (nowMs >= earliestMs && this.#effects.connected) this.#beat(nowMs);
     else this.#beatAtMs = Math.min(this.#beatAtMs, earliestMs);
   }
 
   /** Handles a stall of this node. After a long one, its peers may have declared it down. */
-  #wake(elapsedMs: number, nowMs: number): void {
+  #onStall(elapsedMs: number, nowMs: number): void {
     this.counts.stalls += 1;
     this.#detector.stalled(nowMs);
-    if (elapsedMs >= this.#times.deadAfterMs) this.#wasAway(nowMs);
+    if (elapsedMs >= this.#times.deadAfterMs) this.#markLongAbsence(nowMs);
   }
 
-  #wasAway(nowMs: number): void {
-    this.#awayUntilMs = nowMs + this.#times.deadAfterMs + this.#times.busGraceMs;
-    this.#admission.renounce();
+  #markLongAbsence(nowMs: number): void {
+    this.#maybeReplacedUntilMs = nowMs + this.#times.deadAfterMs + this.#times.busGraceMs;
+    this.#admission.invalidateNonces();
   }
 
   #admit(node: NodeId, hello: Hello, version: number, nowMs: number): void {
@@ -332,19 +332,20 @@ export class Membership {
       scopesRevision: hello.scopesRevision,
       serverId: hello.serverId,
       replaces: hello.replaces,
-      shutOut: undefined,
+      blockedPredecessor: undefined,
       beatMs: hello.beatMs,
       heardAtMs: nowMs,
-      heardOn: this.#detector.connection,
+      heardOnConnection: this.#detector.connection,
       suspect: false,
       askedAtMs: 0,
-      refusals: 0,
+      failedProbes: 0,
       evidence: undefined,
-      doubted: false,
+      maybeReplaced: false,
       probedAtMs: 0,
     };
     // If the predecessor is certainly gone, emit its `down` before the successor's `up`.
-    if (peer.replaces) for (const other of this.#peers.named(peer.name)) this.#detector.doubt(other, nowMs);
+    if (peer.replaces)
+      for (const other of this.#peers.named(peer.name)) this.#detector.markMaybeReplaced(other, nowMs);
     this.#peers.add(peer);
     this.#detector.add(peer);
     this.#effects.emit({
@@ -366,10 +367,10 @@ export class Membership {
     this.#effects.emit({ kind: "scopesOf", node: peer.id, scopes });
   }
 
-  #giveUp(peer: Peer, cause: NodeDownCause): void {
+  #declareDown(peer: Peer, cause: NodeDownCause): void {
     this.#peers.remove(peer, cause, this.#admission.lastNonce);
     this.#detector.remove(peer);
-    this.#admission.gone(peer, this.#clock.nowMs);
+    this.#admission.peerDown(peer, this.#clock.nowMs);
     this.counts[DOWN_COUNT[cause]] += 1;
     this.#effects.emit({ kind: "down", node: peer.id, cause });
   }

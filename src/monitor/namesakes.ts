@@ -2,7 +2,7 @@ import type { NodeId } from "../kernel/ids.ts";
 import type { Hello } from "./protocol.ts";
 
 /** What a node does when it meets another node with the same name. */
-type NamesakeVerdict =
+type DuplicateNameAction =
   /** Reply with a hello, so that the other node can decide, or prove that it is alive. */
   | "greet"
   /** Tell the other node to close, echoing the nonce of its hello. */
@@ -20,13 +20,13 @@ type NamesakeVerdict =
  *
  * @param proven true if the hello echoes a nonce that this node issued after it resumed
  */
-export function judgeNamesake(
+export function resolveDuplicateName(
   self: NodeId,
   other: NodeId,
   hello: Hello,
   wasAway: boolean,
   proven: boolean,
-): NamesakeVerdict {
+): DuplicateNameAction {
   if (self > other) return "greet";
   if (wasAway && hello.replaces) return proven ? "yield" : "greet";
   return hello.nonce === 0 ? "greet" : "dismiss";

@@ -1,6 +1,6 @@
 import type { Now } from "../kernel/clock.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import { CLOCK_STEP_MS, NAME_PROBE_EVERY_MS } from "./limits.ts";
+import { MAX_CLOCK_STEP_MS, NAME_PROBE_EVERY_MS } from "./limits.ts";
 import { ObservedClock } from "./observed-clock.ts";
 import type { DetectionTimes } from "./settings.ts";
 
@@ -37,11 +37,11 @@ export class NodeNameClaim {
   readonly #clock = new ObservedClock();
   #open = false;
   #connected = true;
-  #refusals = 0;
+  #failedProbes = 0;
   #sinceMs = 0;
   #askAtMs = 0;
   /** After a stall, the silence timeout waits until this time, so that buffered replies are read first. */
-  #settledAtMs = 0;
+  #pausedUntilMs = 0;
 
   constructor(times: DetectionTimes) {
     this.#times = times;
@@ -49,14 +49,14 @@ export class NodeNameClaim {
 
   get deadlineMs(): number | undefined {
     if (!this.#open || !this.#connected) return undefined;
-    const silentAtMs = Math.max(this.#sinceMs + this.#times.deadAfterMs, this.#settledAtMs);
+    const silentAtMs = Math.max(this.#sinceMs + this.#times.deadAfterMs, this.#pausedUntilMs);
     return this.#clock.toMonotonic(Math.min(this.#askAtMs, silentAtMs));
   }
 
   step(input: NodeNameClaimInput, now: Now): readonly NodeNameClaimEffect[] {
     const elapsedMs = this.#clock.advance(now.monotonicMs);
     const nowMs = this.#clock.nowMs;
-    if (elapsedMs > CLOCK_STEP_MS) this.#settledAtMs = nowMs + NAME_PROBE_EVERY_MS;
+    if (elapsedMs > MAX_CLOCK_STEP_MS) this.#pausedUntilMs = nowMs + NAME_PROBE_EVERY_MS;
     switch (input.kind) {
       case "start":
         this.#open = true;
@@ -70,8 +70,8 @@ export class NodeNameClaim {
         return [];
       case "noResponders":
         if (!this.#open || !this.#connected) return [];
-        this.#refusals += 1;
-        return this.#refusals < 2 ? [{ kind: "probeName" }] : this.#close({ kind: "free" });
+        this.#failedProbes += 1;
+        return this.#failedProbes < 2 ? [{ kind: "probeName" }] : this.#close({ kind: "free" });
       case "answer":
         return this.#open ? this.#close({ kind: "taken", other: input.from }) : [];
       case "tick":
@@ -80,7 +80,7 @@ export class NodeNameClaim {
   }
 
   #begin(nowMs: number): readonly NodeNameClaimEffect[] {
-    this.#refusals = 0;
+    this.#failedProbes = 0;
     this.#sinceMs = nowMs;
     return this.#ask(nowMs);
   }
@@ -92,7 +92,7 @@ export class NodeNameClaim {
 
   #tick(nowMs: number): readonly NodeNameClaimEffect[] {
     if (!this.#open || !this.#connected) return [];
-    const silent = nowMs >= this.#sinceMs + this.#times.deadAfterMs && nowMs >= this.#settledAtMs;
+    const silent = nowMs >= this.#sinceMs + this.#times.deadAfterMs && nowMs >= this.#pausedUntilMs;
     if (silent) return this.#close({ kind: "free" });
     return nowMs >= this.#askAtMs ? this.#ask(nowMs) : [];
   }

@@ -1,10 +1,10 @@
-import { CLOCK_STEP_MS } from "./limits.ts";
+import { MAX_CLOCK_STEP_MS } from "./limits.ts";
 
 /** Readings are rounded up to multiples of 1/1024 ms, so that floating-point sums, and therefore deadlines, are exact. */
-const GRAIN = 1_024;
+const UNITS_PER_MS = 1_024;
 
 /**
- * A clock that excludes this node's own stalls: each step adds the elapsed time, but at most `CLOCK_STEP_MS`. Silence measured on
+ * A clock that excludes this node's own stalls: each step adds the elapsed time, but at most `MAX_CLOCK_STEP_MS`. Silence measured on
  * it is time in which this node was actually listening. So a blocked event loop or a stopped OS process does not make the peers
  * look dead.
  */
@@ -19,10 +19,10 @@ export class ObservedClock {
 
   /** Advances the clock, and returns the real time elapsed since the last call. */
   advance(monotonicMs: number): number {
-    const reading = Math.ceil(monotonicMs * GRAIN) / GRAIN;
+    const reading = Math.ceil(monotonicMs * UNITS_PER_MS) / UNITS_PER_MS;
     const elapsedMs = this.#monotonicMs === undefined ? 0 : Math.max(0, reading - this.#monotonicMs);
     this.#monotonicMs = Math.max(reading, this.#monotonicMs ?? reading);
-    this.#observedMs += Math.min(elapsedMs, CLOCK_STEP_MS);
+    this.#observedMs += Math.min(elapsedMs, MAX_CLOCK_STEP_MS);
     return elapsedMs;
   }
 

@@ -13,34 +13,34 @@ export interface Peer {
   /** True if the peer checked before starting that no other node with its name was alive. */
   replaces: boolean;
   /** An earlier incarnation that this peer replaced and blocks, but that has been heard since and so is still alive. */
-  shutOut: NodeId | undefined;
+  blockedPredecessor: NodeId | undefined;
   /** The peer's advertised heartbeat interval. */
   beatMs: number;
   heardAtMs: number;
   /** Number of this node's bus connection on which the peer was last heard. */
-  heardOn: number;
+  heardOnConnection: number;
   suspect: boolean;
   /** When the suspected peer was last asked to respond. */
   askedAtMs: number;
   /** Consecutive "no responders" replies since the peer was last heard. */
-  refusals: number;
-  evidence: Evidence | undefined;
+  failedProbes: number;
+  evidence: DisconnectEvidence | undefined;
   /** True if a new node with the same name claims to have replaced this peer, which has not been heard since. */
-  doubted: boolean;
-  /** When the peer was last probed because of `evidence` or `doubted`. */
+  maybeReplaced: boolean;
+  /** When the peer was last probed because of `evidence` or `maybeReplaced`. */
   probedAtMs: number;
 }
 
 /** Evidence that a peer is disconnected. Created by two "no responders" replies or an advisory, and cleared by any frame. */
-export interface Evidence {
+export interface DisconnectEvidence {
   readonly sinceMs: number;
-  refusedAtMs: number;
+  probeFailedAtMs: number;
   /** True if peers on other bus servers than this node's disconnected together, so the bus may be at fault. */
   busFault: boolean;
   /** True if the grace period has ended, and only a fresh "no responders" is needed to declare the peer down. */
-  overdue: boolean;
+  graceExpired: boolean;
   /** True if a bus advisory reported the disconnect. */
-  advised: boolean;
+  hasAdvisory: boolean;
   rumoursLeft: number;
   rumourAtMs: number;
 }

@@ -31,7 +31,7 @@ export class Peers {
   }
 
   add(peer: Peer): void {
-    this.#tombstones.lift(peer.id);
+    this.#tombstones.remove(peer.id);
     this.#byId.set(peer.id, peer);
     this.#byName.set(peer.name, [...this.named(peer.name), peer]);
   }
@@ -41,12 +41,12 @@ export class Peers {
     const others = this.named(peer.name).filter((other) => other !== peer);
     if (others.length > 0) this.#byName.set(peer.name, others);
     else this.#byName.delete(peer.name);
-    this.bury(peer.id, cause, lastNonce);
+    this.addTombstone(peer.id, cause, lastNonce);
   }
 
   /** @param lastNonce the latest nonce issued; only a later one can bring this incarnation back */
-  bury(node: NodeId, cause: NodeDownCause, lastNonce: number): void {
-    this.#tombstones.bury(node, cause, lastNonce);
+  addTombstone(node: NodeId, cause: NodeDownCause, lastNonce: number): void {
+    this.#tombstones.add(node, cause, lastNonce);
   }
 
   downCause(node: NodeId): NodeDownCause | undefined {
@@ -59,7 +59,7 @@ export class Peers {
   }
 
   /** True if this incarnation may come up: it is not this node, has not left, and has not been replaced. */
-  isWelcome(node: NodeId): boolean {
+  isAdmissible(node: NodeId): boolean {
     if (node === this.#self || this.#tombstones.causeOf(node) === "left") return false;
     return this.successorOf(node) === undefined;
   }

@@ -1,4 +1,4 @@
-import { MS_PER_NODE } from "./limits.ts";
+import { BEAT_MS_PER_NODE } from "./limits.ts";
 
 /** The `failureDetection` settings that decide which nodes are alive. All in milliseconds. */
 export interface DetectionTimes {
@@ -30,5 +30,5 @@ export const DEFAULT_TIMES: DetectionTimes = {
 
 /** Returns the heartbeat interval. It grows with the cluster, so that a node receives at most 100 heartbeats a second. */
 export function beatIntervalMs(times: DetectionTimes, nodes: number): number {
-  return Math.max(times.heartbeatMs, nodes * MS_PER_NODE);
+  return Math.max(times.heartbeatMs, nodes * BEAT_MS_PER_NODE);
 }

@@ -2,7 +2,7 @@ import type { Stamp } from "../kernel/hlc.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 
 /** Node-level queries for the state machines inside a node. Created once by `NodeMachine` and shared. */
-export interface Surroundings {
+export interface NodeContext {
   readonly self: NodeId;
   /** True if the pid is a live process of this node. */
   isAlive(pid: Pid): boolean;

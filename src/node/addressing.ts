@@ -10,7 +10,7 @@ import type { NodeCore } from "./core.ts";
 import type { ScopedName } from "./strict/key.ts";
 import type { Address, GroupAddress, NameAddress, StrictNameAddress } from "./types.ts";
 
-const AN_ADDRESS = "a pid, a process, { name, scope? } or { strictName, scope? }";
+const EXPECTED_ADDRESS = "a pid, a process, { name, scope? } or { strictName, scope? }";
 const GROUP_HINT = ". To reach a group, use multicall() or publish()";
 
 /**
@@ -29,7 +29,7 @@ export function resolveAddress(
   if (isPid(to)) return to;
   if (typeof to === "object" && to !== null && "pid" in to) return toPid(to, path);
   const hint = typeof to === "object" && to !== null && "group" in to ? GROUP_HINT : "";
-  throw new InvalidArgumentError(path, to, AN_ADDRESS + hint);
+  throw new InvalidArgumentError(path, to, EXPECTED_ADDRESS + hint);
 }
 
 /** Returns the holder of a name, or undefined if it has none. */
@@ -67,7 +67,7 @@ export function membersOf(machine: NodeMachinePort, to: GroupAddress): readonly 
     throw new InvalidArgumentError(
       "to",
       to,
-      `{ group, scope? } or an array of addresses. An address is ${AN_ADDRESS}`,
+      `{ group, scope? } or an array of addresses. An address is ${EXPECTED_ADDRESS}`,
     );
   }
   const scope = to.scope === undefined ? DEFAULT_SCOPE : checkText(to.scope, "to.scope");
@@ -94,7 +94,7 @@ function notOpen(scope: string, path: string): InvalidArgumentError {
 }
 
 /** Returns a hint for errors about a missing name if this node has no peers, which usually means that a setting differs. */
-export function hintIfAlone({ cluster, machine }: Pick<NodeCore, "cluster" | "machine">): string {
+export function noPeersHint({ cluster, machine }: Pick<NodeCore, "cluster" | "machine">): string {
   if (machine.nodes().length > 1) return "";
   return ` This node is alone in cluster ${quote(cluster)}. Nodes meet only if they have the same cluster, secret and bus.`;
 }

@@ -28,65 +28,65 @@ export function toPids(value: PidLike | readonly PidLike[], path = "pid"): reado
   return value.map((one: unknown, index) => toPid(one, `${path}[${index}]`));
 }
 
-const WAITING = keysOf<WaitingOptions>({ timeoutMs: true, signal: true });
-const CALLING = keysOf<CallOptions>({ timeoutMs: true, signal: true, from: true });
-const REGISTERING = keysOf<ResolvedRegisterOptions>({
+const WAIT_OPTION_KEYS = keysOf<WaitingOptions>({ timeoutMs: true, signal: true });
+const CALL_OPTION_KEYS = keysOf<CallOptions>({ timeoutMs: true, signal: true, from: true });
+const REREGISTER_KEYS = keysOf<ResolvedRegisterOptions>({
   meta: true,
   resolve: true,
   timeoutMs: true,
   signal: true,
 });
-const NAME_REGISTERING = keysOf<NameRegisterOptions>({
+const REGISTER_KEYS = keysOf<NameRegisterOptions>({
   meta: true,
   wait: true,
   resolve: true,
   timeoutMs: true,
   signal: true,
 });
-const STRICT_REGISTERING = keysOf<StrictRegisterOptions>({
+const STRICT_REGISTER_KEYS = keysOf<StrictRegisterOptions>({
   meta: true,
   wait: true,
   onLost: true,
   timeoutMs: true,
   signal: true,
 });
-const WATCHING = keysOf<WatchOptions>({ signal: true });
+const WATCH_OPTION_KEYS = keysOf<WatchOptions>({ signal: true });
 
 /** The known option keys of each method. */
-const KNOWN = {
-  call: CALLING,
+const KNOWN_OPTIONS = {
+  call: CALL_OPTION_KEYS,
   count: keysOf<{ readonly node: unknown }>({ node: true }),
   drain: keysOf<DrainOptions>({ deadlineMs: true }),
-  flushed: WAITING,
-  "strictNames.register": STRICT_REGISTERING,
-  lookup: WAITING,
+  flushed: WAIT_OPTION_KEYS,
+  "strictNames.register": STRICT_REGISTER_KEYS,
+  lookup: WAIT_OPTION_KEYS,
   join: keysOf<{ readonly meta: unknown }>({ meta: true }),
-  multicall: CALLING,
+  multicall: CALL_OPTION_KEYS,
   publish: keysOf<PublishOptions>({ from: true, except: true, only: true }),
-  register: NAME_REGISTERING,
-  reregister: REGISTERING,
+  register: REGISTER_KEYS,
+  reregister: REREGISTER_KEYS,
   scope: keysOf<ScopeOptions>({ resolve: true, timeoutMs: true, signal: true }),
   send: keysOf<SendOptions>({ from: true }),
-  settled: WAITING,
+  settled: WAIT_OPTION_KEYS,
   spawn: keysOf<SpawnOptions>({ concurrency: true, mailbox: true, onError: true, onNotice: true }),
-  transfer: WAITING,
+  transfer: WAIT_OPTION_KEYS,
   unregister: keysOf<UnregisterOptions>({ pid: true, timeoutMs: true, signal: true }),
-  update: WAITING,
-  waitFor: WAITING,
-  watch: WATCHING,
-  watchNodes: WATCHING,
+  update: WAIT_OPTION_KEYS,
+  waitFor: WAIT_OPTION_KEYS,
+  watch: WATCH_OPTION_KEYS,
+  watchNodes: WATCH_OPTION_KEYS,
 } as const;
 
 /** Rejects options that the method does not know. The options object may be undefined. */
 export function checkOptions<O extends object>(
   options: O | undefined,
-  method: keyof typeof KNOWN,
+  method: keyof typeof KNOWN_OPTIONS,
 ): O | undefined {
-  return options === undefined ? undefined : checkMethodOptions(options, method, KNOWN[method]);
+  return options === undefined ? undefined : checkMethodOptions(options, method, KNOWN_OPTIONS[method]);
 }
 
-const MOST_AT_ONCE = 1_000_000;
-const LARGEST_MAILBOX = 10_000_000;
+const MAX_CONCURRENCY = 1_000_000;
+const MAX_MAILBOX = 10_000_000;
 
 /** @throws InvalidArgumentError */
 export function checkSpawnOptions(
@@ -104,14 +104,14 @@ export function checkSpawnOptions(
     checkFunction(given.onNotice, "onNotice", "a function: (notice, context) => void");
   return {
     handler,
-    concurrency: whole("concurrency", given.concurrency ?? 1, MOST_AT_ONCE),
-    mailbox: whole("mailbox", given.mailbox ?? mailbox, LARGEST_MAILBOX),
+    concurrency: checkPositiveInt("concurrency", given.concurrency ?? 1, MAX_CONCURRENCY),
+    mailbox: checkPositiveInt("mailbox", given.mailbox ?? mailbox, MAX_MAILBOX),
     onError,
     onNotice: given.onNotice,
   };
 }
 
-function whole(path: string, value: unknown, most: number): number {
-  if (typeof value === "number" && Number.isInteger(value) && value >= 1 && value <= most) return value;
-  throw new InvalidArgumentError(path, value, `a whole number from 1 to ${most}`);
+function checkPositiveInt(path: string, value: unknown, max: number): number {
+  if (typeof value === "number" && Number.isInteger(value) && value >= 1 && value <= max) return value;
+  throw new InvalidArgumentError(path, value, `a whole number from 1 to ${max}`);
 }

@@ -15,7 +15,7 @@ import type { LocalProcess } from "../runtime/process.ts";
 import type { ProcessTable } from "../runtime/process-table.ts";
 import type { ProcessSettings } from "../runtime/process-types.ts";
 import type { Pump } from "../runtime/pump.ts";
-import type { Refusals } from "../runtime/refusals.ts";
+import type { LimitErrorCache } from "../runtime/refusals.ts";
 import type { ResolverTable } from "../runtime/resolver-table.ts";
 import type { RunQueue } from "../runtime/run-queue.ts";
 import type { Waits } from "../runtime/waits.ts";
@@ -49,14 +49,14 @@ export interface NodeCore {
   readonly requests: MachineRequests;
   /** All pending operations except calls. */
   readonly waits: Waits;
-  readonly refusals: Refusals;
+  readonly limitErrors: LimitErrorCache;
   readonly resolvers: ResolverTable;
   readonly watchQuota: WatchQuota;
   readonly sendFailures: SendFailures;
   /** @throws BusClosedError if the node has stopped */
   checkOpen(): void;
   /** @throws BusClosedError if the node has stopped, or if it is draining and `pid` is not an internal process */
-  checkTakesWork(pid?: Pid): void;
+  checkAcceptsWork(pid?: Pid): void;
 }
 
 /** @throws LimitExceededError, BusClosedError */

@@ -36,7 +36,7 @@ export class Effects {
     this.#options = options;
   }
 
-  carryOut(effect: NodeEffect): void {
+  execute(effect: NodeEffect): void {
     const { core, connection, leases, monitors, scopes } = this.#options;
     const { outbox, processes, pump, resolvers, subjects } = core;
     switch (effect.kind) {
@@ -57,7 +57,7 @@ export class Effects {
         processes.find(effect.pid)?.exit(effect.reason);
         return;
       case "notify":
-        pump.afterwards(() => void processes.find(effect.pid)?.notify(effect.notice));
+        pump.whenIdle(() => void processes.find(effect.pid)?.notify(effect.notice));
         return;
       case "nameEvent":
         scopes.get(effect.scope)?.names.streams.emit(nameIn(effect.event), effect.event);
@@ -75,7 +75,7 @@ export class Effects {
         return;
       case "resolve": {
         const { clash, details, resolver } = effect;
-        pump.afterwards(() =>
+        pump.whenIdle(() =>
           core.runQueue.runTask(() =>
             resolvers.run(resolver, details, (outcome) =>
               pump.feed({ kind: "resolved", scope: details.scope, clash, outcome }),
@@ -96,7 +96,7 @@ export class Effects {
         return;
       case "fatal":
         // Stopping feeds another input to the machine, so it must wait until this step has ended.
-        pump.afterwards(() => this.#options.onFatal(effect.error));
+        pump.whenIdle(() => this.#options.onFatal(effect.error));
         return;
       case "log":
         core.logger[effect.level](effect.details, effect.message);

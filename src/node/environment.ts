@@ -6,9 +6,9 @@ import type { Bus } from "../bus/port.ts";
 import { parseAddress } from "../clients/nats/address.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { quote } from "../kernel/quote.ts";
-import { isText, NAME_BYTES } from "../kernel/text.ts";
-import { readVariable, type Variables } from "../kernel/variables.ts";
-import { LEAST_SECRET_CHARS } from "./options.ts";
+import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
+import { type EnvVariables, readVariable } from "../kernel/variables.ts";
+import { MIN_SECRET_CHARS } from "./options.ts";
 
 /** The options of `startNode` that environment variables set. */
 export interface EnvironmentOptions {
@@ -25,7 +25,7 @@ export interface EnvironmentOptions {
  *
  * @throws InvalidArgumentError whose `path` is the invalid variable. The error contains no secret or password
  */
-export function optionsFromEnvironment(environment: Variables = process.env): EnvironmentOptions {
+export function optionsFromEnvironment(environment: EnvVariables = process.env): EnvironmentOptions {
   const variables = readClusterVariables((name) => readVariable(environment, name));
   const { cluster, secrets } = variables;
   return { cluster, bus: busOf(variables, defaultBus), ...(secrets.length === 0 ? {} : { secret: secrets }) };
@@ -43,18 +43,18 @@ export interface ClusterVariables {
   readonly busPort: number | undefined;
 }
 
-export const wholeNumber = (least: number, most: number) =>
+export const wholeNumber = (min: number, max: number) =>
   z
     .string()
     .regex(/^\d+$/)
     .transform(Number)
-    .refine((value) => value >= least && value <= most);
+    .refine((value) => value >= min && value <= max);
 
 export const commaList = z.string().transform((text) => text.split(",").map((part) => part.trim()));
 
-const TAKES = {
-  ROLLCALL_CLUSTER: `a non-empty text of at most ${NAME_BYTES} bytes (valid Unicode)`,
-  ROLLCALL_SECRET: `one or more secrets of at least ${LEAST_SECRET_CHARS} characters, separated by commas, with the current one first`,
+const EXPECTED_VALUES = {
+  ROLLCALL_CLUSTER: `a non-empty text of at most ${MAX_NAME_BYTES} bytes (valid Unicode)`,
+  ROLLCALL_SECRET: `one or more secrets of at least ${MIN_SECRET_CHARS} characters, separated by commas, with the current one first`,
   ROLLCALL_BUS_PORT: "a TCP port from 1 to 65535",
   NATS_URL: "servers such as nats://127.0.0.1:4222, separated by commas",
   NATS_CREDS: "the path of a .creds file",
@@ -66,7 +66,7 @@ const schema = z.object({
     .refine((text) => isText(text))
     .default("default"),
   ROLLCALL_SECRET: commaList
-    .refine((secrets) => secrets.every((text) => text.length >= LEAST_SECRET_CHARS && text.isWellFormed()))
+    .refine((secrets) => secrets.every((text) => text.length >= MIN_SECRET_CHARS && text.isWellFormed()))
     .default([]),
   ROLLCALL_BUS_PORT: wholeNumber(1, 65_535).optional(),
   // NATS's own clients skip empty entries too.
@@ -75,14 +75,14 @@ const schema = z.object({
     .refine((parts) => parts.length > 0 && parts.every((part) => parseAddress(part) !== undefined))
     .optional(),
   NATS_CREDS: z.string().optional(),
-} satisfies Record<keyof typeof TAKES, z.ZodType>);
+} satisfies Record<keyof typeof EXPECTED_VALUES, z.ZodType>);
 
 /** Returns the value of an environment variable, or of the command-line flag that overrides it. */
 type ReadValue = (name: string) => string | undefined;
 
 /** @throws InvalidArgumentError */
 export function readClusterVariables(read: ReadValue): ClusterVariables {
-  const parsed = parseVariables(schema, TAKES, read);
+  const parsed = parseVariables(schema, EXPECTED_VALUES, read);
   return {
     cluster: parsed.ROLLCALL_CLUSTER,
     secrets: parsed.ROLLCALL_SECRET,
@@ -93,37 +93,43 @@ export function readClusterVariables(read: ReadValue): ClusterVariables {
 }
 
 /**
- * @param takes describes the valid values of each variable, for error messages
+ * @param expectation describes the valid values of each variable, for error messages
  * @throws InvalidArgumentError for the first invalid variable
  */
 export function parseVariables<T>(
   variables: z.ZodType<T>,
-  takes: Readonly<Record<string, string>>,
+  expectation: Readonly<Record<string, string>>,
   read: ReadValue,
 ): T {
   const result = variables.safeParse(
-    Object.fromEntries(Object.keys(takes).map((name) => [name, read(name)])),
+    Object.fromEntries(Object.keys(expectation).map((name) => [name, read(name)])),
   );
   if (result.success) return result.data;
   const name = String(result.error.issues[0]?.path[0]);
-  throw invalidVariable(name, read(name), takes[name] ?? "");
+  throw invalidVariable(name, read(name), expectation[name] ?? "");
 }
 
 /** Creates the error for an invalid variable. The value is hidden if it may be secret. */
-export function invalidVariable(name: string, value: unknown, takes: string): InvalidArgumentError {
+export function invalidVariable(name: string, value: unknown, expectation: string): InvalidArgumentError {
   // Some clients accept a password as a query parameter of the URL.
   const isHidden = /_(?:SECRET|TOKEN)$/.test(name) || (/_URLS?$/.test(name) && /[@?]/.test(String(value)));
-  if (isHidden) return new InvalidArgumentError(name, "(hidden)", takes, `${name} must be ${takes}.`);
-  return new InvalidArgumentError(name, value, takes, `${name} is ${quote(value)}. It must be ${takes}.`);
+  if (isHidden)
+    return new InvalidArgumentError(name, "(hidden)", expectation, `${name} must be ${expectation}.`);
+  return new InvalidArgumentError(
+    name,
+    value,
+    expectation,
+    `${name} is ${quote(value)}. It must be ${expectation}.`,
+  );
 }
 
 /**
- * @param otherwise creates the bus if no variable selects one
+ * @param fallback creates the bus if no variable selects one
  * @throws InvalidArgumentError if `NATS_CREDS` cannot be used
  */
-export function busOf(variables: ClusterVariables, otherwise: () => Bus = embeddedBus): Bus {
+export function busOf(variables: ClusterVariables, fallback: () => Bus = embeddedBus): Bus {
   const { busPort, nats, natsCredentials } = variables;
-  if (nats === undefined) return busPort === undefined ? otherwise() : embeddedBus({ port: busPort });
+  if (nats === undefined) return busPort === undefined ? fallback() : embeddedBus({ port: busPort });
   try {
     return natsBus({ servers: nats, credentialsFile: natsCredentials });
   } catch (error) {

@@ -17,26 +17,26 @@ import type { PublishOptions } from "./types.ts";
  * Up to this many target nodes, a group message is appended to open per-node frames instead of being broadcast. A broadcast
  * closes those frames, so traffic that mixes direct and group messages would otherwise never be batched.
  */
-const FEW_NODES = 8;
+const MAX_DIRECT_NODES = 8;
 
 /** Receives group messages instead of the mailbox of a proxy member, which forwards them to other processes. */
-type Tap = (group: string, message: Payload, from: Pid | undefined, except: Pid | undefined) => void;
+type Forwarder = (group: string, message: Payload, from: Pid | undefined, except: Pid | undefined) => void;
 
 /** Publishes messages to the groups of one scope, and delivers group messages to local members. */
 export class GroupMessaging {
   readonly #core: NodeCore;
   readonly #scope: string;
   readonly #reader: GroupReader;
-  readonly #routes: GroupRoutes;
-  readonly #taps = new Map<Pid, Tap>();
+  readonly #routes: GroupRouteCache;
+  readonly #forwarders = new Map<Pid, Forwarder>();
   /** The cached number of other nodes that have the scope open. Undefined if it must be recounted. */
-  #peers: number | undefined;
+  #peerCount: number | undefined;
 
   constructor(core: NodeCore, scope: string, reader: GroupReader) {
     this.#core = core;
     this.#scope = scope;
     this.#reader = reader;
-    this.#routes = new GroupRoutes(core.self, scope, reader, core.pump, core.processes);
+    this.#routes = new GroupRouteCache(core.self, scope, reader, core.pump, core.processes);
   }
 
   /**
@@ -58,17 +58,17 @@ export class GroupMessaging {
     this.#deliver(group, this.#routes.of(group), message, from, except);
   }
 
-  addTap(member: Pid, tap: Tap): void {
-    this.#taps.set(member, tap);
+  addForwarder(member: Pid, forwarder: Forwarder): void {
+    this.#forwarders.set(member, forwarder);
   }
 
-  removeTap(member: Pid): void {
-    this.#taps.delete(member);
+  removeForwarder(member: Pid): void {
+    this.#forwarders.delete(member);
   }
 
   /** Called when a node came up, went down, or opened a scope. */
   membershipChanged(): void {
-    this.#peers = undefined;
+    this.#peerCount = undefined;
   }
 
   #publishWith(group: string, message: unknown, options: PublishOptions): number {
@@ -77,15 +77,16 @@ export class GroupMessaging {
     const from = checkFrom(self, options.from);
     const except = options.except === undefined ? undefined : toPid(options.except, "except");
     const value = Value.encode(message, limit, "message");
-    const spared = except !== undefined && this.#reader.has(group, except) ? nodeOfPid(except) : undefined;
+    const excludedNode =
+      except !== undefined && this.#reader.has(group, except) ? nodeOfPid(except) : undefined;
     const remotes: NodeId[] = [];
     let recipients = 0;
     let isForUs = false;
     for (const [node, members] of this.#reader.nodesOf(group)) {
       if (only !== undefined && node !== only) continue;
-      const meant = node === spared ? members - 1 : members;
-      recipients += meant;
-      if (meant === 0) continue;
+      const nodeRecipients = node === excludedNode ? members - 1 : members;
+      recipients += nodeRecipients;
+      if (nodeRecipients === 0) continue;
       if (node === self) isForUs = true;
       else remotes.push(node);
     }
@@ -109,9 +110,9 @@ export class GroupMessaging {
     let delivery: Delivery | undefined;
     for (const process of route.locals) {
       if (process.pid === except) continue;
-      const tap = this.#taps.size === 0 ? undefined : this.#taps.get(process.pid);
-      if (tap !== undefined) {
-        tap(group, message, from, except);
+      const forwarder = this.#forwarders.size === 0 ? undefined : this.#forwarders.get(process.pid);
+      if (forwarder !== undefined) {
+        forwarder(group, message, from, except);
         continue;
       }
       delivery ??= Delivery.forMany(message, from, route.locals.length);
@@ -120,15 +121,15 @@ export class GroupMessaging {
   }
 
   #sendToNodes(nodes: readonly NodeId[], stream: Stream, payload: Uint8Array, isForUs: boolean): void {
-    const scope = this.#isCheaperWide(nodes.length) ? this.#scope : undefined;
+    const scope = this.#shouldBroadcast(nodes.length) ? this.#scope : undefined;
     this.#core.outbox.publish(nodes, scope, stream, payload, isForUs);
   }
 
   /** True if one broadcast is cheaper than a message per node: more than half of the scope's other nodes are targets. */
-  #isCheaperWide(nodes: number): boolean {
-    if (nodes === 1 || (this.#core.outbox.hasOpenDirect && nodes <= FEW_NODES)) return false;
-    this.#peers ??= this.#countPeers();
-    return nodes * 2 > this.#peers;
+  #shouldBroadcast(nodes: number): boolean {
+    if (nodes === 1 || (this.#core.outbox.hasOpenDirect && nodes <= MAX_DIRECT_NODES)) return false;
+    this.#peerCount ??= this.#countPeers();
+    return nodes * 2 > this.#peerCount;
   }
 
   #countPeers(): number {
@@ -143,7 +144,7 @@ function checkOnly(only: "local" | NodeId | undefined, self: NodeId): NodeId | u
 }
 
 /** The maximum number of cached routes per scope. */
-const REMEMBERED = 10_000;
+const MAX_CACHED_ROUTES = 10_000;
 
 /** The recipients of a group's messages. Valid until a table changes. */
 interface GroupRoute {
@@ -154,18 +155,18 @@ interface GroupRoute {
   readonly stream: Stream;
 }
 
-interface RememberedRoute extends GroupRoute {
+interface CachedRoute extends GroupRoute {
   readonly step: number;
 }
 
 /** Caches the routes of one scope's groups, because looking a group up in the tables costs more than sending a message to it. */
-class GroupRoutes {
+class GroupRouteCache {
   readonly #self: NodeId;
   readonly #scope: string;
   readonly #reader: GroupReader;
   readonly #pump: Pump<NodeInput, NodeEffect>;
   readonly #processes: ProcessTable;
-  readonly #routes = new Map<string, RememberedRoute>();
+  readonly #routes = new Map<string, CachedRoute>();
 
   constructor(
     self: NodeId,
@@ -184,11 +185,11 @@ class GroupRoutes {
   of(group: string): GroupRoute {
     const known = this.#routes.get(group);
     // Tables change only in a step of the state machine, so the route is valid while the step count is the same.
-    return known !== undefined && known.step === this.#pump.steps ? known : this.#look(group, known);
+    return known !== undefined && known.step === this.#pump.steps ? known : this.#buildRoute(group, known);
   }
 
-  #look(group: string, known: RememberedRoute | undefined): GroupRoute {
-    if (known === undefined && this.#routes.size >= REMEMBERED) this.#routes.clear();
+  #buildRoute(group: string, known: CachedRoute | undefined): GroupRoute {
+    if (known === undefined && this.#routes.size >= MAX_CACHED_ROUTES) this.#routes.clear();
     let members = 0;
     const remotes: NodeId[] = [];
     for (const [node, count] of this.#reader.nodesOf(group)) {

@@ -1,7 +1,7 @@
 import type { BusConnection } from "../bus/port.ts";
 import { monotonicNow } from "../kernel/clock.ts";
 import { HashTable } from "../kernel/hash-table.ts";
-import { livesOn, type NodeId, type Pid } from "../kernel/ids.ts";
+import { isPidOnNode, type NodeId, type Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import type { ClusterMessage } from "../machine/protocol.ts";
 import { Deadline, type Deadlines } from "../runtime/deadlines.ts";
@@ -20,7 +20,7 @@ import type { AdmittedFrame } from "../wire/frame-gate.ts";
 import { type Prelude, preludes, type UserMessage, userMessages } from "../wire/message-wire.ts";
 import { ownMessage, type Payload, readPayload } from "../wire/payload.ts";
 import type { Messages } from "../wire/schema.ts";
-import { traced } from "../wire/trace-wire.ts";
+import { attachTrace } from "../wire/trace-wire.ts";
 import type { NodeCore } from "./core.ts";
 import type { Scopes } from "./scopes.ts";
 import { keyOf, type ScopedName } from "./strict/key.ts";
@@ -35,7 +35,7 @@ interface InboxOptions {
 }
 
 /** Message kinds that can announce that a node opened or closed a scope. A `piece` can be the last part of such a message. */
-const OF_SCOPES: ReadonlySet<ClusterMessage["kind"]> = new Set(["hello", "scopesChanged", "piece"]);
+const SCOPE_CHANGE_KINDS: ReadonlySet<ClusterMessage["kind"]> = new Set(["hello", "scopesChanged", "piece"]);
 
 /** If a call arrives this late, its cancellation may be right behind it. Shorter delays are normal on a busy machine. */
 const LATE_MS = 100;
@@ -48,7 +48,7 @@ export class Inbox {
   readonly #options: InboxOptions;
   readonly #clocks = new PeerClocks();
   /** Incoming calls that have no reply yet, by calling node and call id. */
-  readonly #waiting = new Map<NodeId, HashTable<number, RemoteReply>>();
+  readonly #pendingReplies = new Map<NodeId, HashTable<number, RemoteReply>>();
   /** Snapshot entries since the last yield. Starts at the limit, because before JIT compilation a single part takes that long. */
   #snapshotEntries = ENTRIES_PER_TURN;
 
@@ -57,20 +57,20 @@ export class Inbox {
   }
 
   /** Handles all messages of a frame, in the order in which they were sent. Never throws. */
-  take(frame: AdmittedFrame): void {
+  handleFrame(frame: AdmittedFrame): void {
     const { from, stamp } = frame;
     const { pump } = this.#options.core;
     // Any frame proves that its sender is alive. The machine must learn that before the frame's content has effects.
     if (frame.segments[0]?.family !== STATE_FAMILY) pump.feed({ kind: "frame", from, stamp, messages: [] });
     for (const segment of frame.segments) {
-      if (segment.family === STATE_FAMILY) this.#takeState(frame, segment);
-      else if (segment.family === FLOW_FAMILY) this.#takeFlow(from, segment);
-      else this.#takeFromProcesses(from, segment);
+      if (segment.family === STATE_FAMILY) this.#handleState(frame, segment);
+      else if (segment.family === FLOW_FAMILY) this.#handleFlow(from, segment);
+      else this.#handleUserSegment(from, segment);
     }
   }
 
   /** Decodes the cluster messages of a frame without passing them to the state machine. */
-  stateOf(frame: AdmittedFrame): readonly ClusterMessage[] {
+  decodeClusterMessages(frame: AdmittedFrame): readonly ClusterMessage[] {
     return frame.segments.flatMap((segment) =>
       segment.family === STATE_FAMILY ? this.#decode(this.#options.clusterMessages, segment.content) : [],
     );
@@ -78,78 +78,78 @@ export class Inbox {
 
   /** Delivers the messages that a node sent before it came up. */
   nodeUp(node: NodeId): void {
-    for (const segment of this.#options.early.take(node)) this.#takeFromProcesses(node, segment);
+    for (const segment of this.#options.early.take(node)) this.#handleUserSegment(node, segment);
   }
 
   /** Drops the state kept for a node, including messages that were buffered because it never came up. */
   nodeDown(node: NodeId): void {
     this.#clocks.forget(node);
-    this.#waiting.delete(node);
+    this.#pendingReplies.delete(node);
     this.#options.core.counts.messages.tooEarly += this.#options.early.take(node).length;
   }
 
-  #takeState(frame: AdmittedFrame, segment: RawSegment): void {
+  #handleState(frame: AdmittedFrame, segment: RawSegment): void {
     const { core, clusterMessages, scopes } = this.#options;
     const messages = this.#decode(clusterMessages, segment.content);
-    if (messages.some(({ kind }) => OF_SCOPES.has(kind))) {
+    if (messages.some(({ kind }) => SCOPE_CHANGE_KINDS.has(kind))) {
       scopes.membershipChanged();
       core.outbox.flow.membershipChanged();
     }
     core.pump.feed({ kind: "frame", from: frame.from, stamp: frame.stamp, messages });
     for (const message of messages) {
-      if (message.kind === "beat") this.#heardClock(frame.from, message.clockMs);
-      else if (message.kind === "snapshot") this.#tookEntries(message.entries.length);
+      if (message.kind === "beat") this.#recordPeerClock(frame.from, message.clockMs);
+      else if (message.kind === "snapshot") this.#countSnapshotEntries(message.entries.length);
     }
   }
 
-  #takeFlow(node: NodeId, segment: RawSegment): void {
+  #handleFlow(node: NodeId, segment: RawSegment): void {
     try {
       this.#options.core.outbox.flow.receive(node, segment.content);
     } catch (error) {
-      this.#malformed(error);
+      this.#reportMalformed(error);
     }
   }
 
-  #tookEntries(entries: number): void {
+  #countSnapshotEntries(entries: number): void {
     this.#snapshotEntries += entries;
     if (this.#snapshotEntries < ENTRIES_PER_TURN) return;
     this.#snapshotEntries = 0;
     this.#options.connection.readLater?.();
   }
 
-  #heardClock(node: NodeId, clockMs: number | undefined): void {
+  #recordPeerClock(node: NodeId, clockMs: number | undefined): void {
     const { clock, machine } = this.#options.core;
-    if (clockMs !== undefined && machine.isUp(node)) this.#clocks.heard(node, clockMs, monotonicNow(clock));
+    if (clockMs !== undefined && machine.isUp(node)) this.#clocks.observe(node, clockMs, monotonicNow(clock));
   }
 
-  #takeFromProcesses(node: NodeId, segment: RawSegment): void {
+  #handleUserSegment(node: NodeId, segment: RawSegment): void {
     const { core, early } = this.#options;
     if (!core.machine.isUp(node)) {
-      early.keep(node, segment);
+      early.add(node, segment);
       return;
     }
     switch (segment.family) {
       case USER_FAMILY:
-        for (const message of this.#decode(userMessages, segment.content)) this.#takeMessage(node, message);
+        for (const message of this.#decode(userMessages, segment.content)) this.#handleMessage(node, message);
         return;
       case REPEATED_FAMILY:
-        this.#takeRepeated(node, segment.content);
+        this.#handleRepeated(node, segment.content);
         return;
       default:
         core.counts.messages.unknown += 1;
     }
   }
 
-  #takeRepeated(node: NodeId, content: Uint8Array): void {
-    const reader = RepeatedReader.over(content);
+  #handleRepeated(node: NodeId, content: Uint8Array): void {
+    const reader = RepeatedReader.create(content);
     if (reader === undefined) {
-      this.#malformed(new MalformedError("a repeated segment whose lengths do not add up"));
+      this.#reportMalformed(new MalformedError("a repeated segment whose lengths do not add up"));
       return;
     }
     const [prelude] = this.#decode(preludes, reader.prelude);
     if (prelude === undefined) return;
-    if (isImpostor(node, prelude.from)) {
-      this.#malformed(new MalformedError(`messages of ${node} that claim to be from ${prelude.from}`));
+    if (isSpoofedSender(node, prelude.from)) {
+      this.#reportMalformed(new MalformedError(`messages of ${node} that claim to be from ${prelude.from}`));
       return;
     }
     const receive = this.#receiverOf(prelude);
@@ -157,7 +157,7 @@ export class Inbox {
       try {
         receive(readPayload(content, reader.start, reader.end));
       } catch (error) {
-        this.#malformed(error);
+        this.#reportMalformed(error);
       }
     }
   }
@@ -180,17 +180,17 @@ export class Inbox {
     };
   }
 
-  #takeMessage(node: NodeId, message: UserMessage): void {
+  #handleMessage(node: NodeId, message: UserMessage): void {
     try {
       switch (message.kind) {
         case "call":
-          this.#takeCall(node, message);
+          this.#handleCall(node, message);
           return;
         case "takenBack":
-          this.#waiting.get(node)?.get(message.call)?.takeBack();
+          this.#pendingReplies.get(node)?.get(message.call)?.cancel();
           return;
         case "tooLate":
-          this.#options.core.calls.find(node, message.call)?.sendAgain();
+          this.#options.core.calls.find(node, message.call)?.resend();
           return;
         case "blocked": {
           const call = this.#options.core.calls.find(node, message.call);
@@ -201,36 +201,37 @@ export class Inbox {
           this.#clocks.forget(node);
           return;
         default:
-          this.#takeAnswer(node, message);
+          this.#handleAnswer(node, message);
       }
     } catch (error) {
-      this.#malformed(error);
+      this.#reportMalformed(error);
     }
   }
 
-  #takeCall(node: NodeId, message: Extract<UserMessage, { kind: "call" }>): void {
+  #handleCall(node: NodeId, message: Extract<UserMessage, { kind: "call" }>): void {
     const { clock, processes } = this.#options.core;
     const { call, chain, from, holding, payload, sentAtMs, timeoutMs, to } = message;
-    if (isImpostor(node, from)) throw new MalformedError(`a call of ${node} that claims to be from ${from}`);
+    if (isSpoofedSender(node, from))
+      throw new MalformedError(`a call of ${node} that claims to be from ${from}`);
     const atMs = monotonicNow(clock);
-    const lateMs = sentAtMs === undefined ? 0 : this.#clocks.heard(node, sentAtMs, atMs);
+    const lateMs = sentAtMs === undefined ? 0 : this.#clocks.observe(node, sentAtMs, atMs);
     const decoded = readPayload(payload, 0, payload.length);
     const arrived = { from: node, id: call, timeoutMs, atMs, lateMs: lateMs ?? 0 };
-    const reply = new RemoteReply(this.#options.replies, arrived, this.#waitingOf(node));
+    const reply = new RemoteReply(this.#options.replies, arrived, this.#pendingRepliesOf(node));
     const delivery = new Delivery(decoded, from, keyOfHolding(holding), reply, chain);
     delivery.isLate = lateMs === undefined || lateMs > LATE_MS;
     processes.deliver(to, delivery);
   }
 
-  #waitingOf(node: NodeId): HashTable<number, RemoteReply> {
-    const known = this.#waiting.get(node);
+  #pendingRepliesOf(node: NodeId): HashTable<number, RemoteReply> {
+    const known = this.#pendingReplies.get(node);
     if (known !== undefined) return known;
     const waiting = new HashTable<number, RemoteReply>();
-    this.#waiting.set(node, waiting);
+    this.#pendingReplies.set(node, waiting);
     return waiting;
   }
 
-  #takeAnswer(node: NodeId, message: Extract<UserMessage, { kind: "reply" | "failure" }>): void {
+  #handleAnswer(node: NodeId, message: Extract<UserMessage, { kind: "reply" | "failure" }>): void {
     const { calls, counts } = this.#options.core;
     const call = calls.find(node, message.call);
     if (call === undefined) {
@@ -239,7 +240,7 @@ export class Inbox {
       call.resolve(ownMessage(readPayload(message.payload, 0, message.payload.length)));
     } else {
       const { cause, circle, limit, mailbox, reason, trace } = message;
-      const error = reason?.kind === "error" ? traced(reason.error, trace) : undefined;
+      const error = reason?.kind === "error" ? attachTrace(reason.error, trace) : undefined;
       call.reject(callError(call.callee, { cause, error, limit, allowed: mailbox, circle }));
     }
   }
@@ -252,12 +253,12 @@ export class Inbox {
         counts.unknown += 1;
       });
     } catch (error) {
-      this.#malformed(error);
+      this.#reportMalformed(error);
       return [];
     }
   }
 
-  #malformed(error: unknown): void {
+  #reportMalformed(error: unknown): void {
     const { counts, logger } = this.#options.core;
     if (error instanceof MalformedError) {
       counts.messages.malformed += 1;
@@ -274,18 +275,18 @@ function keyOfHolding(holding: ScopedName | undefined): string | undefined {
 }
 
 /** True if a message claims a sender that is not a process of the sending node. */
-function isImpostor(node: NodeId, from: Pid | undefined): boolean {
-  return from !== undefined && !livesOn(from, node);
+function isSpoofedSender(node: NodeId, from: Pid | undefined): boolean {
+  return from !== undefined && !isPidOnNode(from, node);
 }
 
 /** The maximum total size of messages buffered for nodes that are not up yet. */
-const EARLY_BYTES = 8 * 1024 * 1024;
+const MAX_EARLY_BYTES = 8 * 1024 * 1024;
 
 /** The memory overhead per segment. Without it, an unlimited number of empty segments could be buffered. */
 const SEGMENT_MEMORY_BYTES = 256;
 
 /** How long messages are buffered. A handshake takes a few round trips, so a node that is not up by then will not come up. */
-const EARLY_MS = 2_000;
+const EARLY_TIMEOUT_MS = 2_000;
 
 interface EarlyMessagesOptions {
   readonly deadlines: Deadlines;
@@ -294,7 +295,7 @@ interface EarlyMessagesOptions {
 }
 
 /** The buffered segments of one node, in order, until the node is up or the deadline passes. */
-interface Early {
+interface EarlyBuffer {
   readonly segments: RawSegment[];
   bytes: number;
   readonly deadline: Deadline;
@@ -311,7 +312,7 @@ interface Early {
  */
 export class EarlyMessages {
   readonly #options: EarlyMessagesOptions;
-  readonly #byNode = new Map<NodeId, Early>();
+  readonly #byNode = new Map<NodeId, EarlyBuffer>();
   #bytes = 0;
 
   constructor(options: EarlyMessagesOptions) {
@@ -319,13 +320,13 @@ export class EarlyMessages {
   }
 
   /** @param segment a view into a frame's buffer; it is copied */
-  keep(node: NodeId, segment: RawSegment): void {
+  add(node: NodeId, segment: RawSegment): void {
     const bytes = segment.content.length + SEGMENT_MEMORY_BYTES;
-    if (this.#bytes + bytes > EARLY_BYTES) {
+    if (this.#bytes + bytes > MAX_EARLY_BYTES) {
       this.#options.onDropped(1);
       return;
     }
-    const early = this.#byNode.get(node) ?? this.#begin(node);
+    const early = this.#byNode.get(node) ?? this.#createBuffer(node);
     early.segments.push({ family: segment.family, content: new Uint8Array(segment.content) });
     early.bytes += bytes;
     this.#bytes += bytes;
@@ -336,17 +337,17 @@ export class EarlyMessages {
     const early = this.#byNode.get(node);
     if (early === undefined) return [];
     this.#byNode.delete(node);
-    early.deadline.withdraw();
+    early.deadline.cancel();
     this.#bytes -= early.bytes;
     return early.segments;
   }
 
-  #begin(node: NodeId): Early {
+  #createBuffer(node: NodeId): EarlyBuffer {
     const { deadlines, onDropped } = this.#options;
     const deadline = new Deadline(deadlines, () => onDropped(this.take(node).length));
     const early = { segments: [], bytes: 0, deadline };
     this.#byNode.set(node, early);
-    deadline.set(EARLY_MS);
+    deadline.set(EARLY_TIMEOUT_MS);
     return early;
   }
 }

@@ -1,20 +1,20 @@
 import { existsSync } from "node:fs";
 import { hostname } from "node:os";
 import { isEmbeddedBus } from "../bus/embedded/bus.ts";
-import { defaultBus, isUnchosen } from "../bus/from-environment.ts";
+import { defaultBus, isDefaultBus } from "../bus/from-environment.ts";
 import type { Bus, BusConnection, BusConnectOptions, BusStatus } from "../bus/port.ts";
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { InvariantError, TimeoutError } from "../kernel/errors.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../kernel/ids.ts";
 import { quote } from "../kernel/quote.ts";
 import type { Random } from "../kernel/random.ts";
-import { isPadded, readVariable, type Variables } from "../kernel/variables.ts";
+import { type EnvVariables, isPadded, readVariable } from "../kernel/variables.ts";
 import { withLeases } from "../lease/embedded.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
 import { safeLogger } from "../runtime/logger.ts";
 import { realClock } from "../runtime/real-clock.ts";
 import { SystemRandom } from "../runtime/system-random.ts";
-import { flawOfPayload } from "../wire/least-payload.ts";
+import { checkMaxPayload } from "../wire/least-payload.ts";
 import { type NodeOptions, type NodeSettings, parseOptions } from "./options.ts";
 import { RunningNode } from "./running-node.ts";
 import { Shell } from "./shell.ts";
@@ -30,7 +30,7 @@ export interface Environment {
 }
 
 const SUFFIX_CHARS = 6;
-const LONGEST_HOST = 100;
+const MAX_HOST_CHARS = 100;
 
 /** Starts a node in the given environment. `startNode` calls this with the real environment. */
 export async function launch(settings: NodeSettings, environment: Environment): Promise<ClusterNode> {
@@ -55,12 +55,12 @@ export async function launchShell(settings: NodeSettings, environment: Environme
   const name = settings.name ?? makeName(environment.host, random);
   const id = makeNodeId(name, makeIncarnation(clock.now().wallMs, [random.u32(), random.u32()]));
   const beganAtMs = monotonicNow(clock);
-  const callbacks = new LateCallbacks();
+  const callbacks = new DeferredBusCallbacks();
   const connection = await connect(environment, id, callbacks, startMs, signal);
-  const flaw = flawOfPayload(connection.maxPayload);
-  if (flaw !== undefined) {
+  const payloadError = checkMaxPayload(connection.maxPayload);
+  if (payloadError !== undefined) {
     await connection.close();
-    throw flaw;
+    throw payloadError;
   }
   const shell = new Shell({ id, settings, clock, random, connection });
   callbacks.attach(shell);
@@ -72,7 +72,7 @@ export async function launchShell(settings: NodeSettings, environment: Environme
 async function connect(
   environment: Environment,
   id: NodeId,
-  callbacks: LateCallbacks,
+  callbacks: DeferredBusCallbacks,
   startMs: number,
   signal: AbortSignal | undefined,
 ): Promise<BusConnection> {
@@ -101,14 +101,14 @@ async function connect(
 type Callbacks = Pick<BusConnectOptions, "onMessage" | "onNoResponders" | "onStatus">;
 
 /** Forwards bus callbacks to a target that is attached later: the connection needs its callbacks before the shell exists. */
-class LateCallbacks {
+class DeferredBusCallbacks {
   #target: Callbacks | undefined;
   /** Status events from before `attach`. There are no subscriptions until then, so no other events can occur. */
-  readonly #early: BusStatus[] = [];
+  readonly #bufferedStatuses: BusStatus[] = [];
 
   attach(target: Callbacks): void {
     this.#target = target;
-    for (const status of this.#early) target.onStatus(status);
+    for (const status of this.#bufferedStatuses) target.onStatus(status);
   }
 
   readonly onMessage = (subject: string, data: Uint8Array): void => this.#target?.onMessage(subject, data);
@@ -116,7 +116,7 @@ class LateCallbacks {
   readonly onNoResponders = (subject: string): void => this.#target?.onNoResponders(subject);
 
   readonly onStatus = (status: BusStatus): void => {
-    if (this.#target === undefined) this.#early.push(status);
+    if (this.#target === undefined) this.#bufferedStatuses.push(status);
     else this.#target.onStatus(status);
   };
 }
@@ -127,7 +127,7 @@ function makeName(host: string, random: Random): string {
     host
       .replace(/[^A-Za-z0-9._-]/g, "-")
       .replace(/^[^A-Za-z0-9]+/, "")
-      .slice(0, LONGEST_HOST) || "node";
+      .slice(0, MAX_HOST_CHARS) || "node";
   return `${clean}-${random.u32().toString(36).padStart(7, "0").slice(-SUFFIX_CHARS)}`;
 }
 
@@ -146,9 +146,9 @@ export async function startNode(options: NodeOptions): Promise<ClusterNode> {
   const settings = parseOptions(options);
   const bus = settings.bus ?? defaultBus();
   const warnings = [
-    isUnchosen(bus) ? warningOfBus(process.env, settings.bus !== undefined) : undefined,
-    warningOfSecret(process.env, settings),
-    warningOfCluster(settings),
+    isDefaultBus(bus) ? busWarning(process.env, settings.bus !== undefined) : undefined,
+    secretWarning(process.env, settings),
+    clusterNameWarning(settings),
   ];
   for (const warning of warnings) if (warning !== undefined) safeLogger(settings.logger).warn({}, warning);
   const environment = { clock: realClock, random: new SystemRandom(), host: hostname() };
@@ -158,13 +158,13 @@ export async function startNode(options: NodeOptions): Promise<ClusterNode> {
   return launch({ ...settings, leases }, { ...environment, bus: embedded.bus });
 }
 
-function warningOfSecret(environment: Variables, { secrets }: NodeSettings): string | undefined {
+function secretWarning(environment: EnvVariables, { secrets }: NodeSettings): string | undefined {
   if (secrets.length > 0 || readVariable(environment, "ROLLCALL_SECRET") === undefined) return undefined;
   return "ROLLCALL_SECRET is set, but startNode was given no secret. This node does not sign its messages, and cannot meet nodes that do. Use startNode(optionsFromEnvironment()), or pass secret.";
 }
 
 /** Warns of a padded cluster name. The name cannot be trimmed, because running nodes may already use it. */
-function warningOfCluster({ cluster }: NodeSettings): string | undefined {
+function clusterNameWarning({ cluster }: NodeSettings): string | undefined {
   if (!isPadded(cluster)) return undefined;
   return `The cluster name ${quote(cluster)} has blanks, a line break or quotation marks around it. This node meets only nodes with exactly this name. If that is not intended, correct ROLLCALL_CLUSTER or the option cluster.`;
 }
@@ -172,8 +172,8 @@ function warningOfCluster({ cluster }: NodeSettings): string | undefined {
 /** Marker files that Docker and Podman create in each container. */
 const CONTAINER_FILES = ["/.dockerenv", "/run/.containerenv"];
 
-const ALONE = "Nodes on other machines cannot find this node";
-const REMEDY = "If all nodes of the cluster run on this machine, pass bus: embeddedBus().";
+const UNREACHABLE_WARNING = "Nodes on other machines cannot find this node";
+const EMBEDDED_BUS_HINT = "If all nodes of the cluster run on this machine, pass bus: embeddedBus().";
 
 /**
  * Returns a warning if the default embedded bus is probably used by mistake. The mistake is otherwise silent: each machine forms
@@ -181,17 +181,17 @@ const REMEDY = "If all nodes of the cluster run on this machine, pass bus: embed
  *
  * @param isGiven true if the node was given a bus that was meant to be configured by environment variables
  */
-export function warningOfBus(
-  environment: Variables,
+export function busWarning(
+  environment: EnvVariables,
   isGiven: boolean,
   hasFile: (path: string) => boolean = existsSync,
 ): string | undefined {
   if (!isGiven && readVariable(environment, "NATS_URL") !== undefined)
-    return `${ALONE}: NATS_URL is set, but startNode was given no bus. Pass bus: busFromEnvironment(). ${REMEDY}`;
+    return `${UNREACHABLE_WARNING}: NATS_URL is set, but startNode was given no bus. Pass bus: busFromEnvironment(). ${EMBEDDED_BUS_HINT}`;
   const isProduction = environment["NODE_ENV"] === "production";
   const isContainer =
     environment["KUBERNETES_SERVICE_HOST"] !== undefined || CONTAINER_FILES.some((path) => hasFile(path));
   if (!isProduction && !isContainer) return undefined;
-  if (isGiven) return `${ALONE}: NATS_URL is not set. ${REMEDY}`;
-  return `${ALONE}: startNode was given no bus. Set NATS_URL and pass bus: busFromEnvironment(). ${REMEDY}`;
+  if (isGiven) return `${UNREACHABLE_WARNING}: NATS_URL is not set. ${EMBEDDED_BUS_HINT}`;
+  return `${UNREACHABLE_WARNING}: startNode was given no bus. Set NATS_URL and pass bus: busFromEnvironment(). ${EMBEDDED_BUS_HINT}`;
 }

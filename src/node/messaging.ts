@@ -3,8 +3,8 @@ import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts"
 import { Value } from "../kernel/value.ts";
 import type { PendingCall } from "../runtime/calls.ts";
 import { Delivery } from "../runtime/delivery.ts";
-import { notBegun } from "../runtime/not-begun.ts";
-import { waiting } from "../runtime/option-checks.ts";
+import { markNotStarted } from "../runtime/not-begun.ts";
+import { toWaitOptions } from "../runtime/option-checks.ts";
 import { RemoteCall } from "../runtime/remote-call.ts";
 import { LocalReply } from "../runtime/reply.ts";
 import type { PidLike } from "../runtime/types.ts";
@@ -12,7 +12,7 @@ import type { WaitOptions } from "../runtime/waits.ts";
 import type { Stream } from "../wire/frame.ts";
 import { repeatedStream, userMessages } from "../wire/message-wire.ts";
 import { payloadOf } from "../wire/payload.ts";
-import { checkFrom, hintIfAlone, membersOf, nameIn, resolveAddress } from "./addressing.ts";
+import { checkFrom, membersOf, nameIn, noPeersHint, resolveAddress } from "./addressing.ts";
 import type { NodeCore } from "./core.ts";
 import { keyOf, type ScopedName } from "./strict/key.ts";
 import type { Leases } from "./strict/leases.ts";
@@ -27,7 +27,7 @@ export class Messaging {
   readonly #core: NodeCore;
   readonly #strict: StrictMessaging;
   /** Caches the stream of the last remote send, because the next send often goes to the same process. */
-  #latest: { readonly to: Pid; readonly from: Pid | undefined; readonly stream: Stream } | undefined;
+  #lastStream: { readonly to: Pid; readonly from: Pid | undefined; readonly stream: Stream } | undefined;
 
   constructor(core: NodeCore, leases: Leases | undefined) {
     this.#core = core;
@@ -53,7 +53,7 @@ export class Messaging {
     const target = this.#resolve(to, "to");
     const caller = callerOf(this.#core, options?.from);
     const value = Value.encode(message, limit, "message");
-    const wait = waiting("call", options, limits.callMs);
+    const wait = toWaitOptions("call", options, limits.callMs);
     if (typeof target === "string") return this.#call(target, value, caller, wait, undefined);
     return this.#callTarget(target, to, value, caller, wait).then((reply) => reply.value);
   }
@@ -70,7 +70,7 @@ export class Messaging {
     );
     const caller = callerOf(this.#core, options?.from);
     const value = Value.encode(message, limit, "message");
-    const wait = waiting("multicall", options, limits.callMs);
+    const wait = toWaitOptions("multicall", options, limits.callMs);
     wait.signal?.throwIfAborted();
     const outcomes = await Promise.allSettled(
       addresses.map((address, index) => this.#callTarget(targets[index], address, value, caller, wait)),
@@ -97,7 +97,7 @@ export class Messaging {
     caller: Caller,
     wait: WaitOptions,
   ): Promise<{ readonly pid: Pid; readonly value: unknown }> {
-    if (target === undefined) throw new NoSuchNameError(nameIn(to), hintIfAlone(this.#core));
+    if (target === undefined) throw new NoSuchNameError(nameIn(to), noPeersHint(this.#core));
     if (typeof target === "object") return this.#strict.call(target, value, caller, wait);
     return { pid: target, value: await this.#call(target, value, caller, wait, undefined) };
   }
@@ -110,7 +110,7 @@ export class Messaging {
       const strictKey = holding === undefined ? undefined : keyOf(holding.scope, holding.name);
       return processes.deliver(serialOfPid(to), new Delivery(payloadOf(value), from, strictKey));
     }
-    if (!machine.isUp(node) || isMadeUp(to)) return false;
+    if (!machine.isUp(node) || hasInvalidSerial(to)) return false;
     const stream =
       holding === undefined
         ? this.#streamTo(to, from)
@@ -121,9 +121,9 @@ export class Messaging {
   }
 
   #streamTo(to: Pid, from: Pid | undefined): Stream {
-    if (this.#latest?.to === to && this.#latest.from === from) return this.#latest.stream;
+    if (this.#lastStream?.to === to && this.#lastStream.from === from) return this.#lastStream.stream;
     const stream = repeatedStream({ kind: "send", to: serialOfPid(to), from, holding: undefined });
-    this.#latest = { to, from, stream };
+    this.#lastStream = { to, from, stream };
     return stream;
   }
 
@@ -139,7 +139,7 @@ export class Messaging {
     const process = processes.find(pid);
     if (node === self && process === undefined) throw new NoSuchProcessError(pid);
     if (!machine.isUp(node)) throw new NodeDownError(node);
-    if (isMadeUp(pid)) throw new NoSuchProcessError(pid);
+    if (hasInvalidSerial(pid)) throw new NoSuchProcessError(pid);
     const call = calls.begin(pid, wait, process === undefined ? value.bytes.length : 0);
     if (process !== undefined) {
       const strictKey = holding === undefined ? undefined : keyOf(holding.scope, holding.name);
@@ -149,14 +149,14 @@ export class Messaging {
       return call.promise;
     }
     try {
-      this.#ask(node, call, wait.timeoutMs, value, caller, holding);
+      this.#sendRemoteCall(node, call, wait.timeoutMs, value, caller, holding);
     } catch (error) {
-      call.reject(notBegun(error));
+      call.reject(markNotStarted(error));
     }
     return call.promise;
   }
 
-  #ask(
+  #sendRemoteCall(
     node: NodeId,
     call: PendingCall,
     timeoutMs: number,
@@ -189,7 +189,7 @@ function callerOf({ processes, self }: NodeCore, option: PidLike | undefined): C
 }
 
 /** True for a well-formed pid whose serial is too large for any node to reach, and for the wire format. */
-function isMadeUp(pid: Pid): boolean {
+function hasInvalidSerial(pid: Pid): boolean {
   return !Number.isSafeInteger(serialOfPid(pid));
 }
 

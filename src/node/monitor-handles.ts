@@ -5,7 +5,7 @@ import type { Down } from "../monitor/types.ts";
 import type { Pump } from "../runtime/pump.ts";
 import { type Deferred, deferred } from "../runtime/waits.ts";
 import type { NodeCore } from "./core.ts";
-import { tablesFull } from "./table-room.ts";
+import { tablesFullError } from "./table-room.ts";
 import type { Monitor } from "./types.ts";
 
 /** The memory that one monitor counts against `limits.tableBytes`, including its state in the state machine. */
@@ -31,12 +31,12 @@ export class MonitorHandles {
   }
 
   /** @throws LimitExceededError */
-  ofPid(pid: Pid): Monitor {
+  monitorPid(pid: Pid): Monitor {
     return this.#start((monitor) => ({ kind: "monitor", monitor, pid }));
   }
 
   /** @throws LimitExceededError */
-  ofNode(node: NodeId): Monitor {
+  monitorNode(node: NodeId): Monitor {
     return this.#start((monitor) => ({ kind: "monitorNode", monitor, node }));
   }
 
@@ -44,15 +44,15 @@ export class MonitorHandles {
    * Monitors a process that must be looked up first.
    *
    * @param find resolves with the pid, or undefined if there is none. Its signal aborts when the monitor is cancelled
-   * @param none the result to report if no process is found
+   * @param notFound the result to report if no process is found
    * @throws LimitExceededError
    */
-  ofFound(find: (signal: AbortSignal) => Promise<Pid | undefined>, none: Down): Monitor {
+  monitorAfterLookup(find: (signal: AbortSignal) => Promise<Pid | undefined>, notFound: Down): Monitor {
     const { id, promise } = this.#reserve();
     const search = new AbortController();
     void find(search.signal).then((pid) => {
       if (!this.#open.has(id)) return;
-      if (pid === undefined) this.down(id, none);
+      if (pid === undefined) this.down(id, notFound);
       else this.#pump.feed({ kind: "monitor", monitor: id, pid });
     });
     return {
@@ -100,13 +100,14 @@ export class MonitorHandles {
 
   /** @throws LimitExceededError */
   #reserve(): { readonly id: number; readonly promise: Promise<Down> } {
-    const { limits, machine, refusals } = this.#core;
+    const { limits, machine, limitErrors: refusals } = this.#core;
     if (this.#open.size >= limits.monitors) {
       const what = "This node has too many monitors";
       throw refusals.error("monitors", () => new LimitExceededError("monitors", limits.monitors, what));
     }
     const { tables } = machine.budgets;
-    if (this.#open.size >= RESERVED_MONITORS && !tables.hasRoom(MONITOR_BYTES)) throw tablesFull(this.#core);
+    if (this.#open.size >= RESERVED_MONITORS && !tables.hasRoom(MONITOR_BYTES))
+      throw tablesFullError(this.#core);
     tables.take(MONITOR_BYTES);
     this.#lastId += 1;
     const id = this.#lastId;

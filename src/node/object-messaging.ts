@@ -4,22 +4,22 @@ import { checkText } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
 import type { Objects } from "../objects/objects.ts";
 import { checkKey } from "../objects/shards.ts";
-import { keysOf, waiting } from "../runtime/option-checks.ts";
+import { keysOf, toWaitOptions } from "../runtime/option-checks.ts";
 import { checkFrom } from "./addressing.ts";
 import type { NodeParts } from "./parts.ts";
 import type { CallOptions, Monitor, ObjectAddress, ObjectMessage, SendOptions } from "./types.ts";
 
-const A_MESSAGE = '{ call, args?, id? }, such as { call: "add", args: ["milk"] }';
-const ADDRESS = keysOf<ObjectAddress>({ object: true, key: true });
-const MESSAGE = keysOf<ObjectMessage>({ call: true, args: true, id: true });
+const EXPECTED_MESSAGE = '{ call, args?, id? }, such as { call: "add", args: ["milk"] }';
+const ADDRESS_KEYS = keysOf<ObjectAddress>({ object: true, key: true });
+const MESSAGE_KEYS = keysOf<ObjectMessage>({ call: true, args: true, id: true });
 
 /** The maximum length of a type name. Same as in `objectNamed`. */
-const TYPE_BYTES = 200;
+const MAX_TYPE_BYTES = 200;
 
-const FAILED = "A message to an object failed. Nobody waits for its answer.";
+const SEND_FAILED_WARNING = "A message to an object failed. Nobody waits for its answer.";
 
 /** True if the value has the shape of an object address. It does not validate the address. */
-export function isObject(to: unknown): to is ObjectAddress {
+export function isObjectAddress(to: unknown): to is ObjectAddress {
   return (
     typeof to === "object" &&
     to !== null &&
@@ -50,14 +50,14 @@ export class ObjectMessaging {
         return;
       }
       core.counts.messages.handlerErrors += 1;
-      log.warn({ object: to.object, key: to.key, error: messageOf(error) }, FAILED);
+      log.warn({ object: to.object, key: to.key, error: messageOf(error) }, SEND_FAILED_WARNING);
     });
   }
 
   monitor(target: ObjectAddress): Monitor {
     const { key, object } = checkAddress(target, "target");
     const none = { node: this.#parts.core.self, reason: { kind: "noSuchProcess" } } as const;
-    return this.#parts.monitors.ofFound((signal) => this.#objects.find(object, key, signal), none);
+    return this.#parts.monitors.monitorAfterLookup((signal) => this.#objects.find(object, key, signal), none);
   }
 
   /** Rejects if the call fails. @throws synchronously if an argument is invalid */
@@ -66,7 +66,7 @@ export class ObjectMessaging {
     const { key, object: type } = checkAddress(to, "to");
     checkFrom(self, options?.from);
     const { args = [], call: method, id } = checkMessage(Value.encode(message, limit, "message").get());
-    const { signal, timeoutMs } = waiting("call", options, limits.callMs);
+    const { signal, timeoutMs } = toWaitOptions("call", options, limits.callMs);
     signal?.throwIfAborted();
     const given = Value.encode(args, limit, "message.args");
     return this.#objects.call({ type, key, method, id, signal, timeoutMs }, given);
@@ -75,9 +75,9 @@ export class ObjectMessaging {
 
 /** @throws InvalidArgumentError */
 function checkAddress(address: ObjectAddress, path: string): ObjectAddress {
-  checkKeys(address, ADDRESS, "the address of an object", `${path}.`);
+  checkKeys(address, ADDRESS_KEYS, "the address of an object", `${path}.`);
   return {
-    object: checkText(address.object, `${path}.object`, TYPE_BYTES),
+    object: checkText(address.object, `${path}.object`, MAX_TYPE_BYTES),
     key: checkKey(address.key, `${path}.key`),
   };
 }
@@ -85,8 +85,8 @@ function checkAddress(address: ObjectAddress, path: string): ObjectAddress {
 /** @throws InvalidArgumentError */
 function checkMessage(message: unknown): ObjectMessage {
   if (typeof message !== "object" || message === null || !("call" in message))
-    throw new InvalidArgumentError("message", message, A_MESSAGE);
-  checkKeys(message, MESSAGE, "a message to an object", "message.");
+    throw new InvalidArgumentError("message", message, EXPECTED_MESSAGE);
+  checkKeys(message, MESSAGE_KEYS, "a message to an object", "message.");
   const { args, call, id } = message as Partial<ObjectMessage>;
   if (args !== undefined && !Array.isArray(args))
     throw new InvalidArgumentError("message.args", args, "an array");

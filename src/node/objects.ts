@@ -12,9 +12,9 @@ import type { NodeParts } from "./parts.ts";
 import type { ClusterNode } from "./types.ts";
 
 /** The timeout of each `settled()` call with which a leaving host waits for the other nodes to apply its changes. */
-const SETTLED_MS = 2_000;
+const SETTLE_TIMEOUT_MS = 2_000;
 
-const SHED =
+const LOAD_SHED_WARNING =
   "Objects get more calls than they or their store can answer in time. Some are refused before they begin.";
 
 export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts): Objects {
@@ -29,7 +29,7 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
     logger: log,
     counts,
     memory: new ObjectMemory(limits.objectBytes, clock, counts),
-    message,
+    messageLimit: message,
     callMs: limits.callMs,
     mailbox: limits.mailbox,
     storeLimits: limits,
@@ -40,7 +40,7 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
     runQueue: core.runQueue,
     onShed: (type) => {
       core.counts.messages.shedCalls += 1;
-      log.warn({ object: type }, SHED);
+      log.warn({ object: type }, LOAD_SHED_WARNING);
     },
     drainDeadline: core.drainDeadline,
     spawn: (handler, options) =>
@@ -65,7 +65,7 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
           (event.kind === "up" || event.kind === "down") && onChange({ kind: event.kind, node: event.node }),
       ),
     isFinishingWork: () =>
-      core.drainDeadline.isSet && (core.counts.singletons > 0 || core.processes.hasUsersWork),
+      core.drainDeadline.isSet && (core.counts.singletons > 0 || core.processes.hasUserWork),
     isConnected: () => outbox.isFlowing,
     hasLeases: leases !== undefined,
     canLease: () => {
@@ -76,7 +76,7 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
     reconnects: () => core.counts.reconnects,
     isUp: (id) => id === node.id || machine.isUp(id),
     call: (pid, question, options) => node.call(pid, new Envelope(question), options),
-    settled: () => node.settled({ timeoutMs: SETTLED_MS }),
+    settled: () => node.settled({ timeoutMs: SETTLE_TIMEOUT_MS }),
   };
   const objects = new Objects(cluster);
   void node.closed.then(() => objects.close(() => new BusClosedError()));
@@ -85,10 +85,10 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
 
 /** Calls `onEvent` for each event, until the node stops or the returned function is called. */
 function follow<E>(open: (signal: AbortSignal) => AsyncIterable<E>, onEvent: (event: E) => void): () => void {
-  const over = new AbortController();
+  const controller = new AbortController();
   const read = async (): Promise<void> => {
-    for await (const event of open(over.signal)) onEvent(event);
+    for await (const event of open(controller.signal)) onEvent(event);
   };
   read().catch(() => undefined);
-  return () => over.abort();
+  return () => controller.abort();
 }

@@ -1,12 +1,12 @@
 import { getHeapStatistics } from "node:v8";
 import { z } from "zod";
 import type { Bus } from "../bus/port.ts";
-import { LONGEST_MS } from "../kernel/clock.ts";
+import { MAX_TIMER_MS } from "../kernel/clock.ts";
 import { type BusClosedError, InvalidArgumentError, type LimitExceededError } from "../kernel/errors.ts";
 import { checkNodeName } from "../kernel/ids.ts";
 import { invalidOption, type OptionRules } from "../kernel/options.ts";
-import { strictObject, withoutCommon } from "../kernel/strict-object.ts";
-import { isText, NAME_BYTES } from "../kernel/text.ts";
+import { strictObject, withoutPollution } from "../kernel/strict-object.ts";
+import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
 import { isRecord } from "../kernel/unknown-fields.ts";
 import { MAX_COMMANDS, MAX_SERVERS } from "../lease/limits.ts";
 import type { LeaseStore } from "../lease/port.ts";
@@ -60,26 +60,26 @@ export interface NodeOptions {
 }
 
 /** A shorter secret can be brute-forced from a captured frame within hours. */
-export const LEAST_SECRET_CHARS = 8;
+export const MIN_SECRET_CHARS = 8;
 const DEFAULT_ARBITER_TIMEOUT_MS = 3_000;
 const DAY_MS = 86_400_000;
 const KIB = 1024;
 const MIB = 1024 * KIB;
 const GIB = 1024 * MIB;
 
-const whole = (least: number, most: number, unit: string) => {
-  const error = `a whole number of ${unit} from ${least} to ${most}`;
-  return z.number({ error }).int({ error }).min(least, { error }).max(most, { error });
+const intRange = (min: number, max: number, unit: string) => {
+  const error = `a whole number of ${unit} from ${min} to ${max}`;
+  return z.number({ error }).int({ error }).min(min, { error }).max(max, { error });
 };
-const ms = (least: number) => whole(least, DAY_MS, "milliseconds");
+const ms = (min: number) => intRange(min, DAY_MS, "milliseconds");
 /** A byte limit whose default is the heap limit of this process divided by `parts`. */
 const heapShare = (parts: number) =>
-  whole(KIB, 1024 * GIB, "bytes").default(() => Math.floor(getHeapStatistics().heap_size_limit / parts));
-const like = <T>(holds: (value: unknown) => boolean, error: string) => z.custom<T>(holds, { error });
-const SECRET = `a string of at least ${LEAST_SECRET_CHARS} characters, or an array of such strings with the current secret first`;
-const secret = like<string>(
-  (value) => typeof value === "string" && value.length >= LEAST_SECRET_CHARS && value.isWellFormed(),
-  SECRET,
+  intRange(KIB, 1024 * GIB, "bytes").default(() => Math.floor(getHeapStatistics().heap_size_limit / parts));
+const matching = <T>(holds: (value: unknown) => boolean, error: string) => z.custom<T>(holds, { error });
+const EXPECTED_SECRET = `a string of at least ${MIN_SECRET_CHARS} characters, or an array of such strings with the current secret first`;
+const secret = matching<string>(
+  (value) => typeof value === "string" && value.length >= MIN_SECRET_CHARS && value.isWellFormed(),
+  EXPECTED_SECRET,
 );
 
 const failureDetection = strictObject({
@@ -94,23 +94,23 @@ const failureDetection = strictObject({
 });
 
 const limits = strictObject({
-  metadataBytes: whole(1, MIB, "bytes").default(8 * KIB),
-  messageBytes: whole(1, 64 * MIB, "bytes").default(512 * KIB),
-  namesPerNode: whole(0, 10_000_000, "names").default(1_000_000),
+  metadataBytes: intRange(1, MIB, "bytes").default(8 * KIB),
+  messageBytes: intRange(1, 64 * MIB, "bytes").default(512 * KIB),
+  namesPerNode: intRange(0, 10_000_000, "names").default(1_000_000),
   tableBytes: heapShare(3),
-  logBytes: whole(KIB, 16 * GIB, "bytes").default(LOG_BYTES),
-  leases: whole(0, 1_000_000, "names").default(100_000),
-  leaseWaiters: whole(0, MAX_COMMANDS, "waiters").default(10_000),
-  mailbox: whole(1, 10_000_000, "messages").default(10_000),
+  logBytes: intRange(KIB, 16 * GIB, "bytes").default(LOG_BYTES),
+  leases: intRange(0, 1_000_000, "names").default(100_000),
+  leaseWaiters: intRange(0, MAX_COMMANDS, "waiters").default(10_000),
+  mailbox: intRange(1, 10_000_000, "messages").default(10_000),
   mailboxBytes: heapShare(8),
   inboundBytes: heapShare(4),
   pendingBytes: heapShare(4),
   objectBytes: heapShare(3),
-  answerBytes: whole(0, 32 * MIB, "bytes").default(512 * KIB),
-  storeRequests: whole(1, 1_000_000, "requests").default(4_096),
+  answerBytes: intRange(0, 32 * MIB, "bytes").default(512 * KIB),
+  storeRequests: intRange(1, 1_000_000, "requests").default(4_096),
   storeBytes: heapShare(16),
-  outboundBytes: whole(KIB, 16 * GIB, "bytes").default(64 * MIB),
-  watchQueue: whole(1, 10_000_000, "events").default(10_000),
+  outboundBytes: intRange(KIB, 16 * GIB, "bytes").default(64 * MIB),
+  watchQueue: intRange(1, 10_000_000, "events").default(10_000),
   watchBytes: heapShare(16),
   callMs: ms(1).default(5_000),
   registerMs: ms(1).default(10_000),
@@ -120,49 +120,49 @@ const limits = strictObject({
   slowCallbackMs: ms(1).default(10_000),
   singletonMs: z
     .preprocess(
-      (value) => (value === Number.POSITIVE_INFINITY ? LONGEST_MS : value),
-      whole(1, LONGEST_MS, "milliseconds"),
+      (value) => (value === Number.POSITIVE_INFINITY ? MAX_TIMER_MS : value),
+      intRange(1, MAX_TIMER_MS, "milliseconds"),
     )
     .default(30_000),
-  pendingCalls: whole(1, 10_000_000, "calls").default(100_000),
-  pendingRequests: whole(1, 10_000_000, "requests").default(1_000_000),
-  processes: whole(1, 100_000_000, "processes").default(1_000_000),
-  scopes: whole(1, MAX_SCOPES, "scopes").default(MAX_SCOPES),
-  monitors: whole(1, 100_000_000, "monitors").default(1_000_000),
-  watches: whole(1, 10_000_000, "watches").default(10_000),
-  subscriptions: whole(1, 100_000_000, "subscriptions").default(1_000_000),
+  pendingCalls: intRange(1, 10_000_000, "calls").default(100_000),
+  pendingRequests: intRange(1, 10_000_000, "requests").default(1_000_000),
+  processes: intRange(1, 100_000_000, "processes").default(1_000_000),
+  scopes: intRange(1, MAX_SCOPES, "scopes").default(MAX_SCOPES),
+  monitors: intRange(1, 100_000_000, "monitors").default(1_000_000),
+  watches: intRange(1, 10_000_000, "watches").default(10_000),
+  subscriptions: intRange(1, 100_000_000, "subscriptions").default(1_000_000),
 });
 
-const A_LEASE_STORE = "a lease store, such as redisLeases() returns";
+const EXPECTED_LEASE_STORE = "a lease store, such as redisLeases() returns";
 const LEVELS = ["debug", "info", "warn", "error"] as const;
 
 const options = strictObject({
-  cluster: like<string>(
+  cluster: matching<string>(
     (value) => isText(value),
-    `a non-empty string of at most ${NAME_BYTES} bytes (valid Unicode)`,
+    `a non-empty string of at most ${MAX_NAME_BYTES} bytes (valid Unicode)`,
   ),
   name: z.unknown().optional(),
-  bus: like<Bus>(
+  bus: matching<Bus>(
     (value) => isRecord(value) && typeof value["connect"] === "function",
     "a bus, such as natsBus() returns",
   ).optional(),
-  leases: like<LeaseStore>(isLeaseStore, A_LEASE_STORE).optional(),
+  leases: matching<LeaseStore>(isLeaseStore, EXPECTED_LEASE_STORE).optional(),
   secret: z.union([secret, z.array(secret).min(1)]).optional(),
-  resolve: like<Resolver>(
+  resolve: matching<Resolver>(
     (value) => typeof value === "function",
     "a resolver: a function that takes a clash and returns a verdict",
   ).optional(),
   failureDetection: failureDetection.prefault({}),
   limits: limits.prefault({}),
-  logger: like<Logger>(
+  logger: matching<Logger>(
     (value) => isRecord(value) && LEVELS.every((level) => typeof value[level] === "function"),
     "an object with the methods debug, info, warn and error, such as a pino logger",
   ).optional(),
-  onRefused: like<(error: Refusal) => void>(
+  onRefused: matching<(error: Refusal) => void>(
     (value) => typeof value === "function",
     "a function that takes an error",
   ).optional(),
-  signal: like<AbortSignal>(isAbortSignal, "an AbortSignal").optional(),
+  signal: matching<AbortSignal>(isAbortSignal, "an AbortSignal").optional(),
 });
 
 /** @throws InvalidArgumentError with the option's path, its value, and the values that are valid */
@@ -183,7 +183,7 @@ export function parseOptions(input: unknown): NodeSettings {
       OPTION_RULES,
     );
   }
-  const parsed = withoutCommon(result.data);
+  const parsed = withoutPollution(result.data);
   return {
     cluster: parsed.cluster,
     name: parsed.name === undefined ? undefined : checkNodeName(parsed.name),
@@ -207,15 +207,20 @@ function completeTimes(given: z.infer<typeof failureDetection>): FailureDetectio
     given.deadAfterMs ?? Math.max(DEFAULT_TIMES.deadAfterMs, Math.ceil((suspectAfterMs * 8) / 3));
   const arbiterTimeoutMs = given.arbiterTimeoutMs ?? Math.max(DEFAULT_ARBITER_TIMEOUT_MS, suspectAfterMs);
   const times = { ...given, suspectAfterMs, deadAfterMs, arbiterTimeoutMs };
-  atLeast(times, "suspectAfterMs", 2 * heartbeatMs, "twice heartbeatMs");
-  atLeast(times, "deadAfterMs", suspectAfterMs + 1, "more than suspectAfterMs");
-  atLeast(times, "arbiterTimeoutMs", suspectAfterMs, "the value of suspectAfterMs");
+  checkAtLeast(times, "suspectAfterMs", 2 * heartbeatMs, "twice heartbeatMs");
+  checkAtLeast(times, "deadAfterMs", suspectAfterMs + 1, "more than suspectAfterMs");
+  checkAtLeast(times, "arbiterTimeoutMs", suspectAfterMs, "the value of suspectAfterMs");
   return times;
 }
 
-function atLeast(times: FailureDetection, key: keyof FailureDetection, least: number, words: string): void {
-  if (times[key] >= least) return;
-  throw new InvalidArgumentError(`failureDetection.${key}`, times[key], `at least ${least} (${words})`);
+function checkAtLeast(
+  times: FailureDetection,
+  key: keyof FailureDetection,
+  min: number,
+  description: string,
+): void {
+  if (times[key] >= min) return;
+  throw new InvalidArgumentError(`failureDetection.${key}`, times[key], `at least ${min} (${description})`);
 }
 
 function isLeaseStore(value: unknown): boolean {
@@ -233,7 +238,7 @@ function checkLeases(store: LeaseStore | undefined): LeaseStore | undefined {
 const OPTION_RULES: OptionRules = {
   owner: "startNode()",
   known: (path) => Object.keys(schemaAt(path).out.shape),
-  expected: ([option]) => (option === "secret" ? SECRET : undefined),
+  expected: ([option]) => (option === "secret" ? EXPECTED_SECRET : undefined),
   isSecret: ([option]) => option === "secret",
   pathText: (path) => (path[0] === "secret" ? "secret" : path.join(".")),
 };

@@ -1,10 +1,10 @@
 import { compareText, type NodeId } from "../kernel/ids.ts";
-import { MISSED_GROUP } from "../objects/caller/missed-types.ts";
+import { UNHOSTED_GROUP } from "../objects/caller/missed-types.ts";
 import { hostMetaOf, typeOfGroup } from "../objects/host-meta.ts";
 import { type FailingObject, type HostReport, readReport } from "../objects/host-report.ts";
 import { REPORT } from "../objects/messages.ts";
 import { hasBit, SHARDS } from "../objects/shards.ts";
-import { type Standing, singletonOfGroup } from "./singleton.ts";
+import { type CandidateStatus, singletonOfGroup } from "./singleton.ts";
 import type { ClusterNode } from "./types.ts";
 
 /*
@@ -13,7 +13,7 @@ import type { ClusterNode } from "./types.ts";
  */
 
 /** How long to wait for the hosts' reports. */
-const REPORT_MS = 2_000;
+const REPORT_TIMEOUT_MS = 2_000;
 
 export interface ObjectTypeView {
   readonly type: string;
@@ -52,13 +52,13 @@ export interface SingletonView {
 
 /** Returns all object types, sorted by name. */
 export async function objectTypesOf(node: ClusterNode): Promise<readonly ObjectTypeView[]> {
-  const missed = missedTypes(node);
+  const missed = unhostedTypes(node);
   const groups = node.groups.list().flatMap((group) => {
     const type = typeOfGroup(group);
     return type === undefined ? [] : { type, members: node.groups.members(group) };
   });
   const pids = groups.flatMap(({ members }) => members.map(({ pid }) => pid));
-  const { replies } = await node.multicall(pids, [REPORT], { timeoutMs: REPORT_MS });
+  const { replies } = await node.multicall(pids, [REPORT], { timeoutMs: REPORT_TIMEOUT_MS });
   const reports = new Map(replies.map(({ pid, value }) => [pid, readReport(value)]));
   const hosted = groups.flatMap(({ members, type }) => {
     const metas = members.flatMap(({ meta, node: at, pid }) => {
@@ -72,7 +72,7 @@ export async function objectTypesOf(node: ClusterNode): Promise<readonly ObjectT
       node: at,
       deployment,
       ready: isAble,
-      shards: countOf((shard) => hasBit(shards, shard)),
+      shards: countShards((shard) => hasBit(shards, shard)),
       active: report?.active ?? null,
       awaited: report?.awaited ?? { shards: 0, forMs: 0 },
       failing: report?.failing ?? [],
@@ -81,7 +81,7 @@ export async function objectTypesOf(node: ClusterNode): Promise<readonly ObjectT
       type,
       strict: first.strict,
       stored: first.isStored,
-      free: countOf((shard) => !metas.some(({ shards }) => hasBit(shards, shard))),
+      free: countShards((shard) => !metas.some(({ shards }) => hasBit(shards, shard))),
       hosts: hosts.sort((one, other) => compareText(one.node, other.node)),
       missedBy: [],
     };
@@ -98,7 +98,7 @@ export function singletonsOf({ groups }: Pick<ClusterNode, "groups">): readonly 
   const views = groups.list().flatMap((group) => {
     const name = singletonOfGroup(group);
     if (name === undefined) return [];
-    const members = [...groups.members<Partial<Standing> | undefined>(group)].sort((one, other) =>
+    const members = [...groups.members<Partial<CandidateStatus> | undefined>(group)].sort((one, other) =>
       compareText(one.node, other.node),
     );
     return {
@@ -114,15 +114,15 @@ export function singletonsOf({ groups }: Pick<ClusterNode, "groups">): readonly 
   return views.sort((one, other) => compareText(one.name, other.name));
 }
 
-function missedTypes({ groups }: ClusterNode): Map<string, NodeId[]> {
+function unhostedTypes({ groups }: ClusterNode): Map<string, NodeId[]> {
   const missed = new Map<string, NodeId[]>();
-  for (const { meta, node } of groups.members(MISSED_GROUP))
+  for (const { meta, node } of groups.members(UNHOSTED_GROUP))
     for (const type of Array.isArray(meta) ? meta : [])
       if (typeof type === "string") missed.set(type, [...(missed.get(type) ?? []), node]);
   return missed;
 }
 
-function countOf(isCounted: (shard: number) => boolean): number {
+function countShards(isCounted: (shard: number) => boolean): number {
   let count = 0;
   for (let shard = 0; shard < SHARDS; shard += 1) if (isCounted(shard)) count += 1;
   return count;

@@ -22,13 +22,13 @@ import { safeLogger } from "../runtime/logger.ts";
 import { MachineRequests } from "../runtime/machine-requests.ts";
 import { ProcessTable } from "../runtime/process-table.ts";
 import { Pump } from "../runtime/pump.ts";
-import { Refusals } from "../runtime/refusals.ts";
+import { LimitErrorCache } from "../runtime/refusals.ts";
 import { RequestQueue } from "../runtime/request-queue.ts";
 import { ResolverTable } from "../runtime/resolver-table.ts";
 import { RunQueue } from "../runtime/run-queue.ts";
-import { Turn } from "../runtime/turn.ts";
+import { TurnScheduler } from "../runtime/turn.ts";
 import { Waits } from "../runtime/waits.ts";
-import { FrameWriter, MAX_FRAME_BYTES, Seal } from "../wire/frame.ts";
+import { FrameSigner, FrameWriter, MAX_FRAME_BYTES } from "../wire/frame.ts";
 import { DROP_CAUSES, type DropCause, FrameGate } from "../wire/frame-gate.ts";
 import { RAISE_MAX_PAYLOAD } from "../wire/least-payload.ts";
 import { Outbox, type OutboxOptions } from "../wire/outbox.ts";
@@ -53,7 +53,7 @@ const MAX_SENDERS = 8_192;
 const RUN = 0;
 const FLUSH = 1;
 
-const STATE_HELD_UP =
+const STATE_DELAYED_WARNING =
   "Other nodes receive changes of this node late. Too much data is waiting for the bus (see limits.outboundBytes).";
 const SLOW_RECEIVER =
   "Messages to a node were dropped, because it reads too slowly and too much data is waiting for it (see limits.outboundBytes).";
@@ -62,7 +62,7 @@ const STATE_TOO_LARGE_FOR_OLD = `A node of an earlier version does not receive c
 const MESSAGES_TOO_LARGE = `Messages were dropped, because the bus accepts only smaller messages since the reconnect. ${RAISE_MAX_PAYLOAD}`;
 
 /** The inputs needed to construct a node. */
-export interface NodeMakings {
+export interface NodeDependencies {
   readonly id: NodeId;
   readonly settings: NodeSettings;
   readonly clock: Clock;
@@ -73,7 +73,7 @@ export interface NodeMakings {
 /** Callbacks from a node's components to the shell that owns them. */
 interface NodeHooks {
   checkOpen(): void;
-  checkTakesWork(pid?: Pid): void;
+  checkAcceptsWork(pid?: Pid): void;
   /** Called when the node has joined the cluster and synced its tables. */
   onReady(): void;
   onFatal(error: RollcallError): void;
@@ -84,7 +84,7 @@ interface NodeHooks {
 export interface NodeParts {
   readonly core: NodeCore;
   readonly deadlines: Deadlines;
-  readonly turn: Turn;
+  readonly turn: TurnScheduler;
   readonly runQueue: RunQueue;
   readonly log: LogLimiter;
   readonly messaging: Messaging;
@@ -97,12 +97,12 @@ export interface NodeParts {
   readonly gate: FrameGate;
 }
 
-export function assembleNode(makings: NodeMakings, hooks: NodeHooks): NodeParts {
-  const { connection, settings } = makings;
+export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodeParts {
+  const { connection, settings } = deps;
   const { secrets } = settings;
-  const deadlines = new Deadlines(makings.clock);
-  const seal = secrets.length === 0 ? undefined : new Seal(secrets);
-  const { core, log, runQueue, turn, use } = makeCore(makings, hooks, deadlines, seal);
+  const deadlines = new Deadlines(deps.clock);
+  const seal = secrets.length === 0 ? undefined : new FrameSigner(secrets);
+  const { core, log, runQueue, turn, bindLate: use } = makeCore(deps, hooks, deadlines, seal);
   const leases = makeLeases(core, settings.leases, deadlines, log, (scope, change) => {
     scopes.get(scope)?.strictNames.streams.emit(change.name, change);
   });
@@ -139,7 +139,7 @@ export function assembleNode(makings: NodeMakings, hooks: NodeHooks): NodeParts 
 }
 
 /** Components that are bound late to break circular dependencies: pump and effects, and outgoing and incoming frames. */
-interface Late {
+interface LateBoundParts {
   readonly effects: Effects;
   readonly gate: FrameGate;
   readonly leases: Leases | undefined;
@@ -148,29 +148,29 @@ interface Late {
 interface CoreParts {
   readonly core: NodeCore;
   readonly log: LogLimiter;
-  readonly turn: Turn;
+  readonly turn: TurnScheduler;
   readonly runQueue: RunQueue;
-  readonly use: (late: Late) => void;
+  readonly bindLate: (late: LateBoundParts) => void;
 }
 
 function makeCore(
-  makings: NodeMakings,
+  deps: NodeDependencies,
   hooks: NodeHooks,
   deadlines: Deadlines,
-  seal: Seal | undefined,
+  seal: FrameSigner | undefined,
 ): CoreParts {
-  const { clock, connection, id, random, settings } = makings;
+  const { clock, connection, id, random, settings } = deps;
   const { failureDetection, limits } = settings;
   const logger = safeLogger(settings.logger);
   const log = new LogLimiter(logger, clock);
   const counts = new Counts();
   const subjects = new Subjects(settings.cluster, id);
   const machine = new NodeMachine({ id, failureDetection, limits });
-  let late: Late | undefined;
+  let late: LateBoundParts | undefined;
   const pump = new Pump<NodeInput, NodeEffect>(
     machine,
     clock,
-    (effect) => late?.effects.carryOut(effect),
+    (effect) => late?.effects.execute(effect),
     bugListener(counts, log),
   );
   const outbox: Outbox = new Outbox({
@@ -182,10 +182,10 @@ function makeCore(
     stamp: () => machine.stamp(clock.now()),
     takesPieces: (node) => late?.gate.takesPieces(node) === true,
     acknowledges: (node) => late?.gate.acknowledges(node) === true,
-    ...peersIn(machine, failureDetection.suspectAfterMs),
+    ...peerCallbacks(machine, failureDetection.suspectAfterMs),
     onPending: () => turn.schedule(FLUSH),
     pump,
-    ...dropListeners(makings, counts, log),
+    ...dropListeners(deps, counts, log),
     onCallDropped: (to, dropped, error) => failUnsent(core, to, dropped, error),
   });
   const { runQueue, turn } = makeTurn(clock, outbox);
@@ -201,24 +201,31 @@ function makeCore(
   const aborts = new AbortListeners();
   const pending = new ByteBudget("pendingBytes", limits.pendingBytes);
   const waits = new Waits(deadlines, aborts, "pendingRequests", limits.pendingRequests, pending);
-  const [refusals, queue] = [new Refusals(clock), new RequestQueue(clock, deadlines)];
+  const [refusals, queue] = [new LimitErrorCache(clock), new RequestQueue(clock, deadlines)];
   const core: NodeCore = {
     ...{ self: id, cluster: settings.cluster, clock, random, limits, metadata, message, logger, counts },
-    ...{ machine, pump, outbox, subjects, processes, callbacks, runQueue, waits, refusals },
+    ...{ machine, pump, outbox, subjects, processes, callbacks, runQueue, waits, limitErrors: refusals },
     inbound: host.inbound,
     drainDeadline: new DrainDeadline(clock, deadlines),
     calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
-    requests: new MachineRequests({ waits, machine, pump, queue, refusals, registerMs: limits.registerMs }),
+    requests: new MachineRequests({
+      waits,
+      machine,
+      pump,
+      queue,
+      limitErrors: refusals,
+      registerMs: limits.registerMs,
+    }),
     resolvers: new ResolverTable({ callbacks, metadata, counts, logger, resolverMs: limits.resolverMs }),
     watchQuota: new WatchQuota(aborts, limits.watches, limits.watchBytes, clock),
     sendFailures: new SendFailures(settings.onRefused, counts.messages, logger),
     checkOpen: hooks.checkOpen,
-    checkTakesWork: hooks.checkTakesWork,
+    checkAcceptsWork: hooks.checkAcceptsWork,
   };
-  const use = (made: Late): void => {
+  const use = (made: LateBoundParts): void => {
     late = made;
   };
-  return { core, log, turn, runQueue, use };
+  return { core, log, turn, runQueue, bindLate: use };
 }
 
 function makeTurn(clock: Clock, outbox: Outbox): Pick<CoreParts, "runQueue" | "turn"> {
@@ -231,11 +238,11 @@ function makeTurn(clock: Clock, outbox: Outbox): Pick<CoreParts, "runQueue" | "t
     runQueue.renew();
     outbox.flush();
   };
-  const turn: Turn = new Turn(clock, [() => runQueue.endTurn(), flush]);
+  const turn: TurnScheduler = new TurnScheduler(clock, [() => runQueue.endTurn(), flush]);
   return { runQueue, turn };
 }
 
-function peersIn(
+function peerCallbacks(
   machine: NodeMachine,
   stalledAfterMs: number,
 ): Pick<OutboxOptions, "isUp" | "peersOf" | "stalledAfterMs"> {
@@ -255,7 +262,7 @@ function bugListener(counts: Counts, log: LogLimiter): (error: unknown, input: {
 }
 
 function dropListeners(
-  { connection, settings }: NodeMakings,
+  { connection, settings }: NodeDependencies,
   { messages: counts }: Counts,
   log: LogLimiter,
 ): Pick<OutboxOptions, "onStateDropped" | "onUserDropped" | "onSkipped"> {
@@ -263,7 +270,7 @@ function dropListeners(
   return {
     onStateDropped(messages, why) {
       counts.stateDropped += messages;
-      if (why === "full") log.warn({ outboundBytes }, STATE_HELD_UP);
+      if (why === "full") log.warn({ outboundBytes }, STATE_DELAYED_WARNING);
       if (why === "large") log.warn({ maxPayload: connection.maxPayload }, STATE_TOO_LARGE);
       if (why === "largeForOld") log.warn({ maxPayload: connection.maxPayload }, STATE_TOO_LARGE_FOR_OLD);
     },
@@ -316,16 +323,16 @@ function makeInbox(
   });
 }
 
-const OTHER_SECRET =
+const SECRET_MISMATCH_WARNING =
   "Messages from another node were dropped. It has another secret, or only one of the two nodes has a secret.";
-const DROPPED = Object.fromEntries(
+const DROP_WARNINGS = Object.fromEntries(
   DROP_CAUSES.map((cause) => [
     cause,
-    cause === "mac" ? OTHER_SECRET : `Messages from another node were dropped (${cause}).`,
+    cause === "mac" ? SECRET_MISMATCH_WARNING : `Messages from another node were dropped (${cause}).`,
   ]),
 ) as Readonly<Record<DropCause, string>>;
 
-function makeGate(core: NodeCore, scopes: Scopes, seal: Seal | undefined, log: LogLimiter): FrameGate {
+function makeGate(core: NodeCore, scopes: Scopes, seal: FrameSigner | undefined, log: LogLimiter): FrameGate {
   const { counts, logger, machine, self, subjects } = core;
   const name = nameOfNode(self);
   return new FrameGate({
@@ -350,7 +357,7 @@ function makeGate(core: NodeCore, scopes: Scopes, seal: Seal | undefined, log: L
       // Duplicates are expected here, because unconfirmed frames are resent after a reconnect.
       if (cause === "replayed" || cause === "stale")
         logger.debug({ cause, subject }, "A repeated frame was dropped.");
-      else log.warn({ cause, subject, sender: subject.split(".").at(-1) }, DROPPED[cause]);
+      else log.warn({ cause, subject, sender: subject.split(".").at(-1) }, DROP_WARNINGS[cause]);
     },
   });
 }
@@ -370,7 +377,7 @@ export function statsOf(parts: NodeParts, objects: Objects): NodeStats {
     outbound: { queuedBytes: outbox.queuedBytes },
     leases: leases?.stats() ?? NO_LEASES,
     processes: processes.size,
-    mailboxes: processes.waiting,
+    mailboxes: processes.queuedMessages,
     inboundBytes: core.inbound.used,
     pendingBytes: waits.budget.used,
     tableBytes: machine.budgets.tables.used,

@@ -59,7 +59,7 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     // Remove the process's names and memberships locally first. Only then is its own code notified of the exit.
     pump.feed({ kind: "exited", pid: process.pid, reason });
     this.#options.leases()?.processExited(process.pid);
-    pump.afterwards(() => process.announceEnd());
+    pump.whenIdle(() => process.announceEnd());
   }
 
   failed(process: LocalProcess, error: unknown): void {
@@ -104,18 +104,18 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
   }
 }
 
-const EXPECTED =
+const EXPECTED_REASON =
   'a reason, such as { kind: "normal" }, { kind: "shutdown" }, { kind: "killed" } or { kind: "error", error }';
 
 /** Validates a user-supplied exit reason. An error in it is kept by reference, and is copied only when sent to other nodes. */
 export function checkReason(reason: unknown): ExitReason {
   if (typeof reason !== "object" || reason === null || !("kind" in reason)) {
-    throw new InvalidArgumentError("reason", reason, EXPECTED);
+    throw new InvalidArgumentError("reason", reason, EXPECTED_REASON);
   }
   if (reason.kind === "error" && "error" in reason) return { kind: "error", error: reason.error };
   try {
     return exitReason.read(exitReason.write(reason as ExitReason));
   } catch {
-    throw new InvalidArgumentError("reason", reason, EXPECTED);
+    throw new InvalidArgumentError("reason", reason, EXPECTED_REASON);
   }
 }

@@ -6,13 +6,13 @@ import type { NodeCore } from "./core.ts";
 const CHECK_EVERY_BYTES = 32 * 1024;
 
 /** How long frames are read in one turn of the event loop. One turn can otherwise bring 2 MB, which may be seconds of work. */
-const READ_MS = 300;
+const READ_BUDGET_MS = 300;
 
 /** If a ping takes longer than this while data keeps arriving, it is queued behind that data. */
 const BACKLOG_MS = 300;
 
 /** Keeps a flood of incoming frames from looking like a failure, of this node or of its peers. */
-export class ReadWatch {
+export class ReadThrottle {
   readonly #core: Pick<NodeCore, "clock" | "outbox" | "pump">;
   readonly #connection: BusConnection;
   #bytes = 0;
@@ -25,14 +25,14 @@ export class ReadWatch {
   }
 
   /** Records that a frame of this size was handled. */
-  took(bytes: number): void {
+  recordFrame(bytes: number): void {
     this.#bytes += bytes;
     if (this.#bytes < CHECK_EVERY_BYTES) return;
     this.#bytes = 0;
     const { clock, outbox, pump } = this.#core;
     const nowMs = monotonicNow(clock);
     if (this.#beganAtMs !== undefined) {
-      if (nowMs - this.#beganAtMs > READ_MS) this.#connection.readLater?.();
+      if (nowMs - this.#beganAtMs > READ_BUDGET_MS) this.#connection.readLater?.();
       return;
     }
     this.#beganAtMs = nowMs;

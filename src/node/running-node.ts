@@ -1,5 +1,5 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
-import { LONGEST_MS } from "../kernel/clock.ts";
+import { MAX_TIMER_MS } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkNodeId, type NodeId, nameOfNode } from "../kernel/ids.ts";
 import { printAs } from "../kernel/print.ts";
@@ -8,7 +8,7 @@ import type { NodeEvent, NodeView } from "../monitor/types.ts";
 import type { Objects } from "../objects/objects.ts";
 import type { Key } from "../objects/store.ts";
 import type { AnyObjectType, HostOptions, ObjectCallOptions, ObjectHost, Remote } from "../objects/types.ts";
-import { checkFunction, checkSignal, waiting } from "../runtime/option-checks.ts";
+import { checkFunction, checkSignal, toWaitOptions } from "../runtime/option-checks.ts";
 import type {
   Handler,
   Process,
@@ -22,10 +22,10 @@ import { holderOf } from "./addressing.ts";
 import { checkOptions, checkSpawnOptions, toPid } from "./arguments.ts";
 import { spawnProcess } from "./core.ts";
 import { MonitorHandles } from "./monitor-handles.ts";
-import { isObject, ObjectMessaging } from "./object-messaging.ts";
+import { isObjectAddress, ObjectMessaging } from "./object-messaging.ts";
 import { openObjects } from "./objects.ts";
 import { type NodeParts, statsOf } from "./parts.ts";
-import { bring, PUBSUB_OF_NODE } from "./pubsub/copies.ts";
+import { attachFactory, PUBSUB_FACTORY } from "./pubsub/copies.ts";
 import { openPubSub } from "./pubsub/create.ts";
 import { drain, type Shell } from "./shell.ts";
 import { openSingleton } from "./singleton.ts";
@@ -53,7 +53,7 @@ import type {
   Started,
 } from "./types.ts";
 
-const A_TARGET = "a pid, a process, { node }, or { name, scope? }";
+const EXPECTED_TARGET = "a pid, a process, { node }, or { name, scope? }";
 
 const partsOfNodes = new WeakMap<object, NodeParts>();
 
@@ -102,7 +102,7 @@ export class RunningNode implements ClusterNode {
     partsOfNodes.set(this, shell.parts);
     this.#objects = openObjects(this, shell.parts);
     this.#objectMessaging = new ObjectMessaging(shell.parts, this.#objects);
-    bring(this, PUBSUB_OF_NODE, (options) => openPubSub(partsOf(this), options));
+    attachFactory(this, PUBSUB_FACTORY, (options) => openPubSub(partsOf(this), options));
   }
 
   get closed(): Promise<NodeClosed> {
@@ -116,7 +116,7 @@ export class RunningNode implements ClusterNode {
     if (resolve !== undefined)
       checkFunction(resolve, "resolve", "a resolver: a function that takes a clash and returns a verdict");
     const { limits } = this.#parts.core;
-    const wait = waiting("scope", options, limits.startMs, scope);
+    const wait = toWaitOptions("scope", options, limits.startMs, scope);
     return this.#parts.scopes.open(scope, resolve, wait);
   }
 
@@ -145,7 +145,7 @@ export class RunningNode implements ClusterNode {
   }
 
   host(type: AnyObjectType, options?: HostOptions): ObjectHost {
-    this.#parts.core.checkTakesWork();
+    this.#parts.core.checkAcceptsWork();
     return this.#objects.host(type, options);
   }
 
@@ -158,35 +158,35 @@ export class RunningNode implements ClusterNode {
     this.#shell.checkOpen();
     const { monitors } = this.#parts;
     if (typeof target === "object" && target !== null && !("pid" in target)) {
-      if ("node" in target) return monitors.ofNode(checkNodeId(target.node, "target.node"));
-      if (isObject(target)) return this.#objectMessaging.monitor(target);
+      if ("node" in target) return monitors.monitorNode(checkNodeId(target.node, "target.node"));
+      if (isObjectAddress(target)) return this.#objectMessaging.monitor(target);
       if ("name" in target) {
         const { machine, self } = this.#parts.core;
         const holder = holderOf(machine, target, "target");
         if (holder === undefined)
           return MonitorHandles.fired({ node: self, reason: { kind: "noSuchProcess" } });
-        return monitors.ofPid(holder);
+        return monitors.monitorPid(holder);
       }
-      throw new InvalidArgumentError("target", target, A_TARGET);
+      throw new InvalidArgumentError("target", target, EXPECTED_TARGET);
     }
-    return monitors.ofPid(toPid(target, "target"));
+    return monitors.monitorPid(toPid(target, "target"));
   }
 
   send(to: Address | ObjectAddress, message: unknown, options?: SendOptions): void {
     try {
       this.#shell.checkOpen();
       const given = checkOptions(options, "send");
-      if (isObject(to)) this.#objectMessaging.send(to, message, given);
+      if (isObjectAddress(to)) this.#objectMessaging.send(to, message, given);
       else this.#parts.messaging.send(to, message, given);
     } catch (error) {
-      this.#parts.core.sendFailures.take(error);
+      this.#parts.core.sendFailures.handle(error);
     }
   }
 
   async call<T = unknown>(to: Address | ObjectAddress, message: unknown, options?: CallOptions): Promise<T> {
     this.#shell.checkOpen();
     const given = checkOptions(options, "call");
-    const answer = isObject(to)
+    const answer = isObjectAddress(to)
       ? this.#objectMessaging.call(to, message, given)
       : this.#parts.messaging.call(to, message, given);
     // The reply type is a contract between caller and callee, and is not checked.
@@ -209,13 +209,13 @@ export class RunningNode implements ClusterNode {
   async settled(options?: WaitingOptions): Promise<void> {
     this.#shell.checkOpen();
     const { limits, requests } = this.#parts.core;
-    const wait = waiting("settled", checkOptions(options, "settled"), limits.registerMs);
-    await requests.ask(wait, (request) => ({ kind: "settle", request }));
+    const wait = toWaitOptions("settled", checkOptions(options, "settled"), limits.registerMs);
+    await requests.submit(wait, (request) => ({ kind: "settle", request }));
   }
 
   async flushed(options?: WaitingOptions): Promise<void> {
     this.#shell.checkOpen();
-    const wait = waiting("flushed", checkOptions(options, "flushed"), this.#parts.core.limits.callMs);
+    const wait = toWaitOptions("flushed", checkOptions(options, "flushed"), this.#parts.core.limits.callMs);
     await waitUntilFlushed(this.#shell, wait);
   }
 
@@ -227,14 +227,14 @@ export class RunningNode implements ClusterNode {
   async drain(options?: DrainOptions): Promise<void> {
     this.#shell.checkOpen();
     const deadlineMs = checkOptions(options, "drain")?.deadlineMs ?? this.#parts.core.limits.drainMs;
-    if (typeof deadlineMs !== "number" || !(deadlineMs >= 0 && deadlineMs <= LONGEST_MS)) {
+    if (typeof deadlineMs !== "number" || !(deadlineMs >= 0 && deadlineMs <= MAX_TIMER_MS)) {
       throw new InvalidArgumentError(
         "deadlineMs",
         deadlineMs,
-        `a number of milliseconds from 0 to ${LONGEST_MS}`,
+        `a number of milliseconds from 0 to ${MAX_TIMER_MS}`,
       );
     }
-    await drain(this.#shell, deadlineMs, () => this.#objects.untilLastShards());
+    await drain(this.#shell, deadlineMs, () => this.#objects.waitForFinalStops());
   }
 
   stop(): Promise<void> {
@@ -249,7 +249,7 @@ export class RunningNode implements ClusterNode {
 /** Waits until the bus has accepted everything sent so far, across any number of reconnects. */
 class FlushedWait extends Wait<void> {
   readonly #shell: Shell;
-  #withdraw: (() => void) | undefined;
+  #cancelRetry: (() => void) | undefined;
 
   constructor(shell: Shell, options: WaitOptions) {
     super(shell.parts.core.waits, options);
@@ -257,8 +257,8 @@ class FlushedWait extends Wait<void> {
     this.#attempt();
   }
 
-  protected override forget(): void {
-    this.#withdraw?.();
+  protected override onSettled(): void {
+    this.#cancelRetry?.();
   }
 
   readonly #attempt = (): void => {
@@ -270,7 +270,7 @@ class FlushedWait extends Wait<void> {
         if (this.settled) return;
         // The bus may have reconnected already.
         if (outbox.isFlowing && this.#shell.connection.epoch !== epoch) this.#attempt();
-        else this.#withdraw = this.#shell.onceFlowing(this.#attempt);
+        else this.#cancelRetry = this.#shell.onceResumed(this.#attempt);
       },
     );
   };

@@ -15,7 +15,7 @@ import type { PidLike, WatchIterator, WatchOptions } from "../runtime/types.ts";
 import { checkOptions, toPid, toPids } from "./arguments.ts";
 import type { NodeCore } from "./core.ts";
 import { GroupMessaging } from "./group-messaging.ts";
-import { checkRoomInGroup, encodeMeta } from "./table-room.ts";
+import { checkGroupCapacity, encodeMeta } from "./table-room.ts";
 import type { Groups, PickStrategy, PublishOptions } from "./types.ts";
 
 /** The public `Groups` of one scope. It validates arguments and passes changes to the state machine. */
@@ -48,7 +48,7 @@ export class ScopeGroups implements Groups {
   }
 
   join(group: string, pid: PidLike | readonly PidLike[], options?: { readonly meta?: unknown }): void {
-    this.#core.checkTakesWork();
+    this.#core.checkAcceptsWork();
     checkText(group, "group");
     const pids = toPids(pid);
     // Encode before checking the processes, because a getter in the metadata may end one of them.
@@ -56,7 +56,7 @@ export class ScopeGroups implements Groups {
     // All or nothing: every pid must be a live process of this node.
     for (const each of pids) this.#core.processes.checkLocal(each, "join");
     if (pids.length === 0) return;
-    checkRoomInGroup(this.#core, this.#scope, group, pids, meta);
+    checkGroupCapacity(this.#core, this.#scope, group, pids, meta);
     this.#core.pump.feed({ kind: "join", scope: this.#scope, group, pids, meta });
   }
 
@@ -86,7 +86,7 @@ export class ScopeGroups implements Groups {
     if (present === undefined)
       throw new InvalidArgumentError("pid", member, `a member of the group ${JSON.stringify(group)}`);
     const meta = encodeMeta(this.#core, syncResult("change", change(present.meta)));
-    checkRoomInGroup(this.#core, this.#scope, group, [member], meta);
+    checkGroupCapacity(this.#core, this.#scope, group, [member], meta);
     this.#core.pump.feed({ kind: "updateMember", scope: this.#scope, group, pid: present.pid, meta });
   }
 
@@ -138,7 +138,7 @@ export class ScopeGroups implements Groups {
       checkText(group, "group");
       return this.messaging.publish(group, message, checkOptions(options, "publish"));
     } catch (error) {
-      this.#core.sendFailures.take(error);
+      this.#core.sendFailures.handle(error);
       return 0;
     }
   }
@@ -157,14 +157,14 @@ export class ScopeGroups implements Groups {
 }
 
 /** The maximum number of groups with a round-robin position. Beyond it, all positions are reset. */
-const TURNS = 10_000;
+const MAX_CURSORS = 10_000;
 
 /** Chooses one member of a group. */
 class MemberPicker {
   readonly #reader: GroupReader;
   readonly #random: Random;
   /** The next round-robin position of each group. */
-  readonly #turns = new Map<string, number>();
+  readonly #cursors = new Map<string, number>();
 
   constructor(reader: GroupReader, random: Random) {
     this.#reader = reader;
@@ -172,13 +172,13 @@ class MemberPicker {
   }
 
   pick(group: string, strategy: PickStrategy): Member | undefined {
-    const near = strategy === "nearest" ? this.#any(this.#reader.localList(group).all) : undefined;
+    const near = strategy === "nearest" ? this.#pickRandom(this.#reader.localList(group).all) : undefined;
     if (near !== undefined) return near;
     const list = this.#reader.memberList(group);
-    if (strategy === "nearest" || strategy === "random") return this.#any(list.all);
-    if (strategy === "roundRobin") return this.#next(group, list.all);
+    if (strategy === "nearest" || strategy === "random") return this.#pickRandom(list.all);
+    if (strategy === "roundRobin") return this.#pickRoundRobin(group, list.all);
     if (typeof strategy === "object" && strategy !== null && typeof strategy.hash === "string") {
-      return this.#drawnBy(strategy.hash, list.all);
+      return this.#pickByHash(strategy.hash, list.all);
     }
     throw new InvalidArgumentError(
       "strategy",
@@ -187,19 +187,19 @@ class MemberPicker {
     );
   }
 
-  #any(members: readonly Member[]): Member | undefined {
+  #pickRandom(members: readonly Member[]): Member | undefined {
     return members.length <= 1 ? members[0] : members[this.#random.u32() % members.length];
   }
 
-  #next(group: string, members: readonly Member[]): Member | undefined {
-    const turn = this.#turns.get(group) ?? 0;
-    if (this.#turns.size >= TURNS) this.#turns.clear();
-    this.#turns.set(group, turn + 1);
+  #pickRoundRobin(group: string, members: readonly Member[]): Member | undefined {
+    const turn = this.#cursors.get(group) ?? 0;
+    if (this.#cursors.size >= MAX_CURSORS) this.#cursors.clear();
+    this.#cursors.set(group, turn + 1);
     return members[turn % members.length];
   }
 
   /** Picks by rendezvous hashing: every node picks the same member, and a join or leave moves only that member's keys. */
-  #drawnBy(key: string, members: readonly Member[]): Member | undefined {
+  #pickByHash(key: string, members: readonly Member[]): Member | undefined {
     const keyHash = hashText(key);
     let best: Member | undefined;
     let bestWeight = -1;

@@ -7,7 +7,7 @@ import {
   NotLocalError,
   TimeoutError,
 } from "../kernel/errors.ts";
-import { checkNodeId, livesOn, type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
+import { checkNodeId, isPidOnNode, type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { printAs } from "../kernel/print.ts";
 import { checkText } from "../kernel/text.ts";
 import { syncResult } from "../kernel/user-code.ts";
@@ -16,10 +16,10 @@ import type { NameReader, ResolverRef } from "../machine/types.ts";
 import type { Registration } from "../resolve/types.ts";
 import { EventStreams, type Watcher } from "../runtime/event-streams.ts";
 import { expectFlag, expectRegistration, memoryOfRequest } from "../runtime/machine-requests.ts";
-import { checkFunction, checkSignal, waiting } from "../runtime/option-checks.ts";
+import { checkFunction, checkSignal, toWaitOptions } from "../runtime/option-checks.ts";
 import type { PidLike, WaitingOptions, WatchIterator, WatchOptions } from "../runtime/types.ts";
-import { Wait, type WaitOptions, wordsFor } from "../runtime/waits.ts";
-import { hintIfAlone } from "./addressing.ts";
+import { formatOperation, Wait, type WaitOptions } from "../runtime/waits.ts";
+import { noPeersHint } from "./addressing.ts";
 import { checkOptions, toPid } from "./arguments.ts";
 import type { NodeCore } from "./core.ts";
 import { encodeMeta } from "./table-room.ts";
@@ -72,18 +72,18 @@ export class ScopeNames implements Names {
       "change",
       "a function that takes the current metadata and returns the new metadata",
     );
-    const wait = this.#waiting("update", name, checkOptions(options, "update"));
+    const wait = this.#waitOptions("update", name, checkOptions(options, "update"));
     const endsAtMs = monotonicNow(clock) + wait.timeoutMs;
     let current = this.#reader.whereis(name);
     // This loop terminates: each conflict means that another writer made progress, and there is a timeout.
     for (;;) {
-      if (current === undefined) throw new NoSuchNameError(name, hintIfAlone(this.#core));
-      const refusal = requests.refusal(wait);
+      if (current === undefined) throw new NoSuchNameError(name, noPeersHint(this.#core));
+      const refusal = requests.rejectIfFull(wait);
       if (refusal !== undefined) return refusal;
       const meta = encodeMeta(this.#core, syncResult("change", change(current.meta)));
       const { revision } = current;
       const timeoutMs = Math.max(1, endsAtMs - monotonicNow(clock));
-      const answer = await requests.ask({ ...wait, timeoutMs }, (request) => ({
+      const answer = await requests.submit({ ...wait, timeoutMs }, (request) => ({
         kind: "updateName",
         request,
         scope: this.#scope,
@@ -100,12 +100,12 @@ export class ScopeNames implements Names {
     this.#core.checkOpen();
     checkText(name, "name");
     const pid = toPid(to, "to");
-    if (nodeOfPid(pid) === this.#core.self) this.#core.checkTakesWork();
-    const wait = this.#waiting("transfer", name, checkOptions(options, "transfer"));
-    const refusal = this.#core.requests.refusal(wait);
+    if (nodeOfPid(pid) === this.#core.self) this.#core.checkAcceptsWork();
+    const wait = this.#waitOptions("transfer", name, checkOptions(options, "transfer"));
+    const refusal = this.#core.requests.rejectIfFull(wait);
     if (refusal !== undefined) return refusal;
     const scope = this.#scope;
-    const answer = await this.#core.requests.ask(wait, (request) => ({
+    const answer = await this.#core.requests.submit(wait, (request) => ({
       kind: "transfer",
       request,
       scope,
@@ -120,12 +120,18 @@ export class ScopeNames implements Names {
     checkText(name, "name");
     const given = checkOptions(options, "unregister")?.pid;
     const pid = given === undefined ? undefined : toPid(given);
-    const wait = this.#waiting("unregister", name, options);
-    const refusal = this.#core.requests.refusal(wait);
+    const wait = this.#waitOptions("unregister", name, options);
+    const refusal = this.#core.requests.rejectIfFull(wait);
     if (refusal !== undefined) return refusal;
     const scope = this.#scope;
     return expectFlag(
-      await this.#core.requests.ask(wait, (request) => ({ kind: "unregister", request, scope, name, pid })),
+      await this.#core.requests.submit(wait, (request) => ({
+        kind: "unregister",
+        request,
+        scope,
+        name,
+        pid,
+      })),
     );
   }
 
@@ -140,12 +146,12 @@ export class ScopeNames implements Names {
   async waitFor<Meta>(name: string, options?: WaitingOptions): Promise<Registration<Meta>> {
     this.#core.checkOpen();
     checkText(name, "name");
-    const wait = this.#waiting("waitFor", name, checkOptions(options, "waitFor"));
+    const wait = this.#waitOptions("waitFor", name, checkOptions(options, "waitFor"));
     wait.signal?.throwIfAborted();
     const present = this.#reader.whereis(name);
     const waiting =
       present ??
-      this.#core.requests.refusal() ??
+      this.#core.requests.rejectIfFull() ??
       this.streams.add(name, () => new NameWait(this.#core, this.streams, name, wait)).promise;
     return waiting as Registration<Meta> | Promise<Registration<Meta>>;
   }
@@ -184,16 +190,16 @@ export class ScopeNames implements Names {
     this.#core.checkOpen();
     checkText(name, "name");
     const pid = toPid(target);
-    if (livesOn(pid, this.#core.self)) this.#core.checkTakesWork(pid);
+    if (isPidOnNode(pid, this.#core.self)) this.#core.checkAcceptsWork(pid);
     const method = takeover ? "reregister" : "register";
-    const wait = this.#waiting(method, name, checkOptions(options, method));
-    const refusal = requests.refusal(wait);
+    const wait = this.#waitOptions(method, name, checkOptions(options, method));
+    const refusal = requests.rejectIfFull(wait);
     if (refusal !== undefined) return refusal;
     const meta = encoded ?? encodeMeta(this.#core, options?.meta);
     const resolver = this.#addResolver(options, pid, wait);
     const scope = this.#scope;
     try {
-      const answer = await requests.ask(wait, (request) => ({
+      const answer = await requests.submit(wait, (request) => ({
         kind: "register",
         request,
         scope,
@@ -206,7 +212,7 @@ export class ScopeNames implements Names {
       return expectRegistration(answer);
     } catch (error) {
       // If the machine still refers to this resolver, the default resolver is used instead.
-      pump.afterwards(() => resolvers.forget(resolver));
+      pump.whenIdle(() => resolvers.forget(resolver));
       throw error;
     }
   }
@@ -219,8 +225,8 @@ export class ScopeNames implements Names {
     if (options.wait !== true) throw new InvalidArgumentError("wait", options.wait, "true or false");
     const { clock, requests, waits } = this.#core;
     this.#core.checkOpen();
-    const wait = this.#waiting("register", checkText(name, "name"), options);
-    const refusal = requests.refusal(wait);
+    const wait = this.#waitOptions("register", checkText(name, "name"), options);
+    const refusal = requests.rejectIfFull(wait);
     if (refusal !== undefined) return refusal;
     const meta = encodeMeta(this.#core, options.meta);
     const endsAtMs = monotonicNow(clock) + wait.timeoutMs;
@@ -228,7 +234,7 @@ export class ScopeNames implements Names {
       // Rounding could make the remaining time exceed the requested timeout, which may already be the maximum.
       const left = Math.min(wait.timeoutMs, endsAtMs - monotonicNow(clock));
       if (left > 0) return left;
-      throw new TimeoutError(wordsFor(wait), wait.timeoutMs);
+      throw new TimeoutError(formatOperation(wait), wait.timeoutMs);
     };
     // Counts the memory of this suspended function. The request or wait that it awaits is counted separately.
     const bytes = memoryOfRequest(name);
@@ -249,16 +255,16 @@ export class ScopeNames implements Names {
 
   async #untilFree(name: string, target: PidLike, meta: Value, wait: WaitOptions): Promise<void> {
     // If this node knows no holder, the release event may already have been emitted, so retry soon.
-    const lookAgainMs = this.#reader.whereis(name) === undefined ? SOON_MS : LOOK_AGAIN_MS;
-    const free = { ...wait, timeoutMs: Math.min(wait.timeoutMs, lookAgainMs) };
-    const until = this.streams.add(name, () => new FreeWait(this.#core, this.streams, name, free));
-    until.hold(memoryOfRequest(name, meta));
+    const retryMs = this.#reader.whereis(name) === undefined ? QUICK_RETRY_MS : RETRY_MS;
+    const free = { ...wait, timeoutMs: Math.min(wait.timeoutMs, retryMs) };
+    const until = this.streams.add(name, () => new NameFreeWait(this.#core, this.streams, name, free));
+    until.chargeBytes(memoryOfRequest(name, meta));
     const process = this.#core.processes.find(toPid(target));
-    process?.onEnd(until.over);
+    process?.onEnd(until.wake);
     try {
       await until.promise;
     } finally {
-      process?.offEnd(until.over);
+      process?.offEnd(until.wake);
     }
   }
 
@@ -267,12 +273,13 @@ export class ScopeNames implements Names {
     if (resolve === undefined) return 0;
     checkFunction(resolve, "resolve", "a resolver: a function that takes a clash and returns a verdict");
     // A resolver function cannot be sent to the remote node that would have to run it.
-    if (nodeOfPid(pid) !== this.#core.self) throw new NotLocalError(pid, `${wordsFor(wait)} with a resolver`);
+    if (nodeOfPid(pid) !== this.#core.self)
+      throw new NotLocalError(pid, `${formatOperation(wait)} with a resolver`);
     return this.#core.resolvers.add(resolve);
   }
 
-  #waiting(operation: string, name: string, options: WaitingOptions | undefined): WaitOptions {
-    return waiting(operation, options, this.#core.limits.registerMs, name);
+  #waitOptions(operation: string, name: string, options: WaitingOptions | undefined): WaitOptions {
+    return toWaitOptions(operation, options, this.#core.limits.registerMs, name);
   }
 
   #registrations(name: string | undefined): readonly Registration[] {
@@ -283,11 +290,11 @@ export class ScopeNames implements Names {
 }
 
 /** Delays before retrying a taken name, in milliseconds, in case its release event was missed. */
-const LOOK_AGAIN_MS = 5_000;
-const SOON_MS = 50;
+const RETRY_MS = 5_000;
+const QUICK_RETRY_MS = 50;
 
 /** Waits until a name may be free: it was unregistered, the waiting process exited, or the retry delay has passed. */
-class FreeWait extends Wait<void> implements Watcher<NameEvent> {
+class NameFreeWait extends Wait<void> implements Watcher<NameEvent> {
   readonly #streams: EventStreams<NameEvent>;
   readonly #name: string;
 
@@ -298,19 +305,19 @@ class FreeWait extends Wait<void> implements Watcher<NameEvent> {
   }
 
   push({ kind }: NameEvent): void {
-    if (kind === "unregistered") this.over();
+    if (kind === "unregistered") this.wake();
   }
 
-  readonly over = (): void => this.resolve();
+  readonly wake = (): void => this.resolve();
 
   override expire(): void {
-    this.over();
+    this.wake();
   }
 
   /** Does nothing: when the node stops, it rejects this wait together with all other waits. */
   end(): void {}
 
-  protected override forget(): void {
+  protected override onSettled(): void {
     this.#streams.remove(this, this.#name);
   }
 }
@@ -323,14 +330,14 @@ class NameWait extends Wait<Registration> implements Watcher<NameEvent> {
 
   constructor(core: NodeCore, streams: EventStreams<NameEvent>, name: string, options: WaitOptions) {
     super(core.waits, options);
-    this.hold(memoryOfRequest(name));
+    this.chargeBytes(memoryOfRequest(name));
     this.#core = core;
     this.#streams = streams;
     this.#name = name;
   }
 
   protected override hint(): string {
-    return hintIfAlone(this.#core);
+    return noPeersHint(this.#core);
   }
 
   push(event: NameEvent): void {
@@ -340,7 +347,7 @@ class NameWait extends Wait<Registration> implements Watcher<NameEvent> {
   /** Does nothing: when the node stops, it rejects this wait together with all other waits. */
   end(): void {}
 
-  protected override forget(): void {
+  protected override onSettled(): void {
     this.#streams.remove(this, this.#name);
   }
 }

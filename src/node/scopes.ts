@@ -38,11 +38,11 @@ class OpenScope implements Scope {
     this.strictNames = strictNames;
     this.names = new ScopeNames(core, scope, names, (watched) => {
       this.#namesWatched = watched;
-      this.#tellInterest();
+      this.#reportWatching();
     });
     this.groups = new ScopeGroups(core, scope, groups, (watched) => {
       this.#groupsWatched = watched;
-      this.#tellInterest();
+      this.#reportWatching();
     });
   }
 
@@ -52,7 +52,7 @@ class OpenScope implements Scope {
     this.groups.streams.close(error);
   }
 
-  #tellInterest(): void {
+  #reportWatching(): void {
     const { scope } = this;
     this.#core.pump.feed({ kind: "watching", scope, names: this.#namesWatched, groups: this.#groupsWatched });
   }
@@ -68,7 +68,7 @@ export class Scopes {
   /** Hashes of all subscribed scopes, including those whose opening was abandoned. They all count against `limits.scopes`. */
   readonly #hashes = new Set<string>();
   /** Scopes whose subscription the bus has not confirmed yet. */
-  readonly #asking = new Map<string, Promise<void>>();
+  readonly #unconfirmed = new Map<string, Promise<void>>();
 
   constructor(
     core: NodeCore,
@@ -88,7 +88,7 @@ export class Scopes {
 
   /** The number of requests that wait for a name to become free or to get a holder. */
   get awaitingNames(): number {
-    return [...this.#open.values()].reduce((sum, { names }) => sum + names.streams.added, 0);
+    return [...this.#open.values()].reduce((sum, { names }) => sum + names.streams.internalWatchers, 0);
   }
 
   /** True if this node subscribes to the scope with this hash, as it appears in subjects. */
@@ -105,24 +105,24 @@ export class Scopes {
     const { limits, requests, resolvers, subjects, waits } = this.#core;
     const hash = subjects.scopeHash(scope);
     // Check before any setup: a rejected request would leave state behind that `limits.scopes` does not count.
-    waits.checkRoom(wait);
+    waits.checkCapacity(wait);
     if (!this.#hashes.has(hash) && this.#hashes.size >= limits.scopes) {
       throw new LimitExceededError("scopes", limits.scopes, "This node has too many open scopes");
     }
-    const listening = this.#open.has(scope) ? undefined : this.#listen(scope, hash);
+    const listening = this.#open.has(scope) ? undefined : this.#subscribe(scope, hash);
     if (listening !== undefined) {
-      const heard = new Wait<void>(waits, wait);
+      const confirmed = new Wait<void>(waits, wait);
       listening.then(
-        () => heard.resolve(),
-        (error: unknown) => heard.reject(error),
+        () => confirmed.resolve(),
+        (error: unknown) => confirmed.reject(error),
       );
-      await heard.promise;
+      await confirmed.promise;
     }
     const known = this.#open.get(scope);
     const resolver = known?.resolver ?? resolvers.add(resolve ?? this.#defaultResolver);
     if (known !== undefined && resolve !== undefined) resolvers.replace(resolver, resolve);
     let opened = known;
-    await requests.ask(
+    await requests.submit(
       wait,
       (request) => ({ kind: "openScope", request, scope, resolver }),
       // Create the scope synchronously, because the effects that follow already refer to it.
@@ -136,16 +136,16 @@ export class Scopes {
   }
 
   /** Subscribes to a scope. Returns a promise for the bus's confirmation, or undefined if there is nothing to wait for. */
-  #listen(scope: string, hash: string): Promise<void> | undefined {
-    const asked = this.#asking.get(scope);
+  #subscribe(scope: string, hash: string): Promise<void> | undefined {
+    const asked = this.#unconfirmed.get(scope);
     if (asked !== undefined) return asked;
     const own = this.#core.subjects.scope(scope);
-    const subject = Subjects.fromAnyone(own);
+    const subject = Subjects.withAnySender(own);
     this.#hashes.add(hash);
     this.#connection.subscribe(subject);
-    const asking = this.#connection.confirm?.(own).finally(() => this.#asking.delete(scope));
+    const asking = this.#connection.confirm?.(own).finally(() => this.#unconfirmed.delete(scope));
     if (asking === undefined) return undefined;
-    this.#asking.set(scope, asking);
+    this.#unconfirmed.set(scope, asking);
     asking.catch(() => {
       this.#hashes.delete(hash);
       this.#connection.unsubscribe(subject);

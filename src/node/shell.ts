@@ -17,10 +17,10 @@ import { ReconnectWait } from "../runtime/reconnect-wait.ts";
 import { type Deferred, deferred, Wait, type WaitOptions } from "../runtime/waits.ts";
 import { STATE } from "../wire/frame.ts";
 import type { AdmittedFrame } from "../wire/frame-gate.ts";
-import { flawOfPayload } from "../wire/least-payload.ts";
+import { checkMaxPayload } from "../wire/least-payload.ts";
 import { Subjects } from "../wire/subjects.ts";
-import { assembleNode, type NodeMakings, type NodeParts } from "./parts.ts";
-import { ReadWatch } from "./read-watch.ts";
+import { assembleNode, type NodeDependencies, type NodeParts } from "./parts.ts";
+import { ReadThrottle } from "./read-watch.ts";
 import type { NodeClosed } from "./types.ts";
 
 type Phase = "claiming" | "joining" | "running" | "draining" | "stopping" | "stopped";
@@ -34,9 +34,9 @@ const SHUTDOWN: ExitReason = { kind: "shutdown" };
 const HAND_OVER_MS = 1_000;
 
 /** Process exits reported per event-loop turn: about 30 ms of work. More would delay heartbeats when a million processes exit. */
-const EXITS_AT_ONCE = 4_096;
+const EXITS_PER_TURN = 4_096;
 
-const CUT_OFF =
+const OUTAGE_WARNING =
   "The bus has been disconnected for a while. Other nodes receive the changes of this node after it reconnects.";
 
 const DRAINING = "This node is draining and accepts no new work.";
@@ -44,14 +44,14 @@ const DRAINING = "This node is draining and accepts no new work.";
 /** Owns the lifecycle of one node: starts it, passes bus events to its components, and stops it. */
 export class Shell {
   readonly parts: NodeParts;
-  readonly #makings: NodeMakings;
+  readonly #deps: NodeDependencies;
   readonly connection: BusConnection;
   readonly #ready: Deferred<void> = deferred();
   readonly #closed: Deferred<NodeClosed> = deferred();
   /** Callbacks to run when sending resumes after a reconnect. */
-  readonly #onFlowing = new Set<() => void>();
+  readonly #resumeCallbacks = new Set<() => void>();
   readonly #reconnectWait: ReconnectWait;
-  readonly #readWatch: ReadWatch;
+  readonly #readThrottle: ReadThrottle;
   /** Logs one warning per outage if the bus stays disconnected. */
   readonly #outageWarning: Deadline;
   #claim: NodeNameClaimer | undefined;
@@ -59,21 +59,21 @@ export class Shell {
   #closing: Promise<void> | undefined;
   #closedError = new BusClosedError();
 
-  constructor(makings: NodeMakings) {
-    this.#makings = makings;
-    this.connection = makings.connection;
-    this.parts = assembleNode(makings, {
+  constructor(deps: NodeDependencies) {
+    this.#deps = deps;
+    this.connection = deps.connection;
+    this.parts = assembleNode(deps, {
       checkOpen: this.checkOpen,
-      checkTakesWork: this.#checkTakesWork,
+      checkAcceptsWork: this.#checkAcceptsWork,
       onReady: () => this.#ready.resolve(),
       onFatal: (error) => this.#fail(error),
-      onDown: (node) => this.#reconnectWait.found(node),
+      onDown: (node) => this.#reconnectWait.markSeen(node),
     });
-    this.#reconnectWait = new ReconnectWait(this.parts.deadlines, () => this.#flow());
-    this.#readWatch = new ReadWatch(this.parts.core, this.connection);
-    const { suspectAfterMs } = makings.settings.failureDetection;
+    this.#reconnectWait = new ReconnectWait(this.parts.deadlines, () => this.#resumeSending());
+    this.#readThrottle = new ReadThrottle(this.parts.core, this.connection);
+    const { suspectAfterMs } = deps.settings.failureDetection;
     this.#outageWarning = new Deadline(this.parts.deadlines, () =>
-      this.parts.core.logger.warn({ afterMs: suspectAfterMs }, CUT_OFF),
+      this.parts.core.logger.warn({ afterMs: suspectAfterMs }, OUTAGE_WARNING),
     );
     // Avoid an unhandled rejection if the start fails before anything awaits this promise.
     this.#ready.promise.catch(() => {});
@@ -119,9 +119,9 @@ export class Shell {
   }
 
   /** Calls `run` once, when the bus has reconnected and sending resumes. Returns a function that cancels the callback. */
-  onceFlowing(run: () => void): () => void {
-    this.#onFlowing.add(run);
-    return () => this.#onFlowing.delete(run);
+  onceResumed(run: () => void): () => void {
+    this.#resumeCallbacks.add(run);
+    return () => this.#resumeCallbacks.delete(run);
   }
 
   /**
@@ -143,14 +143,14 @@ export class Shell {
     const frame = gate.admit(subject, data);
     if (frame === undefined) return;
     if (this.#phase === "claiming") {
-      this.#takeClaimAnswer(frame);
+      this.#handleClaimAnswer(frame);
       return;
     }
-    inbox.take(frame);
-    this.#reconnectWait.found(frame.from);
+    inbox.handleFrame(frame);
+    this.#reconnectWait.markSeen(frame.from);
     // Run handlers now, not at the end of the turn: a socket is read up to 32 times per turn, which can fill any mailbox.
     runQueue.run();
-    this.#readWatch.took(data.length);
+    this.#readThrottle.recordFrame(data.length);
   }
 
   onNoResponders(subject: string): void {
@@ -175,12 +175,12 @@ export class Shell {
         this.#reconnectWait.interrupt();
         // An outage that ends before peers are suspected does not need a warning.
         if (!this.#outageWarning.isSet)
-          this.#outageWarning.set(this.#makings.settings.failureDetection.suspectAfterMs);
+          this.#outageWarning.set(this.#deps.settings.failureDetection.suspectAfterMs);
         if (this.#isJoined) core.pump.feed({ kind: "busDisconnected" });
         else this.#claim?.feed({ kind: "busDisconnected" });
         return;
       case "closed":
-        this.#fail(closedBy(status));
+        this.#fail(closeErrorOf(status));
         return;
       case "advisory":
         if (this.#isJoined && isNodeId(status.clientName) && status.clientName !== core.self) {
@@ -197,7 +197,7 @@ export class Shell {
     return this.#phase !== "claiming" && this.#phase !== "stopped";
   }
 
-  readonly #checkTakesWork = (pid?: Pid): void => {
+  readonly #checkAcceptsWork = (pid?: Pid): void => {
     this.checkOpen();
     if (this.#phase !== "draining") return;
     // The last host of an object type still takes shards, for the calls that `onStop` makes.
@@ -208,7 +208,7 @@ export class Shell {
   async #join(wait: WaitOptions): Promise<void> {
     const { core, scopes } = this.parts;
     const { subjects } = core;
-    this.connection.subscribe(Subjects.fromAnyone(subjects.node(core.self)));
+    this.connection.subscribe(Subjects.withAnySender(subjects.node(core.self)));
     await this.connection.confirm?.(
       subjects.all,
       subjects.node(core.self),
@@ -218,8 +218,8 @@ export class Shell {
     this.checkOpen();
     this.parts.leases?.open();
     this.#phase = "joining";
-    this.connection.subscribe(Subjects.fromAnyone(subjects.name(nameOfNode(core.self))));
-    this.connection.subscribe(Subjects.fromAnyone(subjects.all));
+    this.connection.subscribe(Subjects.withAnySender(subjects.name(nameOfNode(core.self))));
+    this.connection.subscribe(Subjects.withAnySender(subjects.all));
     await scopes.open(DEFAULT_SCOPE, undefined, wait);
     core.pump.feed({ kind: "start", serverId: this.connection.serverId, replaces: true });
     if (!this.connection.connected) core.pump.feed({ kind: "busDisconnected" });
@@ -228,7 +228,7 @@ export class Shell {
 
   async #claimName(): Promise<void> {
     const { core } = this.parts;
-    const { clock, settings } = this.#makings;
+    const { clock, settings } = this.#deps;
     const name = nameOfNode(core.self);
     this.#claim = new NodeNameClaimer({
       clock,
@@ -241,8 +241,8 @@ export class Shell {
     this.#claim = undefined;
   }
 
-  #takeClaimAnswer(frame: AdmittedFrame): void {
-    const messages = this.parts.inbox.stateOf(frame);
+  #handleClaimAnswer(frame: AdmittedFrame): void {
+    const messages = this.parts.inbox.decodeClusterMessages(frame);
     if (messages.some(({ kind }) => kind === "nodeNameHeld"))
       this.#claim?.feed({ kind: "answer", from: frame.from });
   }
@@ -252,18 +252,18 @@ export class Shell {
     core.counts.reconnects += 1;
     // Suspend even if no disconnect was reported, because frames that were unconfirmed before it may be lost.
     core.outbox.suspend();
-    this.#outageWarning.withdraw();
-    const flaw = flawOfPayload(this.connection.maxPayload);
-    if (flaw !== undefined) core.logger.warn({}, flaw.message);
+    this.#outageWarning.cancel();
+    const payloadError = checkMaxPayload(this.connection.maxPayload);
+    if (payloadError !== undefined) core.logger.warn({}, payloadError.message);
     if (this.#isJoined) core.pump.feed({ kind: "busConnected", epoch, serverId });
     else this.#claim?.feed({ kind: "busConnected" });
     this.#reconnectWait.begin(core.machine.nodes().flatMap(({ id }) => (id === core.self ? [] : [id])));
   }
 
-  #flow(): void {
+  #resumeSending(): void {
     this.parts.core.outbox.release();
-    const waiting = [...this.#onFlowing];
-    this.#onFlowing.clear();
+    const waiting = [...this.#resumeCallbacks];
+    this.#resumeCallbacks.clear();
     for (const run of waiting) run();
   }
 
@@ -287,7 +287,7 @@ export class Shell {
   /** Hands over this node's work as an arbiter. The next arbiter must know every name that this node has just granted. */
   async #handOver(): Promise<void> {
     const wait = { operation: "stop", timeoutMs: HAND_OVER_MS };
-    await this.parts.core.requests.ask(wait, (request) => ({ kind: "retire", request })).catch(() => {});
+    await this.parts.core.requests.submit(wait, (request) => ({ kind: "retire", request })).catch(() => {});
   }
 
   #endProcesses(): readonly LocalProcess[] {
@@ -301,11 +301,11 @@ export class Shell {
   }
 
   /** Reports the exits as usual, before the handover, so that names and memberships are released without waiting for the goodbye. */
-  async #tellExits(processes: readonly LocalProcess[]): Promise<void> {
+  async #reportExits(processes: readonly LocalProcess[]): Promise<void> {
     const { clock, pump } = this.parts.core;
     for (const [index, { pid }] of processes.entries()) {
       pump.feed({ kind: "exited", pid, reason: SHUTDOWN });
-      if ((index + 1) % EXITS_AT_ONCE === 0) await new Promise<void>((resolve) => clock.endOfTurn(resolve));
+      if ((index + 1) % EXITS_PER_TURN === 0) await new Promise<void>((resolve) => clock.endOfTurn(resolve));
     }
   }
 
@@ -327,7 +327,7 @@ export class Shell {
     const processes = this.#endProcesses();
     const released = leases?.releaseAll(this.#closedError);
     core.calls.close(this.#closedError);
-    await this.#tellExits(processes);
+    await this.#reportExits(processes);
     if (handsOver) await this.#handOver();
     // Wait for the lease releases now, because nodes that wait for those names are notified over the bus.
     await released;
@@ -351,7 +351,7 @@ export class Shell {
   }
 }
 
-function closedBy(status: Extract<BusStatus, { kind: "closed" }>): RollcallError {
+function closeErrorOf(status: Extract<BusStatus, { kind: "closed" }>): RollcallError {
   const cause = status.error === undefined ? {} : { cause: status.error };
   return status.unauthorized
     ? new UnauthorizedError("The bus no longer accepts the credentials of this node.", cause)
@@ -359,19 +359,23 @@ function closedBy(status: Extract<BusStatus, { kind: "closed" }>): RollcallError
 }
 
 /** How often a drain polls whether the work is done, in milliseconds. */
-const LOOK_EVERY_MS = 20;
+const DRAIN_POLL_MS = 20;
 
 /** Polls until `isDone` returns true or `withinMs` has passed. */
-function untilDone({ core, deadlines }: NodeParts, isDone: () => boolean, withinMs: number): Promise<void> {
+function pollUntilDone(
+  { core, deadlines }: NodeParts,
+  isDone: () => boolean,
+  withinMs: number,
+): Promise<void> {
   const endsAtMs = monotonicNow(core.clock) + withinMs;
   return new Promise((resolve) => {
-    const look = new Deadline(deadlines, () => {
+    const poll = new Deadline(deadlines, () => {
       const remainingMs = endsAtMs - monotonicNow(core.clock);
       if (remainingMs <= 0 || isDone()) resolve();
-      else look.set(Math.min(remainingMs, LOOK_EVERY_MS));
+      else poll.set(Math.min(remainingMs, DRAIN_POLL_MS));
     });
     // Do not check synchronously: messages that are still sent in this turn must be handled too.
-    look.set(0);
+    poll.set(0);
   });
 }
 
@@ -391,23 +395,23 @@ export async function drain(
   const endsAtMs = monotonicNow(core.clock) + deadlineMs;
   shell.beginDrain();
   core.drainDeadline.set(deadlineMs);
-  let telling = 0;
+  let pendingNotices = 0;
   for (const process of core.processes.all()) {
-    const told = process.notify({ kind: "draining", deadlineMs });
-    if (told === undefined) continue;
-    telling += 1;
-    void told.then(() => {
-      telling -= 1;
+    const notified = process.notify({ kind: "draining", deadlineMs });
+    if (notified === undefined) continue;
+    pendingNotices += 1;
+    void notified.then(() => {
+      pendingNotices -= 1;
     });
   }
   const retire = async (): Promise<void> => {
     await untilLastNames();
     const wait = { operation: "drain", timeoutMs: Math.max(1, endsAtMs - monotonicNow(core.clock)) };
-    await core.requests.ask(wait, (request) => ({ kind: "retire", request }));
+    await core.requests.submit(wait, (request) => ({ kind: "retire", request }));
   };
   // A peer that has not acknowledged the handover by the deadline will find this node gone.
   const retired = retire().catch(() => {});
-  const worked = untilDone(shell.parts, () => telling === 0 && core.processes.idle, deadlineMs);
+  const worked = pollUntilDone(shell.parts, () => pendingNotices === 0 && core.processes.idle, deadlineMs);
   await Promise.race([Promise.all([retired, worked]), shell.closed]);
   await shell.close("stopped");
 }

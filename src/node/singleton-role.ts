@@ -11,10 +11,10 @@ const BAD_RESULT =
   "The start of a singleton returned something that cannot stop it. Return a function, { stop, handle }, or nothing and listen to signal.";
 
 /** Runs the user's code for one run of a singleton: `start`, the message handler, and `stop`. */
-export class SingletonRole<T> {
+export class SingletonRun<T> {
   readonly #core: NodeCore;
   readonly #name: string;
-  readonly #over: AbortSignal;
+  readonly #stopSignal: AbortSignal;
   readonly #started = deferred<void>();
   #running: Running<T> | undefined;
   #isCleanup = false;
@@ -22,10 +22,10 @@ export class SingletonRole<T> {
   /** Resolves when the handler has finished with the current message. */
   idle: Promise<unknown> = Promise.resolve();
 
-  constructor(core: NodeCore, name: string, over: AbortSignal) {
+  constructor(core: NodeCore, name: string, stopSignal: AbortSignal) {
     this.#core = core;
     this.#name = name;
-    this.#over = over;
+    this.#stopSignal = stopSignal;
   }
 
   /** True if `start` returned a function. That is the only way to end such a job, so it is also called when the name is lost. */
@@ -41,7 +41,7 @@ export class SingletonRole<T> {
   async start(start: (role: Role<T>) => Started<T>, role: Role<T>): Promise<void> {
     const result: unknown = await this.#run("start", () => start(role));
     this.#isCleanup = typeof result === "function";
-    this.#running = this.#isCleanup ? { stop: result as () => T } : this.#checked(result);
+    this.#running = this.#isCleanup ? { stop: result as () => T } : this.#validateResult(result);
     this.#waitsFor = "handle";
     this.#started.resolve();
   }
@@ -66,7 +66,7 @@ export class SingletonRole<T> {
     await this.#started.promise;
     // The singleton is stopping, so never start the handler. When the process exits, the caller learns that the call did not
     // start.
-    if (this.#over.aborted) return new Promise(() => undefined);
+    if (this.#stopSignal.aborted) return new Promise(() => undefined);
     if (this.#running?.handle === undefined && context.isCall)
       throw new Error(`The singleton "${this.#name}" has no function "handle".`);
     const answer = (async () => this.#running?.handle?.(message, context))();
@@ -78,7 +78,7 @@ export class SingletonRole<T> {
    * Validates the result of `start`. The job is already running, so an invalid result only logs a warning, and its valid parts
    * are used.
    */
-  #checked(result: unknown): Running<T> {
+  #validateResult(result: unknown): Running<T> {
     if (result === undefined || result === null) return {};
     const { handle, stop } = result as Record<keyof Running<T>, unknown>;
     const parts = [handle, stop].filter((part) => part !== undefined);

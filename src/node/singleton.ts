@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import type { Notice } from "../global/types.ts";
-import { LONGEST_MS, pause, within } from "../kernel/clock.ts";
+import { MAX_TIMER_MS, pause, waitAtMost } from "../kernel/clock.ts";
 import {
   BusClosedError,
   InvalidArgumentError,
@@ -12,7 +12,7 @@ import { hashText, rendezvousWeight } from "../kernel/hash.ts";
 import { nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { printAs } from "../kernel/print.ts";
 import { quote } from "../kernel/quote.ts";
-import { doubled } from "../kernel/random.ts";
+import { exponentialBackoff } from "../kernel/random.ts";
 import { checkText, isText } from "../kernel/text.ts";
 import { abortInEmptyContext } from "../kernel/user-code.ts";
 import { Envelope, Value } from "../kernel/value.ts";
@@ -21,35 +21,35 @@ import type { Process } from "../runtime/types.ts";
 import { type Deferred, deferred } from "../runtime/waits.ts";
 import { checkSpawnOptions } from "./arguments.ts";
 import { type NodeCore, spawnProcess } from "./core.ts";
-import { SingletonRole } from "./singleton-role.ts";
+import { SingletonRun } from "./singleton-role.ts";
 import type { Lease } from "./strict/types.ts";
 import type { ClusterNode, Role, Singleton, SingletonOptions, Started } from "./types.ts";
 
-const OPTIONS = keysOf<SingletonOptions>({ strict: true });
+const OPTION_KEYS = keysOf<SingletonOptions>({ strict: true });
 
 /** At startup, each node delays its request by this much per rank, so that the top-ranked node gets the name, not the earliest. */
-const PLACE_MS = 50;
+const RANK_DELAY_MS = 50;
 /** The initial and maximum backoff of a node whose `start` threw, in milliseconds. */
-const STAY_OUT_MS = { first: 1_000, last: 60_000 } as const;
+const BACKOFF_MS = { first: 1_000, last: 60_000 } as const;
 /** How long a message handler may keep running after the singleton has to stop. */
-const FINISH_MS = 10_000;
+const HANDLER_GRACE_MS = 10_000;
 /** How long a leaving holder waits for all nodes to learn that it has state to hand over, and then for a successor to fetch it. */
-const TELL_MS = 2_000;
-const GIVE_MS = 5_000;
+const ANNOUNCE_MS = 2_000;
+const AWAIT_SUCCESSOR_MS = 5_000;
 /** How long a new holder waits for the handover. It stops waiting if the sender exits. */
-const TAKE_MS = 5_000;
+const FETCH_STATE_MS = 5_000;
 
-const FAILED =
+const FAILED_WARNING =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";
-const LATE_STOP = "A singleton that started too late could not be stopped.";
+const LATE_STOP_WARNING = "A singleton that started too late could not be stopped.";
 /** Error messages are cut to this length before they are shared with other nodes, because metadata is limited in size. */
-const TOLD_CHARS = 500;
+const MAX_ERROR_CHARS = 500;
 
 /** Thrown when Rollcall times out `start`, as opposed to a `TimeoutError` that `start` itself throws. */
 class StartTimeoutError extends TimeoutError {}
 
 /** The status that each candidate publishes as its metadata in the singleton's group. */
-export interface Standing {
+export interface CandidateStatus {
   readonly strict: boolean;
   /** True if the candidate holds the name and its job is running. */
   readonly runs: boolean;
@@ -60,7 +60,7 @@ export interface Standing {
 }
 
 /** A handle to the singleton's name while this node holds it. */
-interface Hold {
+interface HeldName {
   /** Set only for a `strict` singleton. */
   readonly lease: Lease | undefined;
   readonly lost: AbortSignal;
@@ -68,22 +68,22 @@ interface Hold {
 }
 
 /** The candidates for a singleton are members of a group, named with this prefix and the singleton's name. */
-const GROUP = "singleton:";
+const GROUP_PREFIX = "singleton:";
 
 /** This many four-byte characters fit into a group name together with the prefix and a hash. */
-const KEPT_CHARS = 100;
+const MAX_NAME_CHARS = 100;
 
 /** Returns the singleton's group name. A name that leaves no room for the prefix is shortened. */
 function groupOf(name: string): string {
-  const group: unknown = GROUP + name;
+  const group: unknown = GROUP_PREFIX + name;
   if (isText(group)) return group;
   const hash = createHash("sha256").update(name).digest("base64url");
-  return `${GROUP}${[...name].slice(0, KEPT_CHARS).join("")}…${hash}`;
+  return `${GROUP_PREFIX}${[...name].slice(0, MAX_NAME_CHARS).join("")}…${hash}`;
 }
 
 /** Returns the singleton name in a group name, or undefined if the group does not belong to a singleton. */
 export function singletonOfGroup(group: string): string | undefined {
-  return group.startsWith(GROUP) ? group.slice(GROUP.length) : undefined;
+  return group.startsWith(GROUP_PREFIX) ? group.slice(GROUP_PREFIX.length) : undefined;
 }
 
 /** @throws InvalidArgumentError, also if another node uses a different `strict` option; BusClosedError */
@@ -94,20 +94,20 @@ export function openSingleton<T>(
   start: (role: Role<T>) => Started<T>,
   options: SingletonOptions | undefined,
 ): Singleton {
-  core.checkTakesWork();
+  core.checkAcceptsWork();
   checkText(name, "name");
   checkFunction(start, "start", "a function that starts it");
-  const strict = checkMethodOptions(options, "singleton", OPTIONS)?.strict ?? false;
+  const strict = checkMethodOptions(options, "singleton", OPTION_KEYS)?.strict ?? false;
   if (typeof strict !== "boolean") throw new InvalidArgumentError("strict", strict, "true or false");
   // This throws if no lease servers are configured. The candidate would otherwise wait forever.
   if (strict) node.strictNames.whereis(name);
-  checkLikeOthers(node, name, strict);
+  checkSameStrictness(node, name, strict);
   return new Candidate(node, core, name, start, strict);
 }
 
 /** Throws if another candidate uses a different `strict` option. There would be two names, and one instance would run for each. */
-function checkLikeOthers(node: ClusterNode, name: string, strict: boolean): void {
-  for (const other of node.groups.members<Partial<Standing> | undefined>(groupOf(name))) {
+function checkSameStrictness(node: ClusterNode, name: string, strict: boolean): void {
+  for (const other of node.groups.members<Partial<CandidateStatus> | undefined>(groupOf(name))) {
     const theirs = other.meta?.strict;
     if (typeof theirs !== "boolean" || theirs === strict) continue;
     throw new InvalidArgumentError(
@@ -130,11 +130,11 @@ class Candidate<T> implements Singleton {
   readonly #start: (role: Role<T>) => Started<T>;
   readonly #strict: boolean;
   /** The process that represents this node in the singleton's group, and serves the handover state to the next holder. */
-  readonly #deputy: Process;
+  readonly #member: Process;
   readonly #leaving = new AbortController();
-  readonly #left: Promise<void>;
-  #standing: Standing;
-  #leftOver: { readonly state: Value; readonly given: Deferred<void> } | undefined;
+  readonly #loopDone: Promise<void>;
+  #status: CandidateStatus;
+  #handover: { readonly state: Value; readonly given: Deferred<void> } | undefined;
   #runsHere = false;
 
   constructor(
@@ -149,19 +149,19 @@ class Candidate<T> implements Singleton {
     this.#name = name;
     this.#start = start;
     this.#strict = strict;
-    this.#standing = { strict, runs: false, hands: false, failed: undefined };
+    this.#status = { strict, runs: false, hands: false, failed: undefined };
     const give = (): unknown => {
-      const state = this.#give();
+      const state = this.#popHandover();
       return state && new Envelope({ state: state.get() });
     };
     const onNotice = ({ kind }: Notice): unknown => (kind === "draining" ? this.leave() : undefined);
-    this.#deputy = spawnProcess(core, {
+    this.#member = spawnProcess(core, {
       ...checkSpawnOptions(give, { onNotice }, core.limits.mailbox),
       describe: "internal",
     });
-    node.groups.join(groupOf(name), this.#deputy, { meta: this.#standing });
-    core.processes.find(this.#deputy.pid)?.onEnd(() => this.#leaving.abort());
-    this.#left = this.#live();
+    node.groups.join(groupOf(name), this.#member, { meta: this.#status });
+    core.processes.find(this.#member.pid)?.onEnd(() => this.#leaving.abort());
+    this.#loopDone = this.#runLoop();
   }
 
   get runsHere(): boolean {
@@ -175,48 +175,48 @@ class Candidate<T> implements Singleton {
 
   leave(): Promise<void> {
     this.#leaving.abort();
-    return this.#left;
+    return this.#loopDone;
   }
 
   /** The candidate's main loop, which runs until this node leaves. Never rejects. */
-  async #live(): Promise<void> {
+  async #runLoop(): Promise<void> {
     const { clock, counts, logger } = this.#core;
     const { signal } = this.#leaving;
     counts.singletons += 1;
-    await pause(clock, this.#place() * PLACE_MS, signal);
+    await pause(clock, this.#rank() * RANK_DELAY_MS, signal);
     for (let failures = 0; !signal.aborted; ) {
       try {
-        await this.#stand();
+        await this.#acquireAndRun();
         failures = 0;
       } catch (error) {
         // These errors are how a wait for the name ends when this node leaves.
         if (signal.aborted && (error === signal.reason || error instanceof BusClosedError)) break;
-        logger.warn({ singleton: this.#name, error }, FAILED);
-        this.#say({ failed: messageOf(error).slice(0, TOLD_CHARS).toWellFormed() });
-        await pause(clock, doubled(STAY_OUT_MS, failures), signal);
+        logger.warn({ singleton: this.#name, error }, FAILED_WARNING);
+        this.#updateStatus({ failed: messageOf(error).slice(0, MAX_ERROR_CHARS).toWellFormed() });
+        await pause(clock, exponentialBackoff(BACKOFF_MS, failures), signal);
         failures += 1;
         // A slow `start` may finish only on the last node that tries, so let the other nodes try first.
-        const isToTry = (meta?: Standing): boolean =>
+        const hasNotTried = (meta?: CandidateStatus): boolean =>
           meta?.failed === undefined && meta?.runs !== true && meta?.hands !== true;
         while (
           error instanceof StartTimeoutError &&
           !signal.aborted &&
-          this.#others().some(({ meta }) => isToTry(meta))
+          this.#others().some(({ meta }) => hasNotTried(meta))
         )
-          await pause(clock, STAY_OUT_MS.first, signal);
+          await pause(clock, BACKOFF_MS.first, signal);
       }
     }
     counts.singletons -= 1;
-    this.#deputy.exit();
+    this.#member.exit();
   }
 
   /** Waits for the name, and runs the job while the name is held. @throws the error of `start` or `stop` */
-  async #stand(): Promise<void> {
+  async #acquireAndRun(): Promise<void> {
     // Another node holds the name now, so any handover state that this node still has is stale. Discard it.
-    if (this.holder !== undefined) this.#give();
-    const over = new AbortController();
-    const end = (): void => abortInEmptyContext(over);
-    const role = new SingletonRole<T>(this.#core, this.#name, over.signal);
+    if (this.holder !== undefined) this.#popHandover();
+    const stopping = new AbortController();
+    const end = (): void => abortInEmptyContext(stopping);
+    const role = new SingletonRun<T>(this.#core, this.#name, stopping.signal);
     const settings = checkSpawnOptions(
       (message, context) => role.handle(message, context),
       { onNotice: ({ kind }) => (kind === "draining" ? undefined : end()) },
@@ -226,13 +226,13 @@ class Candidate<T> implements Singleton {
     // Abort as soon as the process exits, without waiting until the other nodes have been notified.
     process.onEnd(end);
     try {
-      const hold = await this.#hold(process, over.signal);
+      const hold = await this.#acquireName(process, stopping.signal);
       for (const signal of [hold.lost, this.#leaving.signal]) {
         signal.addEventListener("abort", end, { once: true });
         if (signal.aborted) end();
       }
       try {
-        await this.#run(hold, over, role);
+        await this.#run(hold, stopping, role);
       } finally {
         await hold.release();
       }
@@ -246,33 +246,33 @@ class Candidate<T> implements Singleton {
     }
   }
 
-  async #run(hold: Hold, over: AbortController, role: SingletonRole<T>): Promise<void> {
+  async #run(hold: HeldName, stopping: AbortController, role: SingletonRun<T>): Promise<void> {
     const { counts, drainDeadline } = this.#core;
-    if (!(await this.#begin(hold, over, role))) return;
-    this.#say({ failed: undefined, runs: true });
+    if (!(await this.#startJob(hold, stopping, role))) return;
+    this.#updateStatus({ failed: undefined, runs: true });
     this.#runsHere = true;
     counts.singletonsRunning += 1;
     try {
-      await untilAborted(over.signal);
+      await untilAborted(stopping.signal);
       // Wait for the handler first. Otherwise a reply could reflect changes that are missing from the handover state.
-      await drainDeadline.wait("abortedCalls", FINISH_MS, role.idle);
+      await drainDeadline.wait("abortedCalls", HANDLER_GRACE_MS, role.idle);
       // Do not hand over after losing the name: the next holder may have started already.
-      const handsOn = (): boolean => !hold.lost.aborted && !this.#deputy.signal.aborted;
-      if (!handsOn() && !role.hasCleanup) return;
-      const state = await this.#limited("stop", role.stop(), hold, () => true);
-      if (state !== undefined && handsOn()) await this.#offer(role.encodeResult(state));
+      const canHandOver = (): boolean => !hold.lost.aborted && !this.#member.signal.aborted;
+      if (!canHandOver() && !role.hasCleanup) return;
+      const state = await this.#awaitCallback("stop", role.stop(), hold, () => true);
+      if (state !== undefined && canHandOver()) await this.#offerHandover(role.encodeResult(state));
     } finally {
       this.#runsHere = false;
       counts.singletonsRunning -= 1;
-      this.#say({ runs: false });
+      this.#updateStatus({ runs: false });
     }
   }
 
   /** @returns false if the name was lost while fetching the handover state. @throws the error of `start` */
-  async #begin(hold: Hold, over: AbortController, role: SingletonRole<T>): Promise<boolean> {
-    const { signal } = over;
+  async #startJob(hold: HeldName, stopping: AbortController, role: SingletonRun<T>): Promise<boolean> {
+    const { signal } = stopping;
     const { lease, lost } = hold;
-    const state = await this.#take();
+    const state = await this.#fetchHandover();
     const isHeld = (): boolean => lease?.isHeld() !== false && !signal.aborted;
     let started = undefined as Promise<void> | undefined;
     let hasStarted = false;
@@ -286,21 +286,23 @@ class Candidate<T> implements Singleton {
       // If `start` is slow on every node, the last node that tries is allowed to finish.
       const mayGiveUp = (): boolean =>
         signal.aborted || this.#others().some(({ meta }) => meta?.failed === undefined);
-      await this.#limited("start", started, hold, mayGiveUp);
+      await this.#awaitCallback("start", started, hold, mayGiveUp);
       hasStarted = true;
       return true;
     } finally {
       if (!hasStarted) {
-        abortInEmptyContext(over);
+        abortInEmptyContext(stopping);
         // A `start` that timed out may still succeed, and must then be stopped.
         started
           ?.then(
             () => role.stop(),
             () => undefined,
           )
-          .catch((error: unknown) => this.#core.logger.warn({ singleton: this.#name, error }, LATE_STOP));
+          .catch((error: unknown) =>
+            this.#core.logger.warn({ singleton: this.#name, error }, LATE_STOP_WARNING),
+          );
         // Pass the unused handover state on to the next holder.
-        if (!lost.aborted) await this.#offer(state);
+        if (!lost.aborted) await this.#offerHandover(state);
       }
     }
   }
@@ -312,18 +314,18 @@ class Candidate<T> implements Singleton {
    * @param mayGiveUp called each time `limits.singletonMs` has passed
    * @throws the callback's error; TimeoutError
    */
-  async #limited<R>(
+  async #awaitCallback<R>(
     callback: string,
     work: Promise<R>,
-    { lease }: Hold,
+    { lease }: HeldName,
     mayGiveUp: () => boolean,
   ): Promise<R> {
     const { drainDeadline, limits } = this.#core;
-    const endOfWait = Promise.race([work, this.#deputy.exited]);
+    const endOfWait = Promise.race([work, this.#member.exited]);
     // In a drain, a `start` that hangs must leave time to pass on the handover state that it received.
     const stage = callback === "start" ? "stopCallbacks" : "handover";
     while (!(await drainDeadline.wait(stage, limits.singletonMs, endOfWait))) {
-      const hasLimit = limits.singletonMs < LONGEST_MS || drainDeadline.hasPassed(stage);
+      const hasLimit = limits.singletonMs < MAX_TIMER_MS || drainDeadline.hasPassed(stage);
       if (hasLimit && lease?.isHeld() !== true && mayGiveUp()) {
         const operation = `${callback} of the singleton ${quote(this.#name)}`;
         const Timeout = callback === "start" ? StartTimeoutError : TimeoutError;
@@ -336,23 +338,23 @@ class Candidate<T> implements Singleton {
       }
       if (drainDeadline.hasPassed(stage)) break;
     }
-    return Promise.race([work, this.#deputy.exited.then(() => Promise.reject(new BusClosedError()))]);
+    return Promise.race([work, this.#member.exited.then(() => Promise.reject(new BusClosedError()))]);
   }
 
-  async #hold(process: Process, over: AbortSignal): Promise<Hold> {
+  async #acquireName(process: Process, stopping: AbortSignal): Promise<HeldName> {
     const wait = { wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: this.#leaving.signal };
     if (this.#strict) {
       const lease = await this.#node.strictNames.register(this.#name, process, { ...wait, onLost: "notify" });
       return { lease, lost: lease.signal, release: () => lease.release() };
     }
-    checkLikeOthers(this.#node, this.#name, false);
+    checkSameStrictness(this.#node, this.#name, false);
     await this.#node.names.register(this.#name, process, wait);
     const lost = new AbortController();
-    void this.#watchName(process.pid, over).then(
+    void this.#watchName(process.pid, stopping).then(
       () => lost.abort(),
       (error: unknown) => lost.abort(error),
     );
-    this.#watchOthers(over).catch((error: unknown) => lost.abort(error));
+    this.#watchOthers(stopping).catch((error: unknown) => lost.abort(error));
     // Ending the process releases the name.
     return { lease: undefined, lost: lost.signal, release: async () => process.exit() };
   }
@@ -371,43 +373,48 @@ class Candidate<T> implements Singleton {
    */
   async #watchOthers(signal: AbortSignal): Promise<void> {
     for await (const _event of this.#node.groups.watch(groupOf(this.#name), { signal }))
-      checkLikeOthers(this.#node, this.#name, false);
+      checkSameStrictness(this.#node, this.#name, false);
   }
 
   /** Announces the handover state. Call it before releasing the name, so that the next holder knows that there is state to fetch. */
-  async #offer(state: Value | undefined): Promise<void> {
+  async #offerHandover(state: Value | undefined): Promise<void> {
     if (state === undefined) return;
-    this.#leftOver = { state, given: deferred() };
+    this.#handover = { state, given: deferred() };
     if (this.#others().length === 0) return;
-    this.#say({ hands: true });
-    await this.#core.drainDeadline.wait("handover", TELL_MS, this.#node.settled({ timeoutMs: TELL_MS }));
+    this.#updateStatus({ hands: true });
+    await this.#core.drainDeadline.wait(
+      "handover",
+      ANNOUNCE_MS,
+      this.#node.settled({ timeoutMs: ANNOUNCE_MS }),
+    );
   }
 
   async #awaitSuccessor(): Promise<void> {
-    if (this.#leftOver === undefined) return;
-    if (this.#others().length > 0) await within(this.#core.clock, GIVE_MS, this.#leftOver.given.promise);
-    this.#give();
+    if (this.#handover === undefined) return;
+    if (this.#others().length > 0)
+      await waitAtMost(this.#core.clock, AWAIT_SUCCESSOR_MS, this.#handover.given.promise);
+    this.#popHandover();
   }
 
-  #give(): Value | undefined {
-    const leftOver = this.#leftOver;
-    if (leftOver === undefined) return undefined;
-    this.#leftOver = undefined;
-    leftOver.given.resolve();
+  #popHandover(): Value | undefined {
+    const handover = this.#handover;
+    if (handover === undefined) return undefined;
+    this.#handover = undefined;
+    handover.given.resolve();
     // Otherwise a later holder would ask this node instead of the node that has the state.
-    this.#say({ hands: false });
-    return leftOver.state;
+    this.#updateStatus({ hands: false });
+    return handover.state;
   }
 
-  async #take(): Promise<Value | undefined> {
-    const own = this.#give();
+  async #fetchHandover(): Promise<Value | undefined> {
+    const own = this.#popHandover();
     if (own !== undefined) return own;
     // Try every candidate that offers state, because an offer may be stale: the state may have been fetched already.
     for (const { pid, meta } of this.#others()) {
       if (meta?.hands !== true) continue;
       try {
         const given = await this.#node.call<{ readonly state: T } | undefined>(pid, "take", {
-          timeoutMs: TAKE_MS,
+          timeoutMs: FETCH_STATE_MS,
         });
         if (given !== undefined) return Value.encode(given.state, this.#core.message, "handed");
       } catch (error) {
@@ -420,21 +427,21 @@ class Candidate<T> implements Singleton {
     return undefined;
   }
 
-  #say(change: Partial<Standing>): void {
-    this.#standing = { ...this.#standing, ...change };
-    if (this.#deputy.signal.aborted) return;
-    this.#node.groups.update(groupOf(this.#name), this.#deputy, () => this.#standing);
+  #updateStatus(change: Partial<CandidateStatus>): void {
+    this.#status = { ...this.#status, ...change };
+    if (this.#member.signal.aborted) return;
+    this.#node.groups.update(groupOf(this.#name), this.#member, () => this.#status);
   }
 
   #others() {
-    const members = this.#node.groups.members<Standing | undefined>(groupOf(this.#name));
-    return members.filter(({ pid }) => pid !== this.#deputy.pid);
+    const members = this.#node.groups.members<CandidateStatus | undefined>(groupOf(this.#name));
+    return members.filter(({ pid }) => pid !== this.#member.pid);
   }
 
   /** Returns how many nodes rank ahead of this one. The ranking differs per name, which spreads singletons over the nodes. */
-  #place(): number {
+  #rank(): number {
     const weightOf = (pid: Pid): number => rendezvousWeight(hashText(this.#name), hashText(nodeOfPid(pid)));
-    const own = weightOf(this.#deputy.pid);
+    const own = weightOf(this.#member.pid);
     return this.#others().filter(({ pid }) => weightOf(pid) > own).length;
   }
 }

@@ -6,11 +6,11 @@ import type { NodeCore } from "./core.ts";
 const TABLES_FULL = "Names, group members, subscriptions and monitors take too much memory";
 
 /** An upper bound on the memory of one join, excluding metadata. While that much is free, the exact size is not computed. */
-const MOST_JOIN_BYTES = 2_048;
+const MAX_JOIN_BYTES = 2_048;
 
 /** Encodes metadata for a table, into its own buffer. The encoder returns a view, which would keep a larger buffer alive. */
 export function encodeMeta(core: NodeCore, meta: unknown): Value {
-  return meta === undefined ? Value.undefined : Value.encode(meta, core.metadata, "meta").kept();
+  return meta === undefined ? Value.undefined : Value.encode(meta, core.metadata, "meta").ownedCopy();
 }
 
 /**
@@ -19,7 +19,7 @@ export function encodeMeta(core: NodeCore, meta: unknown): Value {
  *
  * @throws LimitExceededError over `limits.tableBytes`
  */
-export function checkRoomInGroup(
+export function checkGroupCapacity(
   core: NodeCore,
   scope: string,
   group: string,
@@ -28,13 +28,13 @@ export function checkRoomInGroup(
 ): void {
   const { machine, processes } = core;
   const { tables } = machine.budgets;
-  if (tables.hasRoom(pids.length * MOST_JOIN_BYTES + (meta === undefined ? 0 : memoryOfMeta(meta)))) return;
+  if (tables.hasRoom(pids.length * MAX_JOIN_BYTES + (meta === undefined ? 0 : memoryOfMeta(meta)))) return;
   const growth = machine.groups(scope)?.growthOf(group, pids, meta) ?? 0;
   if (growth <= 0 || tables.hasRoom(growth)) return;
   if (pids.every((pid) => processes.find(pid)?.isInternal === true)) return;
-  throw tablesFull(core);
+  throw tablesFullError(core);
 }
 
-export function tablesFull({ machine, refusals }: NodeCore): Error {
+export function tablesFullError({ machine, limitErrors: refusals }: NodeCore): Error {
   return refusals.error("tableBytes", () => machine.budgets.tables.error(TABLES_FULL));
 }

@@ -3,7 +3,7 @@ import type { NodeId } from "../kernel/ids.ts";
 import { runCaught } from "../kernel/user-code.ts";
 import type { MessageCounts } from "../runtime/counts.ts";
 import type { Logger } from "../runtime/logger.ts";
-import { noRoom, UNTOLD } from "../runtime/reply.ts";
+import { UNSENDABLE_ERROR, unsentReplyError } from "../runtime/reply.ts";
 import { userMessages } from "../wire/message-wire.ts";
 import type { NodeCore } from "./core.ts";
 import type { Refusal } from "./options.ts";
@@ -21,7 +21,7 @@ export function failUnsent(
   for (const unsent of userMessages.decodeAll(message)) {
     if (unsent.kind === "call") calls.find(to, unsent.call)?.reject(error);
     if (unsent.kind !== "reply" && unsent.kind !== "failure") continue;
-    const cause = unsent.kind === "reply" ? noRoom(error, unsent.payload.length) : UNTOLD;
+    const cause = unsent.kind === "reply" ? unsentReplyError(error, unsent.payload.length) : UNSENDABLE_ERROR;
     const failure = userMessages.encode({
       kind: "failure",
       call: unsent.call,
@@ -29,7 +29,7 @@ export function failUnsent(
       reason: { kind: "error", error: cause },
       ...{ mailbox: undefined, trace: undefined, circle: undefined, limit: undefined },
     });
-    if (!outbox.sendBrief(to, failure)) counts.messages.repliesDropped += 1;
+    if (!outbox.sendCallNotice(to, failure)) counts.messages.repliesDropped += 1;
   }
 }
 
@@ -46,7 +46,7 @@ export class SendFailures {
   }
 
   /** @throws the error, unless it is a refusal and the user has set `onRefused` */
-  take(error: unknown): void {
+  handle(error: unknown): void {
     const isRefusal = error instanceof LimitExceededError || error instanceof BusClosedError;
     if (this.#onRefused === undefined || !isRefusal) throw error;
     this.#counts.refused += 1;

@@ -13,7 +13,7 @@ export function copyArguments(args: readonly unknown[], limit: ByteLimit, call: 
   try {
     return Value.encode(args, limit, "args");
   } catch (error) {
-    throw notBegun(error instanceof InvalidArgumentError ? named(error, call) : error);
+    throw markNotStarted(error instanceof InvalidArgumentError ? withArgumentPath(error, call) : error);
   }
 }
 
@@ -24,14 +24,14 @@ export function readArguments(bytes: Uint8Array): readonly unknown[] {
   throw new MalformedError("not the arguments of a call to an object");
 }
 
-function named(error: InvalidArgumentError, call: string): InvalidArgumentError {
+function withArgumentPath(error: InvalidArgumentError, call: string): InvalidArgumentError {
   const [, index = "", rest = ""] = /^args\[(\d+)\](.*)$/s.exec(error.path) ?? [];
   if (index === "") return error;
   const path = `argument ${Number(index) + 1} of ${call}${rest === "" ? "" : `: ${rest}`}`;
   return new InvalidArgumentError(path, error.value, error.expected);
 }
 
-function notBegun(error: unknown): unknown {
+function markNotStarted(error: unknown): unknown {
   if (error instanceof InvalidArgumentError || error instanceof LimitExceededError)
     Object.defineProperty(error, "outcome", { value: "none", enumerable: true });
   return error;

@@ -1,25 +1,29 @@
 import type { Cancel, Clock } from "../kernel/clock.ts";
-import { type Answer, CIRCLE, type CircleSearch, type Link } from "./messages.ts";
+import { type CallLink, CYCLE, type CycleSearch, type HostReply } from "./messages.ts";
 
 /** Deadlock detection starts when a call from another object has been queued for this long. */
-const LOOK_MS = 250;
+const CHECK_MS = 250;
 /** Longest call cycle that is detected. Calls in longer cycles time out. */
-const MOST_STEPS = 16;
+const MAX_CYCLE_LENGTH = 16;
 
 /** Continues a cycle search on the node that owns the given object. */
-export type Probe = (type: string, key: string, search: CircleSearch) => Promise<readonly Link[] | undefined>;
+export type CycleProbe = (
+  type: string,
+  key: string,
+  search: CycleSearch,
+) => Promise<readonly CallLink[] | undefined>;
 
 export interface QueuedCall {
-  readonly chain: readonly Link[];
-  refuse(answer: Answer): void;
+  readonly chain: readonly CallLink[];
+  refuse(answer: HostReply): void;
 }
 
 /** A running or starting object, as seen by deadlock detection. */
-export interface Waiting {
+export interface WaitGraphNode {
   /** Queued calls, oldest first. */
   readonly turns: QueuedCall[];
   /** Outgoing calls to other objects that the running call is waiting for. */
-  readonly asked: ReadonlyMap<Link, readonly [type: string, key: string]> | undefined;
+  readonly outgoingCalls: ReadonlyMap<CallLink, readonly [type: string, key: string]> | undefined;
 }
 
 /**
@@ -27,24 +31,24 @@ export interface Waiting {
  * see this on arrival, so queued calls search for the cycle. They all find the same one, and only the call with the highest pid
  * and call number is refused.
  */
-export class CircleWatch {
+export class DeadlockDetector {
   readonly #clock: Clock;
-  readonly #waiting: Waiting;
-  readonly #probe: Probe;
+  readonly #object: WaitGraphNode;
+  readonly #probe: CycleProbe;
   #cancel: Cancel | undefined;
   #isStopped = false;
 
-  constructor(clock: Clock, waiting: Waiting, probe: Probe) {
+  constructor(clock: Clock, waiting: WaitGraphNode, probe: CycleProbe) {
     this.#clock = clock;
-    this.#waiting = waiting;
+    this.#object = waiting;
     this.#probe = probe;
   }
 
   /** Schedules a search. Called when a call from another object is queued. */
   watch(): void {
-    this.#cancel ??= this.#clock.after(LOOK_MS, () => {
+    this.#cancel ??= this.#clock.after(CHECK_MS, () => {
       this.#cancel = undefined;
-      void this.#look();
+      void this.#check();
     });
   }
 
@@ -54,34 +58,34 @@ export class CircleWatch {
     this.#cancel = undefined;
   }
 
-  async #look(): Promise<void> {
-    const { asked, turns } = this.#waiting;
+  async #check(): Promise<void> {
+    const { outgoingCalls: asked, turns } = this.#object;
     const nested = turns.filter(({ chain }) => chain.length > 0);
     if (nested.length === 0) return;
     // An object without outgoing calls is merely busy, so it cannot be part of a deadlock.
-    if (asked !== undefined) await Promise.all(nested.map((turn) => this.#lookFor(turn)));
+    if (asked !== undefined) await Promise.all(nested.map((turn) => this.#checkCall(turn)));
     if (!this.#isStopped) this.watch();
   }
 
-  async #lookFor(turn: QueuedCall): Promise<void> {
+  async #checkCall(turn: QueuedCall): Promise<void> {
     const goal = turn.chain.at(-1);
     if (goal === undefined) return;
-    const others = await follow(this.#waiting, goal, 0, this.#probe);
-    const place = this.#waiting.turns.indexOf(turn);
-    if (others === undefined || place === -1 || others.some((other) => nameOf(other) > nameOf(goal))) return;
-    this.#waiting.turns.splice(place, 1);
-    turn.refuse([CIRCLE, [goal, ...others]]);
+    const others = await findCycle(this.#object, goal, 0, this.#probe);
+    const index = this.#object.turns.indexOf(turn);
+    if (others === undefined || index === -1 || others.some((other) => nameOf(other) > nameOf(goal))) return;
+    this.#object.turns.splice(index, 1);
+    turn.refuse([CYCLE, [goal, ...others]]);
   }
 }
 
 /** Follows an object's outgoing calls in search of `goal`. @returns the queued calls of the cycle, or undefined if there is none */
-export async function follow(
-  { asked }: Waiting,
-  goal: Link,
+export async function findCycle(
+  { outgoingCalls: asked }: WaitGraphNode,
+  goal: CallLink,
   steps: number,
-  probe: Probe,
-): Promise<readonly Link[] | undefined> {
-  if (steps >= MOST_STEPS) return undefined;
+  probe: CycleProbe,
+): Promise<readonly CallLink[] | undefined> {
+  if (steps >= MAX_CYCLE_LENGTH) return undefined;
   for (const [by, [type, key]] of asked ?? []) {
     if (nameOf(by) === nameOf(goal)) return [];
     const rest = await probe(type, key, { by, goal, steps: steps + 1 }).catch(() => undefined);
@@ -91,12 +95,12 @@ export async function follow(
 }
 
 /** Handles a probe from another node by continuing the cycle search from a local object. */
-export async function followFrom(
-  waiting: Waiting,
-  { by, goal, steps }: CircleSearch,
-  probe: Probe,
-): Promise<readonly Link[] | undefined> {
-  const rest = await follow(waiting, goal, steps, probe);
+export async function continueCycleSearch(
+  waiting: WaitGraphNode,
+  { by, goal, steps }: CycleSearch,
+  probe: CycleProbe,
+): Promise<readonly CallLink[] | undefined> {
+  const rest = await findCycle(waiting, goal, steps, probe);
   const waits = waiting.turns.some(({ chain }) => {
     const last = chain.at(-1);
     return last !== undefined && nameOf(last) === nameOf(by);
@@ -104,6 +108,6 @@ export async function followFrom(
   return rest !== undefined && waits ? [by, ...rest] : rest;
 }
 
-function nameOf([, , pid, call]: Link): string {
+function nameOf([, , pid, call]: CallLink): string {
   return `${pid} ${call}`;
 }

@@ -58,7 +58,7 @@ export interface Cluster {
   readonly logger: Pick<Logger, "warn">;
   readonly counts: ObjectCounts;
   readonly memory: ObjectMemory;
-  readonly message: ByteLimit;
+  readonly messageLimit: ByteLimit;
   readonly callMs: number;
   readonly mailbox: number;
   readonly storeLimits: StoreLimits;

@@ -1,24 +1,25 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { quote } from "../kernel/quote.ts";
 import { checkText } from "../kernel/text.ts";
-import { judgeOf, partOf, pathTo, type StandardSchema } from "../pubsub/schema.ts";
+import { createValidator, formatPath, type StandardSchema, valueAtPath } from "../pubsub/schema.ts";
 import type { AnyObjectType, Calls, ObjectDefinition, ObjectType, Reads, Self } from "./types.ts";
 
-const KNOWN: Readonly<Record<keyof ObjectDefinition<unknown, Calls<unknown>, Reads<unknown>>, string>> = {
-  state: "function",
-  calls: "object",
-  reads: "object",
-  schema: "any",
-  version: "number",
-  upgrade: "function",
-  strict: "boolean",
-  idleMs: "number",
-  together: "function",
-  merge: "function",
-  onStart: "function",
-  onAlarm: "function",
-  onStop: "function",
-};
+const FIELD_TYPES: Readonly<Record<keyof ObjectDefinition<unknown, Calls<unknown>, Reads<unknown>>, string>> =
+  {
+    state: "function",
+    calls: "object",
+    reads: "object",
+    schema: "any",
+    version: "number",
+    upgrade: "function",
+    strict: "boolean",
+    idleMs: "number",
+    together: "function",
+    merge: "function",
+    onStart: "function",
+    onAlarm: "function",
+    onStop: "function",
+  };
 const REQUIRED = ["state", "calls"];
 
 /**
@@ -34,7 +35,7 @@ export function defineObject<S, C extends Calls<S>, R extends Reads<S>>(
   checkText(name, "name", 200);
   if (typeof definition !== "object" || definition === null)
     throw new InvalidArgumentError("definition", definition, "an object with `state` and `calls`");
-  for (const key of new Set([...REQUIRED, ...Object.keys(definition)])) checkPart(definition, key);
+  for (const key of new Set([...REQUIRED, ...Object.keys(definition)])) checkField(definition, key);
   for (const kind of ["calls", "reads"] as const) checkMethods(definition, kind);
   const { idleMs = 1, version = 1 } = definition;
   if (!(Number.isInteger(version) && version >= 1))
@@ -43,12 +44,12 @@ export function defineObject<S, C extends Calls<S>, R extends Reads<S>>(
   return { name, definition };
 }
 
-function checkPart(definition: object, key: string): void {
-  const expected = (KNOWN as Readonly<Record<string, string | undefined>>)[key];
+function checkField(definition: object, key: string): void {
+  const expected = (FIELD_TYPES as Readonly<Record<string, string | undefined>>)[key];
   const value: unknown = (definition as Readonly<Record<string, unknown>>)[key];
   const path = `definition.${key}`;
   if (expected === undefined) {
-    const known = Object.keys(KNOWN).join(", ");
+    const known = Object.keys(FIELD_TYPES).join(", ");
     const message = `Unknown part ${JSON.stringify(key)} of an object's definition. Known parts: ${known}.`;
     throw new InvalidArgumentError(path, value, `one of ${known}`, message);
   }
@@ -80,13 +81,13 @@ export function checked<S, In, Value, Out>(
   schema: StandardSchema<In, Value>,
   run: (self: Self<S>, input: Value) => Out,
 ): (self: Self<S>, input: In) => Out {
-  const judge = judgeOf(schema as StandardSchema);
+  const judge = createValidator(schema as StandardSchema);
   return (self, input) => {
-    const judgement = judge?.judge("input", () => input);
+    const judgement = judge?.validate("input", () => input);
     if (judgement === undefined || judgement.fits) return run(self, (judgement?.value ?? input) as Value);
     const { expected, keys } = judgement;
-    const part = partOf(input, keys);
-    const path = `input${pathTo(keys)}`;
+    const part = valueAtPath(input, keys);
+    const path = `input${formatPath(keys)}`;
     const message = `${path} is ${quote(part)}. The call's schema does not accept it: ${expected}`;
     throw new InvalidArgumentError(path, part, expected, message);
   };

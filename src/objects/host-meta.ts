@@ -34,7 +34,7 @@ export function typeOfGroup(group: string): string | undefined {
 }
 
 /** Returns host metadata for display, with a shard count instead of the bitmap. Undefined if the member is not a host. */
-export function shownHostMeta(group: string, meta: unknown): object | undefined {
+export function displayHostMeta(group: string, meta: unknown): object | undefined {
   const host = typeOfGroup(group) === undefined ? undefined : hostMetaOf({ meta });
   if (host === undefined) return undefined;
   const shards = Array.from({ length: SHARDS }, (_, shard) => shard).filter((shard) =>

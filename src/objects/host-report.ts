@@ -18,7 +18,7 @@ export interface FailingObject {
 }
 
 /** Limits on the number of failing objects in a report, and on the length of each error message. */
-export const MOST_FAILING = 10;
+export const MAX_FAILING = 10;
 const REASON_CHARS = 500;
 
 export function reasonOf(error: unknown): string {

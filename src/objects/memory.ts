@@ -2,7 +2,7 @@ import { ByteBudget } from "../kernel/byte-budget.ts";
 import type { Cancel, Clock } from "../kernel/clock.ts";
 import { LimitExceededError } from "../kernel/errors.ts";
 import type { ObjectCounts } from "./counts.ts";
-import { type Answer, FULL } from "./messages.ts";
+import { FULL, type HostReply } from "./messages.ts";
 
 /** Thresholds, as fractions of `limits.objectBytes`. */
 const SHARE = {
@@ -20,11 +20,11 @@ const SHARE = {
 } as const;
 
 /** Each eviction runs an `onStop`, so one turn of the event loop looks at only this many objects. */
-const PER_PASS = 128;
+const EVICTIONS_PER_PASS = 128;
 /** When a pass has found nothing to evict, the next one comes after this long. */
 const RETRY_MS = 50;
 /** Starts wait for room until the node has been full for this long. From then on they are refused. */
-const FULL_MS = 1_000;
+const MAX_START_WAIT_MS = 1_000;
 
 /** An object with a store, as an entry of the LRU list. */
 export interface Evictable {
@@ -48,10 +48,10 @@ export class ObjectMemory {
   evictedBytes = 0;
   #oldest: Evictable | undefined;
   #newest: Evictable | undefined;
-  #starts: ((hasRoom: boolean) => void)[] = [];
+  #waitingStarts: ((hasRoom: boolean) => void)[] = [];
   readonly #paused = new Set<() => void>();
-  /** Cancels the `FULL_MS` timer. Set from the first start that has to wait until there is room again. */
-  #cancelPatience: Cancel | undefined;
+  /** Cancels the `MAX_START_WAIT_MS` timer. Set from the first start that has to wait until there is room again. */
+  #cancelStartTimeout: Cancel | undefined;
   #refusesStarts = false;
   #isPassDue = false;
   #cancelRetry: Cancel | undefined;
@@ -67,7 +67,7 @@ export class ObjectMemory {
   }
 
   get isFull(): boolean {
-    return this.#counted > this.#budget.allowed;
+    return this.#effectiveBytes > this.#budget.allowed;
   }
 
   /** True if calls that could add unsaved changes must wait until saves have released memory. */
@@ -75,7 +75,7 @@ export class ObjectMemory {
     return this.unsavedBytes > 0 && this.isFull;
   }
 
-  get refusal(): Answer {
+  get refusal(): HostReply {
     return [FULL, this.#budget.limit, this.#budget.allowed];
   }
 
@@ -97,17 +97,17 @@ export class ObjectMemory {
   /** @param bytes negative to release them */
   add(bytes: number): void {
     this.#budget.take(bytes);
-    if (this.#mustEvict || this.#cancelPatience !== undefined || this.#paused.size > 0) this.#passSoon();
+    if (this.#mustEvict || this.#cancelStartTimeout !== undefined || this.#paused.size > 0) this.#passSoon();
   }
 
   /** Waits for memory to start an object with a store. Resolves to false if the start must be refused. */
-  untilRoom(): Promise<boolean> {
+  waitForRoom(): Promise<boolean> {
     if (this.#refusesStarts) return Promise.resolve(false);
-    this.#cancelPatience ??= this.#clock.after(FULL_MS, () => {
+    this.#cancelStartTimeout ??= this.#clock.after(MAX_START_WAIT_MS, () => {
       this.#refusesStarts = true;
-      this.#tellStarts(!this.isFull);
+      this.#resolveStarts(!this.isFull);
     });
-    return new Promise((resolve) => this.#starts.push(resolve));
+    return new Promise((resolve) => this.#waitingStarts.push(resolve));
   }
 
   /** Calls `resume` once, when `pausesCalls` becomes false. */
@@ -121,14 +121,14 @@ export class ObjectMemory {
 
   markUsed(entry: Evictable): void {
     if (this.#newest === entry) return;
-    this.unlist(entry);
+    this.removeFromLru(entry);
     entry.older = this.#newest;
     if (this.#newest === undefined) this.#oldest = entry;
     else this.#newest.newer = entry;
     this.#newest = entry;
   }
 
-  unlist(entry: Evictable): void {
+  removeFromLru(entry: Evictable): void {
     const { newer, older } = entry;
     if (older !== undefined) older.newer = newer;
     else if (this.#oldest === entry) this.#oldest = newer;
@@ -139,12 +139,12 @@ export class ObjectMemory {
   }
 
   /** Used bytes, without those by which handed-over states exceed their share. These must not crowd out objects with a store. */
-  get #counted(): number {
+  get #effectiveBytes(): number {
     return this.#budget.used - Math.max(0, this.storelessBytes - this.share("storelessStart"));
   }
 
   get #mustEvict(): boolean {
-    return this.#counted - this.evictedBytes > this.share("evict") && this.#oldest !== undefined;
+    return this.#effectiveBytes - this.evictedBytes > this.share("evict") && this.#oldest !== undefined;
   }
 
   #passSoon(): void {
@@ -165,15 +165,15 @@ export class ObjectMemory {
       resume();
     }
     if (this.isFull) return;
-    this.#cancelPatience?.();
-    this.#cancelPatience = undefined;
+    this.#cancelStartTimeout?.();
+    this.#cancelStartTimeout = undefined;
     this.#refusesStarts = false;
-    this.#tellStarts(true);
+    this.#resolveStarts(true);
   }
 
   #evict(): void {
     const last = this.#newest;
-    for (let looked = 0; looked < PER_PASS && this.#mustEvict; looked += 1) {
+    for (let looked = 0; looked < EVICTIONS_PER_PASS && this.#mustEvict; looked += 1) {
       const entry = this.#oldest as Evictable;
       if (entry.evict()) this.#counts.evictions += 1;
       // The object is busy, which counts as a use.
@@ -187,7 +187,7 @@ export class ObjectMemory {
     });
   }
 
-  #tellStarts(hasRoom: boolean): void {
-    for (const tell of this.#starts.splice(0)) tell(hasRoom);
+  #resolveStarts(hasRoom: boolean): void {
+    for (const notify of this.#waitingStarts.splice(0)) notify(hasRoom);
   }
 }

@@ -7,10 +7,10 @@ import type { Key, ObjectRecord } from "./store.ts";
  * One link of a call chain: an object waiting for a reply. `call` numbers its outgoing calls. `isStopping` marks calls from
  * `onStop`.
  */
-export type Link = readonly [type: string, key: string, pid: Pid, call: number, isStopping?: boolean];
+export type CallLink = readonly [type: string, key: string, pid: Pid, call: number, isStopping?: boolean];
 
 /** A request to run a call or a read on an object. */
-export type CallQuestion = readonly [
+export type CallRequest = readonly [
   kind: typeof CALL,
   key: Key,
   method: string,
@@ -18,18 +18,18 @@ export type CallQuestion = readonly [
   args: Uint8Array,
   id: string | undefined,
   /** The objects that are waiting for the reply, outermost caller first. */
-  chain: readonly Link[],
+  chain: readonly CallLink[],
   /** The id of the caller's per-shard queue, and how many calls from that queue the caller knows were sent back. */
   line?: number | undefined,
   heard?: number | undefined,
 ];
 
 /** A request to the host of an object type. Newer versions may append elements to each tuple. */
-export type Question =
-  | CallQuestion
+export type HostRequest =
+  | CallRequest
   /** Hands over the states of a shard that the receiver is about to own, each with its key string. */
   | readonly [
-      kind: typeof HAND,
+      kind: typeof HANDOVER,
       shard: number,
       records: readonly (readonly [key: string, record: ObjectRecord])[],
     ]
@@ -38,10 +38,10 @@ export type Question =
   /** Requests the host's status. The reply's value is a `HostReport`. */
   | readonly [kind: typeof REPORT]
   /** Continues a search for call cycles from an object. */
-  | readonly [kind: typeof PROBE, key: Key, search: CircleSearch];
+  | readonly [kind: typeof PROBE, key: Key, search: CycleSearch];
 
 export const CALL = 0;
-export const HAND = 1;
+export const HANDOVER = 1;
 export const FIND = 2;
 export const REPORT = 3;
 export const PROBE = 4;
@@ -50,24 +50,24 @@ export const PROBE = 4;
 export const WAKE = "";
 
 /** A search for a deadlock. It follows the calls that objects are waiting for until it reaches `goal`, where it began. */
-export interface CircleSearch {
+export interface CycleSearch {
   /** The call that the search followed to reach this object. */
-  readonly by: Link;
-  readonly goal: Link;
+  readonly by: CallLink;
+  readonly goal: CallLink;
   readonly steps: number;
 }
 
 /** A host's reply. An error thrown by the call is not a reply: it fails the underlying call to the host process. */
-export type Answer =
+export type HostReply =
   | readonly [kind: typeof VALUE, value: unknown]
   /** Not started: this node does not own `shard`. `sentBack` counts the calls sent back to the caller's queue. */
-  | readonly [kind: typeof NOT_MINE, shard: number, sentBack?: number]
+  | readonly [kind: typeof NOT_OWNER, shard: number, sentBack?: number]
   /** Not started: the object could not be activated. */
   | readonly [kind: typeof NOT_STARTED, cause: unknown]
   /** Not started: too many calls are waiting, or too many objects are active. */
   | readonly [kind: typeof FULL, limit: string, allowed: number]
   /** Not started: the call would wait for itself and deadlock. */
-  | readonly [kind: typeof CIRCLE, chain: readonly Link[]]
+  | readonly [kind: typeof CYCLE, chain: readonly CallLink[]]
   /** Another node took the object over, or it stopped before its state was saved. `isFinal` forbids a retry even with an `id`. */
   | readonly [kind: typeof MOVED, outcome: Outcome, isFinal?: boolean | undefined]
   /** Not started: the type has no call or read of that name. */
@@ -78,10 +78,10 @@ export type Answer =
   | readonly [kind: typeof PARTLY_SAVED, cause: unknown];
 
 export const VALUE = 0;
-export const NOT_MINE = 1;
+export const NOT_OWNER = 1;
 export const NOT_STARTED = 2;
 export const FULL = 3;
-export const CIRCLE = 4;
+export const CYCLE = 4;
 export const MOVED = 5;
 export const NO_METHOD = 6;
 export const RETURNED = 7;
@@ -92,21 +92,22 @@ export const PARTLY_SAVED = 8;
  *
  * @throws MalformedError
  */
-export function readQuestion(message: unknown): Question {
+export function readRequest(message: unknown): HostRequest {
   if (Array.isArray(message)) {
-    const [kind, key, method, args, id, chain, line, heard] = message as readonly unknown[];
-    const isNamed = id === undefined || typeof id === "string";
+    const [kind, key, method, args, id, chain, queueId, acknowledged] = message as readonly unknown[];
+    const hasValidId = id === undefined || typeof id === "string";
     const isMethod = typeof method === "string" && args instanceof Uint8Array;
-    const isInLine = line === undefined || (typeof line === "number" && typeof heard === "number");
-    const isCall = kind === CALL && isMethod && Array.isArray(chain) && isNamed && isInLine;
-    if (isCall && (typeof key === "string" || Array.isArray(key))) return message as unknown as Question;
+    const hasValidQueue =
+      queueId === undefined || (typeof queueId === "number" && typeof acknowledged === "number");
+    const isCall = kind === CALL && isMethod && Array.isArray(chain) && hasValidId && hasValidQueue;
+    if (isCall && (typeof key === "string" || Array.isArray(key))) return message as unknown as HostRequest;
     if (kind === REPORT) return [REPORT];
     if (kind === FIND && (typeof key === "string" || Array.isArray(key)))
-      return message as unknown as Question;
+      return message as unknown as HostRequest;
     const isProbe = kind === PROBE && typeof method === "object" && method !== null;
-    if (isProbe && (typeof key === "string" || Array.isArray(key))) return message as unknown as Question;
-    if (kind === HAND && typeof key === "number" && Array.isArray(method))
-      return message as unknown as Question;
+    if (isProbe && (typeof key === "string" || Array.isArray(key))) return message as unknown as HostRequest;
+    if (kind === HANDOVER && typeof key === "number" && Array.isArray(method))
+      return message as unknown as HostRequest;
   }
   throw new MalformedError("not a question to the host of an object type");
 }

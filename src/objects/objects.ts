@@ -2,20 +2,20 @@ import { InvalidArgumentError, NoLeasesError } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { checkText } from "../kernel/text.ts";
 import type { Value } from "../kernel/value.ts";
-import { checkMethodOptions, keysOf, waiting } from "../runtime/option-checks.ts";
+import { checkMethodOptions, keysOf, toWaitOptions } from "../runtime/option-checks.ts";
 import { copyArguments } from "./arguments.ts";
 import { makeHandle } from "./caller/handle.ts";
-import { MissedTypes } from "./caller/missed-types.ts";
+import { UnhostedTypes } from "./caller/missed-types.ts";
 import { type CallSettings, nameOfCall, ObjectCall } from "./caller/object-call.ts";
-import { Routes } from "./caller/routes.ts";
-import { Search } from "./caller/search.ts";
-import type { Probe } from "./circles.ts";
+import { CallRouter } from "./caller/routes.ts";
+import { PidLookup } from "./caller/search.ts";
+import type { CycleProbe } from "./circles.ts";
 import type { Cluster } from "./cluster.ts";
 import type { ObjectStats } from "./counts.ts";
 import { TypeHost } from "./host/host.ts";
 import { HostHandle } from "./host/host-handle.ts";
 import { groupOf, hostMetaOf } from "./host-meta.ts";
-import { type Answer, CALL, type Link, NOT_MINE, PROBE, VALUE } from "./messages.ts";
+import { CALL, type CallLink, type HostReply, NOT_OWNER, PROBE, VALUE } from "./messages.ts";
 import { checkKey, keyOfText, shardOf, shardOfObject } from "./shards.ts";
 import type { Key, ObjectStore } from "./store.ts";
 import { StoreClient } from "./stores/client/store-client.ts";
@@ -29,10 +29,10 @@ import type {
   Remote,
 } from "./types.ts";
 
-const MOST_OBJECTS = 10_000_000;
+const MAX_OBJECTS = 10_000_000;
 const DEFAULT_OBJECTS = 1_000_000;
-const HOSTING = keysOf<HostOptions>({ store: true, maxObjects: true, deployment: true });
-const CALLING = keysOf<ObjectCallOptions>({ timeoutMs: true, signal: true, id: true });
+const HOST_OPTIONS = keysOf<HostOptions>({ store: true, maxObjects: true, deployment: true });
+const CALL_OPTIONS = keysOf<ObjectCallOptions>({ timeoutMs: true, signal: true, id: true });
 /** Timeout for one probe of the deadlock detection. */
 const PROBE_MS = 2_000;
 
@@ -40,13 +40,13 @@ const PROBE_MS = 2_000;
 export class Objects {
   readonly #cluster: Cluster;
   readonly #hosts = new Map<string, TypeHost>();
-  readonly #routes = new Map<string, Routes>();
+  readonly #routes = new Map<string, CallRouter>();
   readonly #clients = new WeakMap<ObjectStore, StoreClient>();
-  readonly #missed: MissedTypes;
+  readonly #unhosted: UnhostedTypes;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
-    this.#missed = new MissedTypes(cluster);
+    this.#unhosted = new UnhostedTypes(cluster);
   }
 
   /**
@@ -64,19 +64,19 @@ export class Objects {
       deployment = 0,
       maxObjects = DEFAULT_OBJECTS,
       store,
-    } = checkMethodOptions(options, "host", HOSTING) ?? {};
+    } = checkMethodOptions(options, "host", HOST_OPTIONS) ?? {};
     const { definition, name } = checkType(type);
     if (typeof (definition as Partial<AnyDefinition>).state !== "function")
       throw new InvalidArgumentError("type", type, "a type that defineObject() returned");
-    if (!(Number.isInteger(maxObjects) && maxObjects >= 1 && maxObjects <= MOST_OBJECTS))
-      throw new InvalidArgumentError("maxObjects", maxObjects, `a whole number from 1 to ${MOST_OBJECTS}`);
+    if (!(Number.isInteger(maxObjects) && maxObjects >= 1 && maxObjects <= MAX_OBJECTS))
+      throw new InvalidArgumentError("maxObjects", maxObjects, `a whole number from 1 to ${MAX_OBJECTS}`);
     if (typeof deployment !== "number" || !Number.isFinite(deployment))
       throw new InvalidArgumentError("deployment", deployment, "a number");
     checkStore(store);
     if ((definition as AnyDefinition).strict === true && !this.#cluster.hasLeases) throw new NoLeasesError();
     if (this.#hosts.has(name))
       throw new InvalidArgumentError("type", name, "a type that this node does not host already");
-    this.#checkLikeOthers(name, (definition as AnyDefinition).strict === true, store !== undefined);
+    this.#checkSameSettings(name, (definition as AnyDefinition).strict === true, store !== undefined);
     const host = new TypeHost(this.#cluster, this, {
       type: name,
       definition: definition as AnyDefinition,
@@ -99,18 +99,22 @@ export class Objects {
     const { definition, name } = checkType(type);
     // Copy the key, because both the caller and `together` could mutate the array.
     const key = typeof checkKey(givenKey) === "string" ? givenKey : Object.freeze([...givenKey]);
-    const { id } = checkMethodOptions(options, "object", CALLING) ?? {};
+    const { id } = checkMethodOptions(options, "object", CALL_OPTIONS) ?? {};
     if (id !== undefined) checkText(id, "id");
-    const { signal, timeoutMs } = waiting("object", options, this.#cluster.callMs);
+    const { signal, timeoutMs } = toWaitOptions("object", options, this.#cluster.callMs);
     const call = async (method: string, args: readonly unknown[]): Promise<unknown> => {
       signal?.throwIfAborted();
-      const given = copyArguments(args, this.#cluster.message, nameOfCall({ type: name, key, method }));
+      const encodedArgs = copyArguments(
+        args,
+        this.#cluster.messageLimit,
+        nameOfCall({ type: name, key, method }),
+      );
       await caller?.ready();
       const shard = shardOfObject(name, definition as Partial<AnyDefinition>, key);
       const settings = { type: name, key, method, id, signal, timeoutMs };
       const waits = caller?.begin({ type: name, key });
       try {
-        return await this.call(settings, given, shard, waits?.chain);
+        return await this.call(settings, encodedArgs, shard, waits?.chain);
       } finally {
         waits?.end();
       }
@@ -126,23 +130,23 @@ export class Objects {
     settings: CallSettings,
     args: Value,
     shard = shardOf(settings.type, settings.key),
-    chain: readonly Link[] = [],
+    chain: readonly CallLink[] = [],
   ): Promise<unknown> {
     const { id, key, method, type } = settings;
     const question = [CALL, key, method, args.bytes, id, chain] as const;
-    return new ObjectCall(this.#cluster, this.#routesTo(type), shard, settings, question).promise;
+    return new ObjectCall(this.#cluster, this.#routerFor(type), shard, settings, question).promise;
   }
 
   /** Looks up the object's current pid without starting it. Undefined if the object is not running. */
   find(type: string, key: Key, signal: AbortSignal): Promise<Pid | undefined> {
-    return new Search(this.#cluster, this.#routesTo(type), shardOf(type, key), key, signal).run();
+    return new PidLookup(this.#cluster, this.#routerFor(type), shardOf(type, key), key, signal).run();
   }
 
   /**
    * Sends a deadlock probe to an object's owner. It bypasses the call queues, which it could block: its reply depends on the next
    * host, and that host may be waiting for the same queue. After a failure, the search is soon repeated.
    */
-  readonly probe: Probe = async (type, text, search) => {
+  readonly probe: CycleProbe = async (type, text, search) => {
     const key = keyOfText(text);
     // With `together`, only the hosts know the right shard. They reply with it, hence the second try.
     let shard = shardOf(type, key);
@@ -150,10 +154,10 @@ export class Objects {
       const owner = this.#routes.get(type)?.ownerOf(shard);
       if (owner === undefined) return undefined;
       const answer = await this.#cluster.call(owner, [PROBE, key, search], { timeoutMs: PROBE_MS });
-      const [kind, told] = answer as Answer;
-      if (kind === VALUE) return told as readonly Link[] | undefined;
-      if (kind !== NOT_MINE || told === shard) return undefined;
-      shard = told;
+      const [kind, payload] = answer as HostReply;
+      if (kind === VALUE) return payload as readonly CallLink[] | undefined;
+      if (kind !== NOT_OWNER || payload === shard) return undefined;
+      shard = payload;
     }
     return undefined;
   };
@@ -163,8 +167,8 @@ export class Objects {
   }
 
   /** During a drain, resolves when every host has stopped taking new shards. */
-  untilLastShards(): Promise<unknown> {
-    return Promise.all([...this.#hosts.values()].map((host) => host.lastStops));
+  waitForFinalStops(): Promise<unknown> {
+    return Promise.all([...this.#hosts.values()].map((host) => host.finalStops));
   }
 
   hasPendingStopsOnNode(): boolean {
@@ -191,15 +195,15 @@ export class Objects {
     return client;
   }
 
-  #routesTo(type: string): Routes {
+  #routerFor(type: string): CallRouter {
     const known = this.#routes.get(type);
     if (known !== undefined) return known;
-    const routes = new Routes(this.#cluster, type, {
-      onUseless: () => {
+    const routes = new CallRouter(this.#cluster, type, {
+      onUnused: () => {
         routes.close(() => undefined);
         this.#routes.delete(type);
       },
-      onMissed: () => this.#missed.add(type),
+      onUnhosted: () => this.#unhosted.add(type),
     });
     this.#routes.set(type, routes);
     return routes;
@@ -209,7 +213,7 @@ export class Objects {
    * Requires the same settings as on other hosts. Otherwise there would be two sets of owners, or states that only some nodes
    * store.
    */
-  #checkLikeOthers(type: string, strict: boolean, isStored: boolean): void {
+  #checkSameSettings(type: string, strict: boolean, isStored: boolean): void {
     for (const host of this.#cluster.hosts(groupOf(type))) {
       const meta = hostMetaOf(host);
       if (meta === undefined || (meta.strict === strict && meta.isStored === isStored)) continue;

@@ -20,17 +20,17 @@ export class Placement {
   update(hosts: readonly HostView[]): boolean {
     this.#hosts = hosts;
     this.#owners = undefined;
-    const able = hosts.flatMap((host) => {
+    const eligible = hosts.flatMap((host) => {
       const meta = hostMetaOf(host);
       return meta?.isAble === true ? [{ host, deployment: meta.deployment, name: host.name }] : [];
     });
-    const candidates = able
+    const candidates = eligible
       .map(({ deployment, host }) => `${deployment} ${host.pid}`)
       .sort()
       .join("\n");
     if (candidates === this.#candidates) return false;
     this.#candidates = candidates;
-    this.#assigned = assign(this.#type, able).map((index) => able[index]?.host);
+    this.#assigned = assign(this.#type, eligible).map((index) => eligible[index]?.host);
     return true;
   }
 
@@ -46,7 +46,7 @@ export class Placement {
   }
 
   /** Returns a host other than `owner` that advertises the shard. */
-  rivalOf(shard: number, owner: Pid): Pid | undefined {
+  otherOwnerOf(shard: number, owner: Pid): Pid | undefined {
     return this.#hosts.find((host) => {
       const shards = hostMetaOf(host)?.shards;
       return host.pid !== owner && shards !== undefined && hasBit(shards, shard);

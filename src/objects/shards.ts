@@ -8,24 +8,24 @@ import type { Key } from "./store.ts";
 export const SHARDS = 1_024;
 
 /** Maximum size of a key in UTF-8 bytes, summed over all its strings. */
-const KEY_BYTES = 512;
+const MAX_KEY_BYTES = 512;
 /** Maximum number of strings in an array key. Empty strings take no bytes, so the byte limit is not enough. */
-const KEY_PARTS = 512;
+const MAX_KEY_PARTS = 512;
 
 /** No node gets more than this multiple of an equal share. Without a bound, some nodes would get 50% more shards than others. */
-const MOST_OF_SHARE = 1.1;
+const MAX_LOAD_FACTOR = 1.1;
 
 /** @throws InvalidArgumentError */
 export function checkKey(key: unknown, path = "key"): Key {
   const parts: readonly unknown[] = Array.isArray(key) ? key : [key];
-  if (parts.length > KEY_PARTS)
-    throw new InvalidArgumentError(path, key, `an array of at most ${KEY_PARTS} strings`);
+  if (parts.length > MAX_KEY_PARTS)
+    throw new InvalidArgumentError(path, key, `an array of at most ${MAX_KEY_PARTS} strings`);
   const isKey = parts.length > 0 && parts.every((part) => typeof part === "string" && part.isWellFormed());
-  if (isKey && key !== "" && Buffer.byteLength(parts.join("")) <= KEY_BYTES) return key as Key;
+  if (isKey && key !== "" && Buffer.byteLength(parts.join("")) <= MAX_KEY_BYTES) return key as Key;
   throw new InvalidArgumentError(
     path,
     key,
-    `a non-empty string, or an array of strings, of at most ${KEY_BYTES} bytes (valid Unicode)`,
+    `a non-empty string, or an array of strings, of at most ${MAX_KEY_BYTES} bytes (valid Unicode)`,
   );
 }
 
@@ -38,9 +38,9 @@ export function keyOfText(text: string): Key {
   return /^["[]/.test(text) ? (JSON.parse(text) as Key) : text;
 }
 
-/** @param near the object's key, or the result of `together` for it */
-export function shardOf(type: string, near: Key): number {
-  return hashText(textOfKey(near), hashText(type)) % SHARDS;
+/** @param affinityKey the object's key, or the result of `together` for it */
+export function shardOf(type: string, affinityKey: Key): number {
+  return hashText(textOfKey(affinityKey), hashText(type)) % SHARDS;
 }
 
 /** Returns an object's shard, applying `together`. @throws what `together` throws; InvalidArgumentError if it returns no string */
@@ -50,9 +50,9 @@ export function shardOfObject(
   key: Key,
 ): number {
   if (together === undefined) return shardOf(type, key);
-  const near = syncResult("together", together(key));
-  if (typeof near === "string") return shardOf(type, near);
-  throw new InvalidArgumentError(`definition.together(${quote(key)})`, near, "a string");
+  const affinityKey = syncResult("together", together(key));
+  if (typeof affinityKey === "string") return shardOf(type, affinityKey);
+  throw new InvalidArgumentError(`definition.together(${quote(key)})`, affinityKey, "a string");
 }
 
 /** A host that is eligible to own shards. */
@@ -70,18 +70,18 @@ export interface Candidate {
  */
 export function assign(type: string, candidates: readonly Candidate[]): readonly number[] {
   const highest = Math.max(...candidates.map(({ deployment }) => deployment));
-  const able = candidates.flatMap(({ deployment, name }, index) =>
+  const eligible = candidates.flatMap(({ deployment, name }, index) =>
     deployment === highest ? [{ index, name, hash: hashText(name), shards: 0 }] : [],
   );
-  if (able.length === 0) return [];
-  const most = Math.ceil((SHARDS / able.length) * MOST_OF_SHARE);
+  if (eligible.length === 0) return [];
+  const quota = Math.ceil((SHARDS / eligible.length) * MAX_LOAD_FACTOR);
   const seed = hashText(type);
   return Array.from({ length: SHARDS }, (_, shard) => {
     const key = hashText(String(shard), seed);
-    let best: (typeof able)[number] | undefined;
+    let best: (typeof eligible)[number] | undefined;
     let bestWeight = -1;
-    for (const candidate of able) {
-      if (candidate.shards >= most) continue;
+    for (const candidate of eligible) {
+      if (candidate.shards >= quota) continue;
       const weight = rendezvousWeight(key, candidate.hash);
       // Names decide a tie: the order of `candidates` is not the same on all nodes.
       if (weight < bestWeight || (weight === bestWeight && best !== undefined && candidate.name > best.name))
@@ -89,7 +89,7 @@ export function assign(type: string, candidates: readonly Candidate[]): readonly
       best = candidate;
       bestWeight = weight;
     }
-    if (best === undefined) return able[0]?.index ?? 0;
+    if (best === undefined) return eligible[0]?.index ?? 0;
     best.shards += 1;
     return best.index;
   });

@@ -2,7 +2,7 @@ import type { Outcome } from "../kernel/errors.ts";
 import { quote } from "../kernel/quote.ts";
 import type { Value } from "../kernel/value.ts";
 import type { BlockedCall, CallbackName } from "../runtime/callbacks.ts";
-import type { Answer, Link } from "./messages.ts";
+import type { CallLink, HostReply } from "./messages.ts";
 import type { ObjectId } from "./store.ts";
 import type { Self } from "./types.ts";
 
@@ -17,7 +17,7 @@ export interface Turn {
   /** The size of the encoded arguments. */
   readonly bytes?: number;
   /** The objects that are waiting for this call's result. */
-  readonly chain: readonly Link[];
+  readonly chain: readonly CallLink[];
   run(self: Self<unknown>): unknown;
   /** True if the caller is still waiting. */
   isAwaited(): boolean;
@@ -31,9 +31,9 @@ export interface Turn {
    * Reports that the call's changes were not saved, or may not have been. `isFinal` means that a retry with an `id` would not
    * help.
    */
-  lose(outcome: Outcome, isFinal?: boolean): void;
+  reportUnsaved(outcome: Outcome, isFinal?: boolean): void;
   /** Rejects the call without running it. */
-  refuse(answer: Answer): void;
+  refuse(answer: HostReply): void;
 }
 
 /** Hooks of an object that is calling another object. */
@@ -41,10 +41,10 @@ export interface Caller {
   /** Resolves when the call may be sent. */
   ready(): Promise<void>;
   /** Registers the outgoing call, and returns its call chain. @throws ObjectMovedError if it could never be answered */
-  begin(callee: Pick<ObjectId, "key" | "type">): { readonly chain: readonly Link[]; end(): void };
+  begin(callee: Pick<ObjectId, "key" | "type">): { readonly chain: readonly CallLink[]; end(): void };
 }
 
-const nothing = (): void => undefined;
+const noop = (): void => undefined;
 
 /** Creates a queue entry for a hook of the definition. No caller waits for it. */
 export function hookTurn(name: string, parts: Pick<Turn, "run" | "fail"> & Partial<Turn>): Turn {
@@ -52,9 +52,9 @@ export function hookTurn(name: string, parts: Pick<Turn, "run" | "fail"> & Parti
     name,
     chain: [],
     isAwaited: () => true,
-    answer: nothing,
-    lose: nothing,
-    refuse: nothing,
+    answer: noop,
+    reportUnsaved: noop,
+    refuse: noop,
     ...parts,
   };
 }

@@ -2,9 +2,9 @@
  * Returns a mutable deep copy of a decoded message. Its frozen objects and arrays are copied, including those inside a Map or
  * Set. Other values are reused, because they already belong to this reader. Cycles are preserved.
  */
-export function thawed(value: unknown, made?: Map<object, object>): unknown {
+export function mutableCopy(value: unknown, copied?: Map<object, object>): unknown {
   if (typeof value !== "object" || value === null) return value;
-  const copies = made ?? new Map<object, object>();
+  const copies = copied ?? new Map<object, object>();
   const known = copies.get(value);
   if (known !== undefined) return known;
   const keep = <T extends object>(copy: T): T => {
@@ -13,12 +13,12 @@ export function thawed(value: unknown, made?: Map<object, object>): unknown {
   };
   if (value instanceof Map) {
     const copy = keep(new Map<unknown, unknown>());
-    for (const [key, part] of value) copy.set(thawed(key, copies), thawed(part, copies));
+    for (const [key, part] of value) copy.set(mutableCopy(key, copies), mutableCopy(part, copies));
     return copy;
   }
   if (value instanceof Set) {
     const copy = keep(new Set<unknown>());
-    for (const part of value) copy.add(thawed(part, copies));
+    for (const part of value) copy.add(mutableCopy(part, copies));
     return copy;
   }
   if (!Object.isFrozen(value)) return value;
@@ -28,8 +28,13 @@ export function thawed(value: unknown, made?: Map<object, object>): unknown {
   // Preserve array holes, and define properties so that keys such as `__proto__` have no special meaning.
   if (Array.isArray(copy)) copy.length = (value as readonly unknown[]).length;
   for (const [key, part] of Object.entries(value)) {
-    const whole = { value: thawed(part, copies), writable: true, enumerable: true, configurable: true };
-    Object.defineProperty(copy, key, whole);
+    const descriptor = {
+      value: mutableCopy(part, copies),
+      writable: true,
+      enumerable: true,
+      configurable: true,
+    };
+    Object.defineProperty(copy, key, descriptor);
   }
   return copy;
 }

@@ -47,7 +47,7 @@ export function fromMemberMeta(meta: unknown): readonly PresenceEntry[] {
   for (const each of meta as readonly unknown[]) {
     if (!Array.isArray(each)) return [];
     const [key, fields, ref, before] = each as readonly unknown[];
-    if (typeof key !== "string" || typeof ref !== "string" || !isFields(fields)) return [];
+    if (typeof key !== "string" || typeof ref !== "string" || !isPlainObject(fields)) return [];
     entries.push({ key, meta: makeMeta(fields, ref, typeof before === "string" ? before : undefined) });
   }
   return entries;
@@ -64,7 +64,7 @@ export function makeMeta(fields: object, ref: string, before: string | undefined
 }
 
 /** True for a plain object. Other objects, such as a Map or Date, have no own fields and would be stored as empty. */
-export function isFields(value: unknown): value is object {
+export function isPlainObject(value: unknown): value is object {
   if (typeof value !== "object" || value === null) return false;
   const prototype: unknown = Object.getPrototypeOf(value);
   return prototype === Object.prototype || prototype === null;
@@ -74,7 +74,7 @@ type Entries = readonly PresenceEntry[];
 const NONE: Entries = [];
 
 /** The decoded presences of one process in one topic. */
-export class Said {
+export class ProcessPresences {
   /** For internal lookups and comparisons. Users get the result of `read`. */
   readonly entries: Entries;
   readonly #member: { readonly meta: unknown } | undefined;
@@ -94,26 +94,26 @@ export class Said {
 
 /** The presences in one topic. Reading or changing a key takes time independent of the number of other keys. */
 export class PresenceTable {
-  readonly #byPid = new Map<Pid, Said>();
+  readonly #byPid = new Map<Pid, ProcessPresences>();
   /** Pids by key. Most keys have a single process, which is stored without a Set. */
   readonly #byKey = new Map<string, Pid | Set<Pid>>();
   /** Cache of the sorted pids. Undefined if they must be sorted again. */
-  #inOrder: readonly Pid[] | undefined;
+  #sortedPids: readonly Pid[] | undefined;
 
   get isEmpty(): boolean {
     return this.#byPid.size === 0;
   }
 
   get presences(): Presences {
-    this.#inOrder ??= [...this.#byPid.keys()].sort(compareText);
-    return byKey(this.#inOrder.map((pid) => this.of(pid)?.read() ?? NONE));
+    this.#sortedPids ??= [...this.#byPid.keys()].sort(compareText);
+    return byKey(this.#sortedPids.map((pid) => this.of(pid)?.read() ?? NONE));
   }
 
   get pids(): Iterable<Pid> {
     return this.#byPid.keys();
   }
 
-  of(pid: Pid): Said | undefined {
+  of(pid: Pid): ProcessPresences | undefined {
     return this.#byPid.get(pid);
   }
 
@@ -128,17 +128,17 @@ export class PresenceTable {
   }
 
   /**
-   * @param said the process's presences; undefined or empty removes the process
+   * @param present the process's presences; undefined or empty removes the process
    * @returns the process's previous presences
    */
-  set(pid: Pid, said: Said | undefined): Said | undefined {
+  set(pid: Pid, present: ProcessPresences | undefined): ProcessPresences | undefined {
     const before = this.#byPid.get(pid);
     for (const { key } of before?.entries ?? NONE) this.#removeKey(key, pid);
-    const isThere = said !== undefined && said.entries.length > 0;
-    if (isThere) this.#byPid.set(pid, said);
+    const isPresent = present !== undefined && present.entries.length > 0;
+    if (isPresent) this.#byPid.set(pid, present);
     else this.#byPid.delete(pid);
-    if (isThere !== (before !== undefined)) this.#inOrder = undefined;
-    for (const { key } of said?.entries ?? NONE) this.#addKey(key, pid);
+    if (isPresent !== (before !== undefined)) this.#sortedPids = undefined;
+    for (const { key } of present?.entries ?? NONE) this.#addKey(key, pid);
     return before;
   }
 
@@ -163,27 +163,27 @@ export class PresenceTable {
 /** The changes to a presence table since the last diff was taken. */
 export class PresenceChanges {
   /** The previous presences of each process that changed. */
-  readonly #before = new Map<Pid, Said | undefined>();
+  readonly #before = new Map<Pid, ProcessPresences | undefined>();
 
   get isEmpty(): boolean {
     return this.#before.size === 0;
   }
 
-  note(pid: Pid, before: Said | undefined): void {
+  note(pid: Pid, before: ProcessPresences | undefined): void {
     if (!this.#before.has(pid)) this.#before.set(pid, before);
   }
 
   /** Returns the table as it was before these changes. */
-  undoneIn(table: PresenceTable): PresenceTable {
+  tableBefore(table: PresenceTable): PresenceTable {
     if (this.isEmpty) return table;
     const before = new PresenceTable();
     for (const pid of table.pids) before.set(pid, table.of(pid));
-    for (const [pid, said] of this.#before) before.set(pid, said);
+    for (const [pid, present] of this.#before) before.set(pid, present);
     return before;
   }
 
   /** Returns the diff and clears the changes. Returns undefined if they cancel out. */
-  take(table: PresenceTable): { readonly joins: Presences; readonly leaves: Presences } | undefined {
+  takeDiff(table: PresenceTable): { readonly joins: Presences; readonly leaves: Presences } | undefined {
     const changed = [...this.#before].sort(([left], [right]) => compareText(left, right));
     this.#before.clear();
     const joins = changed.map(([pid, before]) => without(table.of(pid), before));
@@ -206,9 +206,9 @@ function byKey(inOrder: readonly Entries[]): Presences {
   return byName(found);
 }
 
-function without(said: Said | undefined, others: Said | undefined): Entries {
-  if (said === undefined) return NONE;
-  if (others === undefined) return said.read();
+function without(present: ProcessPresences | undefined, others: ProcessPresences | undefined): Entries {
+  if (present === undefined) return NONE;
+  if (others === undefined) return present.read();
   const refs = new Set(others.entries.map(({ meta }) => meta.phx_ref));
-  return said.read().filter(({ meta }) => !refs.has(meta.phx_ref));
+  return present.read().filter(({ meta }) => !refs.has(meta.phx_ref));
 }

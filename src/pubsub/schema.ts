@@ -51,11 +51,11 @@ export type OutputOf<Schemas, Topic extends string> = Topic extends keyof Schema
   : unknown;
 
 /** The result of validating a message against a schema. */
-type Judgement =
+type ValidationResult =
   | { readonly fits: true; readonly value: unknown }
   | { readonly fits: false; readonly keys: readonly PropertyKey[]; readonly expected: string };
 
-export interface Judge {
+export interface MessageValidator {
   /**
    * Validates a message against its topic's schema.
    *
@@ -63,26 +63,26 @@ export interface Judge {
    * @returns undefined if the topic has no schema, so any message is valid
    * @throws InvalidArgumentError if the schema throws or returns an invalid result
    */
-  judge(topic: string, copy: () => unknown): Judgement | undefined;
+  validate(topic: string, copy: () => unknown): ValidationResult | undefined;
   /** Returns the expression by which error messages refer to the result of the topic's schema. */
   pathOf(topic: string): string;
 }
 
 /** @throws InvalidArgumentError if `messages` is not a valid `TopicSchemas` */
-export function judgeOf(messages: TopicSchemas | undefined): Judge | undefined {
+export function createValidator(messages: TopicSchemas | undefined): MessageValidator | undefined {
   if (messages === undefined) return undefined;
-  const schemaOf = schemasIn(messages);
-  const pathOf = (topic: string): string => `${placeOf(messages, topic)}["~standard"].validate(message)`;
+  const schemaOf = schemaLookup(messages);
+  const pathOf = (topic: string): string => `${schemaPath(messages, topic)}["~standard"].validate(message)`;
   return {
     pathOf,
-    judge: (topic, copy) => {
+    validate: (topic, copy) => {
       const schema = schemaOf(topic);
-      return schema === undefined ? undefined : judge(schema, copy(), pathOf(topic));
+      return schema === undefined ? undefined : validate(schema, copy(), pathOf(topic));
     },
   };
 }
 
-function placeOf(messages: TopicSchemas, topic: string): string {
+function schemaPath(messages: TopicSchemas, topic: string): string {
   if (isSchema(messages)) return "messages";
   return typeof messages === "function"
     ? `messages(${JSON.stringify(topic)})`
@@ -90,11 +90,11 @@ function placeOf(messages: TopicSchemas, topic: string): string {
 }
 
 /** Formats a path within a message for error messages, such as `.items[0]`. */
-export function pathTo(keys: readonly PropertyKey[]): string {
+export function formatPath(keys: readonly PropertyKey[]): string {
   return keys.map((key) => (typeof key === "number" ? `[${key}]` : `.${String(key)}`)).join("");
 }
 
-export function partOf(message: unknown, keys: readonly PropertyKey[]): unknown {
+export function valueAtPath(message: unknown, keys: readonly PropertyKey[]): unknown {
   let part = message;
   for (const key of keys) {
     if (typeof part !== "object" || part === null) return undefined;
@@ -103,7 +103,7 @@ export function partOf(message: unknown, keys: readonly PropertyKey[]): unknown 
   return part;
 }
 
-function schemasIn(messages: TopicSchemas): (topic: string) => StandardSchema | undefined {
+function schemaLookup(messages: TopicSchemas): (topic: string) => StandardSchema | undefined {
   // Check this first, because some libraries' schemas are functions.
   if (isSchema(messages)) return () => messages;
   if (typeof messages === "function") {
@@ -114,17 +114,17 @@ function schemasIn(messages: TopicSchemas): (topic: string) => StandardSchema | 
     };
   }
   if (typeof messages !== "object" || messages === null) {
-    throw new InvalidArgumentError("messages", messages, A_SCHEMA);
+    throw new InvalidArgumentError("messages", messages, EXPECTED_SCHEMA);
   }
   const byTopic = new Map(Object.entries(messages));
   for (const [topic, schema] of byTopic) {
     if (!isSchema(schema))
-      throw new InvalidArgumentError(`messages[${JSON.stringify(topic)}]`, schema, A_SCHEMA);
+      throw new InvalidArgumentError(`messages[${JSON.stringify(topic)}]`, schema, EXPECTED_SCHEMA);
   }
   return (topic) => byTopic.get(topic);
 }
 
-const A_SCHEMA =
+const EXPECTED_SCHEMA =
   "a Standard Schema such as one of zod, an object with a schema for each topic, or a function that returns one";
 
 function isSchema(value: unknown): value is StandardSchema {
@@ -138,17 +138,18 @@ function isSchema(value: unknown): value is StandardSchema {
   );
 }
 
-function judge(schema: StandardSchema, message: unknown, path: string): Judgement {
+function validate(schema: StandardSchema, message: unknown, path: string): ValidationResult {
   let result: unknown;
   try {
     result = schema["~standard"].validate(message);
   } catch (error) {
     const message = `${path} threw an error. It must return a list of issues instead.`;
-    const misbehaviour = new InvalidArgumentError(path, error, A_RESULT, message);
+    const misbehaviour = new InvalidArgumentError(path, error, EXPECTED_RESULT, message);
     misbehaviour.cause = error;
     throw misbehaviour;
   }
-  if (typeof result !== "object" || result === null) throw new InvalidArgumentError(path, result, A_RESULT);
+  if (typeof result !== "object" || result === null)
+    throw new InvalidArgumentError(path, result, EXPECTED_RESULT);
   if ("then" in result) {
     // The promise is never awaited, so prevent an unhandled rejection.
     Promise.resolve(result).catch(() => undefined);
@@ -156,13 +157,13 @@ function judge(schema: StandardSchema, message: unknown, path: string): Judgemen
   }
   const issues: unknown = "issues" in result ? result.issues : undefined;
   if (issues === undefined) return { fits: true, value: "value" in result ? result.value : undefined };
-  if (!Array.isArray(issues)) throw new InvalidArgumentError(path, result, A_RESULT);
+  if (!Array.isArray(issues)) throw new InvalidArgumentError(path, result, EXPECTED_RESULT);
   const [issue] = issues as readonly (Partial<SchemaIssue> | null | undefined)[];
   const expected = typeof issue?.message === "string" ? issue.message : "no reason given";
   return { fits: false, keys: keysIn(issue?.path), expected };
 }
 
-const A_RESULT = "a result with a value or a list of issues";
+const EXPECTED_RESULT = "a result with a value or a list of issues";
 
 /** Returns the keys of an issue's path, or none if the path is malformed. The message is invalid either way. */
 function keysIn(path: unknown): readonly PropertyKey[] {

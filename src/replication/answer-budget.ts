@@ -1,5 +1,5 @@
 import type { NodeId } from "../kernel/ids.ts";
-import { ANSWERS_PER_RETRY, RETRY_MS } from "./limits.ts";
+import { REPLIES_PER_RETRY, RETRY_MS } from "./limits.ts";
 
 interface Window {
   readonly startMs: number;
@@ -13,22 +13,22 @@ interface Window {
  * 1. This node stalls for ten seconds. 2. Every peer with a gap keeps retrying. 3. This node resumes, finds thirty requests from
  * each, and would be busy replying until it is declared down.
  */
-export class AnswerBudget {
+export class ReplyRateLimiter {
   readonly #windows = new Map<NodeId, Window>();
 
   /** Counts a reply. Returns false if the peer has reached its limit for now; it will retry. */
-  take(asker: NodeId, nowMs: number): boolean {
-    const window = this.#windows.get(asker);
+  take(peer: NodeId, nowMs: number): boolean {
+    const window = this.#windows.get(peer);
     if (window === undefined || nowMs >= window.startMs + RETRY_MS) {
-      this.#windows.set(asker, { startMs: nowMs, answers: 1 });
+      this.#windows.set(peer, { startMs: nowMs, answers: 1 });
       return true;
     }
-    if (window.answers >= ANSWERS_PER_RETRY) return false;
+    if (window.answers >= REPLIES_PER_RETRY) return false;
     window.answers += 1;
     return true;
   }
 
-  drop(asker: NodeId): void {
-    this.#windows.delete(asker);
+  drop(peer: NodeId): void {
+    this.#windows.delete(peer);
   }
 }

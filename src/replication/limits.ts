@@ -2,7 +2,7 @@
  * Number of its own latest operations that a node keeps to fill gaps at other nodes. At 100,000 writes a second this covers 0.6 s
  * of loss. A longer gap needs a snapshot, whose cost is the size of the table.
  */
-export const TAIL_OPERATIONS = 65_536;
+export const RETAINED_OPERATIONS = 65_536;
 
 /** Default for `limits.logBytes`. A full log of names without metadata takes 20 MB. */
 export const LOG_BYTES = 32 * 1024 * 1024;
@@ -24,24 +24,24 @@ export interface LogSizes {
 }
 
 export const LOG_SIZES: LogSizes = {
-  tailOperations: TAIL_OPERATIONS,
+  tailOperations: RETAINED_OPERATIONS,
   operationsPerMessage: OPERATIONS_PER_MESSAGE,
 };
 
 /** Maximum operations buffered per owner behind a gap or during a snapshot. Later ones are dropped and requested again. */
-export const HELD_OPERATIONS = 65_536;
+export const MAX_BUFFERED_OPERATIONS = 65_536;
 
 /** Maximum snapshots that a node serves at once. Further requests are ignored, and their senders retry. */
-export const SNAPSHOTS_SERVED = 16;
+export const MAX_CONCURRENT_SNAPSHOTS = 16;
 
 /** Maximum messages in reply to one request. This bounds the outbound queue and the time to build a reply. */
-export const MESSAGES_PER_ANSWER = 6;
+export const MESSAGES_PER_REPLY = 6;
 
 /** How long to wait for a reply before resending a request. */
 export const RETRY_MS = 300;
 
 /** Maximum replies to one peer within `RETRY_MS`. A healthy peer needs a few while it fills a long gap. */
-export const ANSWERS_PER_RETRY = 8;
+export const REPLIES_PER_RETRY = 8;
 
 /** A snapshot being served is dropped after this long without a request for it. */
 export const SNAPSHOT_IDLE_MS = 10_000;

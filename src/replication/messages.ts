@@ -3,7 +3,7 @@ import { type Field, flag, list, nat, text, type Variants } from "../wire/schema
 import { OPERATIONS_PER_MESSAGE } from "./limits.ts";
 
 /** An operation and its sequence number in its owner's log. */
-export interface Written<Op> {
+export interface SequencedOp<Op> {
   readonly sequence: number;
   readonly operation: Op;
 }
@@ -17,7 +17,7 @@ export interface SnapshotChunk<Op> {
   readonly last: boolean;
   /** True if the receiver should now send `snapshotMore` to request the next batch. */
   readonly pause: boolean;
-  readonly entries: readonly Written<Op>[];
+  readonly entries: readonly SequencedOp<Op>[];
 }
 
 export type ReplicationMessage<Op> =
@@ -34,7 +34,7 @@ export type ReplicationMessage<Op> =
   | { readonly kind: "snapshotMore"; readonly scope: string; readonly id: number; readonly next: number };
 
 /** Unrolled tuple codec for snapshot entries, for speed: a snapshot can have a million of them. */
-function written<Op>(operation: Field<Op>): Field<Written<Op>> {
+function written<Op>(operation: Field<Op>): Field<SequencedOp<Op>> {
   return {
     read(wire) {
       if (!Array.isArray(wire)) throw new MalformedError("an entry that is no tuple");

@@ -54,13 +54,13 @@ export class OwnLog<Op> implements Evictable {
     }
   }
 
-  /** Returns up to `most` operations after `position`, in order. Returns undefined if they are no longer retained. */
-  after(position: number, most: number): readonly Op[] | undefined {
+  /** Returns up to `limit` operations after `position`, in order. Returns undefined if they are no longer retained. */
+  after(position: number, limit: number): readonly Op[] | undefined {
     if (position < this.#evictedUpTo) return undefined;
     const missing = this.#position - position;
     if (missing < 0 || missing > this.#tail.length) return undefined;
     const operations: Op[] = [];
-    const count = Math.min(missing, most);
+    const count = Math.min(missing, limit);
     const first = this.#start + this.#tail.length - missing;
     for (let index = 0; index < count; index += 1) {
       operations.push(this.#tail[(first + index) % this.#tail.length] as Op);

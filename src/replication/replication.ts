@@ -1,9 +1,9 @@
 import type { NodeId } from "../kernel/ids.ts";
-import { AnswerBudget } from "./answer-budget.ts";
+import { ReplyRateLimiter } from "./answer-budget.ts";
 import { Feed, type FeedPort } from "./feed.ts";
-import { BYTES_PER_MESSAGE, LOG_SIZES, type LogSizes, MESSAGES_PER_ANSWER } from "./limits.ts";
+import { BYTES_PER_MESSAGE, LOG_SIZES, type LogSizes, MESSAGES_PER_REPLY } from "./limits.ts";
 import { LogBudgets } from "./log-budgets.ts";
-import type { ReplicationMessage, Written } from "./messages.ts";
+import type { ReplicationMessage, SequencedOp } from "./messages.ts";
 import { OwnLog } from "./own-log.ts";
 import type { ScopeLog } from "./scope-log.ts";
 import { SnapshotServer } from "./snapshot-server.ts";
@@ -11,18 +11,18 @@ import { SnapshotServer } from "./snapshot-server.ts";
 /** Connects replication to the scope's tables and to the network. All methods are called synchronously, within the step. */
 export interface ReplicationPort<Op> {
   apply(owner: NodeId, sequence: number, operation: Op): void;
-  reset(owner: NodeId, entries: readonly Written<Op>[]): void;
+  reset(owner: NodeId, entries: readonly SequencedOp<Op>[]): void;
   /** Applies one part of a snapshot from an owner that had no entries here before the snapshot. */
-  extend(owner: NodeId, entries: readonly Written<Op>[], isLast: boolean): void;
+  applySnapshotPart(owner: NodeId, entries: readonly SequencedOp<Op>[], isLast: boolean): void;
   /** Returns a snapshot of this node's entries. Later operations do not affect it. */
-  ownEntries(): readonly Written<Op>[];
+  ownEntries(): readonly SequencedOp<Op>[];
   digestOf(owner: NodeId): number;
   /** Returns the approximate size of an operation on the wire, in bytes. */
   sizeOf(operation: Op): number;
   /** Returns the approximate memory that an operation retains, in bytes. */
   memoryOf(operation: Op): number;
   /** Returns the table's existing copy of a snapshot entry, if any, so that an incoming snapshot uses memory only for changes. */
-  deduplicate(owner: NodeId, entry: Written<Op>): Written<Op>;
+  deduplicate(owner: NodeId, entry: SequencedOp<Op>): SequencedOp<Op>;
   send(to: NodeId, message: ReplicationMessage<Op>): void;
   broadcast(message: ReplicationMessage<Op>): void;
   /** Signals that the log of `owner` is now applied up to `position`. */
@@ -62,7 +62,7 @@ export class Replication<Op> implements ScopeLog<Op> {
   readonly #operationsPerMessage: number;
   readonly #feeds = new Map<NodeId, Feed<Op>>();
   readonly #snapshots: SnapshotServer<Op>;
-  readonly #answers = new AnswerBudget();
+  readonly #replyLimiter = new ReplyRateLimiter();
   /** Operations written but not yet broadcast. */
   #unsent: Op[] = [];
   #unsentBytes = 0;
@@ -126,7 +126,7 @@ export class Replication<Op> implements ScopeLog<Op> {
     this.#feeds.get(owner)?.close();
     this.#feeds.delete(owner);
     this.#snapshots.drop(owner);
-    this.#answers.drop(owner);
+    this.#replyLimiter.drop(owner);
   }
 
   beat(owner: NodeId, position: number, digest: number, nowMs: number): void {
@@ -148,7 +148,7 @@ export class Replication<Op> implements ScopeLog<Op> {
         if (this.#mayAnswer(from, nowMs)) this.#answer(from, message.after, message.snapshot, nowMs);
         return;
       case "snapshotMore":
-        this.#goOn(from, message.id, message.next, nowMs);
+        this.#continueSnapshot(from, message.id, message.next, nowMs);
         return;
     }
     if (feed.position !== before || message.kind === "snapshot" || message.answer) {
@@ -165,9 +165,11 @@ export class Replication<Op> implements ScopeLog<Op> {
     const port: FeedPort<Op> = {
       apply: (sequence, operation) => this.#port.apply(owner, sequence, operation),
       reset: (entries) => this.#port.reset(owner, entries),
-      extend: (entries, isLast) => this.#port.extend(owner, entries, isLast),
-      ask: (after, snapshot) => this.#port.send(owner, { kind: "need", scope: this.scope, after, snapshot }),
-      askMore: (id, next) => this.#port.send(owner, { kind: "snapshotMore", scope: this.scope, id, next }),
+      applySnapshotPart: (entries, isLast) => this.#port.applySnapshotPart(owner, entries, isLast),
+      requestRepair: (after, snapshot) =>
+        this.#port.send(owner, { kind: "need", scope: this.scope, after, snapshot }),
+      requestMoreChunks: (id, next) =>
+        this.#port.send(owner, { kind: "snapshotMore", scope: this.scope, id, next }),
       digest: () => this.#port.digestOf(owner),
       memoryOf: (operation) => this.#port.memoryOf(operation),
       deduplicate: (entry) => this.#port.deduplicate(owner, entry),
@@ -193,15 +195,15 @@ export class Replication<Op> implements ScopeLog<Op> {
   }
 
   #mayAnswer(asker: NodeId, nowMs: number): boolean {
-    if (this.#answers.take(asker, nowMs)) return true;
+    if (this.#replyLimiter.take(asker, nowMs)) return true;
     this.counts.questionsIgnored += 1;
     return false;
   }
 
   /** Continues a snapshot. Only retries are rate-limited, because requests for new chunks end when the snapshot does. */
-  #goOn(to: NodeId, id: number, next: number, nowMs: number): void {
+  #continueSnapshot(to: NodeId, id: number, next: number, nowMs: number): void {
     if (!this.#snapshots.isNext(to, id, next) && !this.#mayAnswer(to, nowMs)) return;
-    if (!this.#snapshots.more(to, id, next, nowMs)) this.#answer(to, 0, true, nowMs);
+    if (!this.#snapshots.sendMore(to, id, next, nowMs)) this.#answer(to, 0, true, nowMs);
   }
 
   /**
@@ -216,7 +218,7 @@ export class Replication<Op> implements ScopeLog<Op> {
       this.#snapshots.begin(to, this.#log.position, nowMs);
       return;
     }
-    const operations = this.#fit(missing);
+    const operations = this.#fitIntoMessage(missing);
     this.#port.send(to, {
       kind: "operations",
       scope: this.scope,
@@ -225,8 +227,8 @@ export class Replication<Op> implements ScopeLog<Op> {
       operations,
     });
     let sent = after + operations.length;
-    for (let round = 1; round < MESSAGES_PER_ANSWER && sent < this.#log.position; round += 1) {
-      const more = this.#fit(this.#log.after(sent, this.#operationsPerMessage) ?? []);
+    for (let round = 1; round < MESSAGES_PER_REPLY && sent < this.#log.position; round += 1) {
+      const more = this.#fitIntoMessage(this.#log.after(sent, this.#operationsPerMessage) ?? []);
       if (more.length === 0) return;
       this.#port.send(to, {
         kind: "operations",
@@ -239,7 +241,7 @@ export class Replication<Op> implements ScopeLog<Op> {
     }
   }
 
-  #fit(operations: readonly Op[]): readonly Op[] {
+  #fitIntoMessage(operations: readonly Op[]): readonly Op[] {
     let size = 0;
     for (let index = 0; index < operations.length; index += 1) {
       size += this.#port.sizeOf(operations[index] as Op);

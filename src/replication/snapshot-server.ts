@@ -1,17 +1,22 @@
 import type { NodeId } from "../kernel/ids.ts";
-import { BYTES_PER_MESSAGE, MESSAGES_PER_ANSWER, SNAPSHOT_IDLE_MS, SNAPSHOTS_SERVED } from "./limits.ts";
-import type { Written } from "./messages.ts";
+import {
+  BYTES_PER_MESSAGE,
+  MAX_CONCURRENT_SNAPSHOTS,
+  MESSAGES_PER_REPLY,
+  SNAPSHOT_IDLE_MS,
+} from "./limits.ts";
+import type { SequencedOp } from "./messages.ts";
 import type { ReplicationPort } from "./replication.ts";
 
 /** A snapshot of this node's entries at one log position, being sent to one peer. */
-interface Served<Op> {
+interface OutgoingSnapshot<Op> {
   readonly id: number;
   readonly upTo: number;
-  readonly entries: readonly Written<Op>[];
+  readonly entries: readonly SequencedOp<Op>[];
   /** Index of the first entry of each chunk, for the chunks built so far. */
   readonly starts: number[];
-  /** Halfway through a batch, the receiver requests chunk `half`. It is then sent the next batch, which starts at `next`. */
-  half: number;
+  /** Halfway through a batch, the receiver requests chunk `halfwayChunk`. It is then sent the next batch, which starts at `next`. */
+  halfwayChunk: number;
   next: number;
   usedAtMs: number;
 }
@@ -21,7 +26,7 @@ export class SnapshotServer<Op> {
   readonly #scope: string;
   readonly #port: ReplicationPort<Op>;
   readonly #operationsPerMessage: number;
-  readonly #served = new Map<NodeId, Served<Op>>();
+  readonly #outgoing = new Map<NodeId, OutgoingSnapshot<Op>>();
   #lastId = 0;
 
   constructor(scope: string, port: ReplicationPort<Op>, operationsPerMessage: number) {
@@ -31,55 +36,55 @@ export class SnapshotServer<Op> {
   }
 
   begin(to: NodeId, upTo: number, nowMs: number): void {
-    const running = this.#served.get(to);
+    const running = this.#outgoing.get(to);
     // If a snapshot of the same position is already in progress, resend it instead of building a new one.
     if (running !== undefined && running.upTo === upTo) {
       this.#sendFrom(to, running, 0, nowMs);
       return;
     }
-    if (running === undefined && this.#served.size >= SNAPSHOTS_SERVED) return;
+    if (running === undefined && this.#outgoing.size >= MAX_CONCURRENT_SNAPSHOTS) return;
     this.#lastId += 1;
     const served = {
       id: this.#lastId,
       upTo,
       entries: this.#port.ownEntries(),
       starts: [0],
-      half: 0,
+      halfwayChunk: 0,
       next: 0,
       usedAtMs: nowMs,
     };
-    this.#served.set(to, served);
+    this.#outgoing.set(to, served);
     this.#sendFrom(to, served, 0, nowMs);
   }
 
   /** True if the request is for chunks that have not been sent yet, rather than a retry. */
   isNext(to: NodeId, id: number, next: number): boolean {
-    const served = this.#served.get(to);
-    return served?.id === id && whatFollows(served, next) === served.starts.length - 1;
+    const served = this.#outgoing.get(to);
+    return served?.id === id && nextChunkToSend(served, next) === served.starts.length - 1;
   }
 
   /** Sends the next batch of chunks. Returns false if the snapshot is no longer available. */
-  more(to: NodeId, id: number, next: number, nowMs: number): boolean {
-    const served = this.#served.get(to);
+  sendMore(to: NodeId, id: number, next: number, nowMs: number): boolean {
+    const served = this.#outgoing.get(to);
     if (served === undefined || served.id !== id || next >= served.starts.length) return false;
-    this.#sendFrom(to, served, whatFollows(served, next), nowMs);
+    this.#sendFrom(to, served, nextChunkToSend(served, next), nowMs);
     return true;
   }
 
   drop(to: NodeId): void {
-    this.#served.delete(to);
+    this.#outgoing.delete(to);
   }
 
   tick(nowMs: number): void {
-    for (const [to, served] of this.#served) {
-      if (nowMs >= served.usedAtMs + SNAPSHOT_IDLE_MS) this.#served.delete(to);
+    for (const [to, served] of this.#outgoing) {
+      if (nowMs >= served.usedAtMs + SNAPSHOT_IDLE_MS) this.#outgoing.delete(to);
     }
   }
 
-  #sendFrom(to: NodeId, served: Served<Op>, first: number, nowMs: number): void {
+  #sendFrom(to: NodeId, served: OutgoingSnapshot<Op>, first: number, nowMs: number): void {
     served.usedAtMs = nowMs;
     const chunks = this.#chunksFrom(served, first);
-    served.half = first + Math.ceil(chunks.length / 2);
+    served.halfwayChunk = first + Math.ceil(chunks.length / 2);
     served.next = first + chunks.length;
     const isEnd = served.starts[served.next] === undefined;
     for (const [at, entries] of chunks.entries()) {
@@ -92,17 +97,20 @@ export class SnapshotServer<Op> {
         index,
         last: isEnd && index + 1 === served.next,
         // Have the receiver ask at the halfway point, so that the next batch is in flight while it reads the rest of this one.
-        pause: !isEnd && index + 1 === served.half,
+        pause: !isEnd && index + 1 === served.halfwayChunk,
         entries,
       });
     }
     // If a chunk is lost, the receiver asks again and gets a new snapshot.
-    if (isEnd) this.#served.delete(to);
+    if (isEnd) this.#outgoing.delete(to);
   }
 
-  #chunksFrom({ entries, starts }: Served<Op>, first: number): readonly (readonly Written<Op>[])[] {
-    const chunks: (readonly Written<Op>[])[] = [];
-    for (let index = first; chunks.length < MESSAGES_PER_ANSWER; index += 1) {
+  #chunksFrom(
+    { entries, starts }: OutgoingSnapshot<Op>,
+    first: number,
+  ): readonly (readonly SequencedOp<Op>[])[] {
+    const chunks: (readonly SequencedOp<Op>[])[] = [];
+    for (let index = first; chunks.length < MESSAGES_PER_REPLY; index += 1) {
       const start = starts[index];
       if (start === undefined) break;
       const chunk = this.#take(entries, start);
@@ -114,8 +122,8 @@ export class SnapshotServer<Op> {
   }
 
   /** Returns as many entries as fit into one message. `operation` is a getter that builds an object, so it is read only once. */
-  #take(entries: readonly Written<Op>[], start: number): readonly Written<Op>[] {
-    const taken: Written<Op>[] = [];
+  #take(entries: readonly SequencedOp<Op>[], start: number): readonly SequencedOp<Op>[] {
+    const taken: SequencedOp<Op>[] = [];
     let size = 0;
     for (const { sequence, operation } of entries.slice(start, start + this.#operationsPerMessage)) {
       size += this.#port.sizeOf(operation);
@@ -126,7 +134,7 @@ export class SnapshotServer<Op> {
   }
 }
 
-/** Returns the chunk to send next. A request for any chunk other than `half` means that this chunk was lost. */
-function whatFollows({ half, next }: Served<unknown>, asked: number): number {
+/** Returns the chunk to send next. A request for any chunk other than `halfwayChunk` means that this chunk was lost. */
+function nextChunkToSend({ halfwayChunk: half, next }: OutgoingSnapshot<unknown>, asked: number): number {
   return asked === half ? next : asked;
 }

@@ -26,13 +26,13 @@ export const keepNewest: ImmediateResolver = (clash) => {
  * `:global` (`random_exit_name`), but that favours the lower node name, and here every contender has the same chance. The choice
  * is a hash of the name, the scope and the contenders, so another coordinator reaches the same verdict if the first one dies.
  */
-export const randomExit: ImmediateResolver = (clash) => ({ keep: drawnFrom(clash).pid, losers: "exit" });
+export const randomExit: ImmediateResolver = (clash) => ({ keep: pickByHash(clash).pid, losers: "exit" });
 
 /**
  * Like {@link randomExit}, but the losers keep running, and their `onNotice` gets a `nameClash` notice with the winner.
  * Corresponds to `:global`'s `random_notify_name`, whose loser gets `{global_name_conflict, Name}`.
  */
-export const randomNotify: ImmediateResolver = (clash) => ({ keep: drawnFrom(clash).pid, losers: "notify" });
+export const randomNotify: ImmediateResolver = (clash) => ({ keep: pickByHash(clash).pid, losers: "notify" });
 
 /**
  * Frees the name without ending any process. Every contender's `onNotice` gets a `nameClash` notice without a winner. Corresponds
@@ -57,7 +57,7 @@ export function keepBy(score: (contender: Contender) => number): ImmediateResolv
 }
 
 /** Picks a contender by rendezvous hashing, so adding or removing one does not change the order of the others. */
-function drawnFrom(clash: Clash): Contender {
+function pickByHash(clash: Clash): Contender {
   const key = hashText(clash.name, hashText(clash.scope));
   return highest(clash, ({ pid, registeredAt }) =>
     rendezvousWeight(key, hashText(pid, hashText(registeredAt))),

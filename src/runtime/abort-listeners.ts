@@ -3,7 +3,7 @@
  * normal for many calls to share a signal.
  */
 export class AbortListeners {
-  readonly #bySignal = new Map<AbortSignal, Listening>();
+  readonly #bySignal = new Map<AbortSignal, SignalListeners>();
 
   /** @param onAbort called once, if the signal aborts before `remove` */
   add(signal: AbortSignal, onAbort: () => void): void {
@@ -19,7 +19,7 @@ export class AbortListeners {
     signal.removeEventListener("abort", listening.run);
   }
 
-  #listen(signal: AbortSignal): Listening {
+  #listen(signal: AbortSignal): SignalListeners {
     const callbacks = new Set<() => void>();
     const run = (): void => {
       this.#bySignal.delete(signal);
@@ -32,7 +32,7 @@ export class AbortListeners {
   }
 }
 
-interface Listening {
+interface SignalListeners {
   readonly callbacks: Set<() => void>;
   readonly run: () => void;
 }

@@ -9,18 +9,18 @@ const STALL_MS = 500;
  */
 export class Alarm {
   readonly #clock: Clock;
-  readonly #ring: () => void;
+  readonly #onDue: () => void;
   #dueAtMs: number | undefined;
   #armedForMs: number | undefined;
   #cancel: Cancel | undefined;
-  #holdingBack = false;
+  #isDeferring = false;
   #closed = false;
   #worstLatenessMs = 0;
 
-  /** @param ring called when the deadline is reached. It must set the next deadline */
-  constructor(clock: Clock, ring: () => void) {
+  /** @param onDue called when the deadline is reached. It must set the next deadline */
+  constructor(clock: Clock, onDue: () => void) {
     this.#clock = clock;
-    this.#ring = ring;
+    this.#onDue = onDue;
   }
 
   /** The maximum lateness of the timer so far, which measures the longest event-loop stall. */
@@ -31,7 +31,7 @@ export class Alarm {
   /** @param dueAtMs the deadline on the monotonic clock, or undefined for none */
   set(dueAtMs: number | undefined): void {
     this.#dueAtMs = dueAtMs;
-    if (dueAtMs === undefined || this.#holdingBack || this.#closed) return;
+    if (dueAtMs === undefined || this.#isDeferring || this.#closed) return;
     // Keep an earlier timer: firing too early is cheaper than resetting the timer on each change.
     if (this.#armedForMs !== undefined && this.#armedForMs <= dueAtMs) return;
     this.#arm(dueAtMs);
@@ -61,22 +61,22 @@ export class Alarm {
     this.#armedForMs = undefined;
     const latenessMs = monotonicNow(this.#clock) - armedForMs;
     this.#worstLatenessMs = Math.max(this.#worstLatenessMs, latenessMs);
-    if (latenessMs <= STALL_MS) this.#ringIfDue();
+    if (latenessMs <= STALL_MS) this.#fireIfDue();
     else {
       // Skip two turns: the sockets are read once before the first, and the code that this wakes may need a second read.
-      this.#holdingBack = true;
+      this.#isDeferring = true;
       this.#clock.endOfTurn(() =>
         this.#clock.endOfTurn(() => {
-          this.#holdingBack = false;
-          this.#ringIfDue();
+          this.#isDeferring = false;
+          this.#fireIfDue();
         }),
       );
     }
   };
 
-  #ringIfDue(): void {
+  #fireIfDue(): void {
     if (this.#dueAtMs === undefined) return;
     if (monotonicNow(this.#clock) < this.#dueAtMs) this.#arm(this.#dueAtMs);
-    else this.#ring();
+    else this.#onDue();
   }
 }

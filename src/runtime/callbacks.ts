@@ -40,7 +40,7 @@ export interface CallbackSite {
   blockedCalls?(): Iterable<BlockedCall> | undefined;
 }
 
-interface Pending {
+interface PendingCallback {
   readonly site: CallbackSite;
   readonly sinceMs: number;
   isReported: boolean;
@@ -54,9 +54,9 @@ export class Callbacks {
   readonly #slowMs: number;
   readonly #timer: Deadline;
   /** Callbacks whose promise has not settled, oldest first. */
-  readonly #pending = new Set<Pending>();
+  readonly #pending = new Set<PendingCallback>();
   /** The oldest slow callback of each site that can block calls, as of the last check. */
-  readonly #blocking = new Map<CallbackSite, Pending>();
+  readonly #blocking = new Map<CallbackSite, PendingCallback>();
   readonly #warnings = new Map<string, { sinceMs: number; given: number; suppressed: number }>();
 
   constructor(clock: Clock, deadlines: Deadlines, logger: Logger, slowMs: number, runQueue: RunQueue) {
@@ -94,7 +94,7 @@ export class Callbacks {
   }
 
   /** Called when a call is queued at a site. Explains a blocked call now, because a short timeout may end before the next check. */
-  queued(site: CallbackSite, call: BlockedCall): void {
+  onCallQueued(site: CallbackSite, call: BlockedCall): void {
     const pending = this.#blocking.size === 0 ? undefined : this.#blocking.get(site);
     if (pending !== undefined && this.#pending.has(pending)) explain(pending, [call], this.#nowMs);
   }
@@ -138,7 +138,7 @@ export class Callbacks {
     if (this.#pending.size > 0) this.#timer.set(CHECK_EVERY_MS);
   }
 
-  #warn({ sinceMs, site }: Pending, nowMs: number): void {
+  #warn({ sinceMs, site }: PendingCallback, nowMs: number): void {
     const name = site.describe();
     const { callback, details } = name;
     const window = this.#warnings.get(callback) ?? { sinceMs: nowMs, given: 0, suppressed: 0 };
@@ -153,21 +153,21 @@ export class Callbacks {
     Object.assign(window, { given: window.given + 1, suppressed: 0 });
     this.#logger.warn(
       { callback, ...details, ageMs, ...(suppressed > 0 && { suppressed }) },
-      `${stillRunning(name, ageMs)} Check what it awaits.`,
+      `${stillRunningMessage(name, ageMs)} Check what it awaits.`,
     );
   }
 }
 
-function explain({ sinceMs, site }: Pending, calls: Iterable<BlockedCall>, nowMs: number): void {
+function explain({ sinceMs, site }: PendingCallback, calls: Iterable<BlockedCall>, nowMs: number): void {
   let reason: string | undefined;
   for (const call of calls) {
     const leftMs = call.expiresAtMs - nowMs;
     if (leftMs <= 0 || leftMs > EXPLAIN_AHEAD_MS) continue;
-    reason ??= stillRunning(site.describe(), nowMs - sinceMs);
+    reason ??= stillRunningMessage(site.describe(), nowMs - sinceMs);
     call.explain(reason);
   }
 }
 
-export function stillRunning({ callback, subject }: CallbackName, ageMs: number): string {
+export function stillRunningMessage({ callback, subject }: CallbackName, ageMs: number): string {
   return `The callback ${callback} (${subject}) is still running after ${Math.round(ageMs)} ms.`;
 }

@@ -1,10 +1,10 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { NodeDownError, type RollcallError } from "../kernel/errors.ts";
 import { HashTable } from "../kernel/hash-table.ts";
-import { livesOn, type NodeId, type Pid } from "../kernel/ids.ts";
+import { isPidOnNode, type NodeId, type Pid } from "../kernel/ids.ts";
 import type { AbortListeners } from "./abort-listeners.ts";
 import type { Deadlines } from "./deadlines.ts";
-import { notBegun } from "./not-begun.ts";
+import { markNotStarted } from "./not-begun.ts";
 import type { RemoteCall } from "./remote-call.ts";
 import { Wait, type WaitOptions, Waits } from "./waits.ts";
 
@@ -28,9 +28,9 @@ export class PendingCall extends Wait<unknown> {
   }
 
   /** Resends the call. The callee wrongly judged it expired and did not start it. */
-  sendAgain(): void {
+  resend(): void {
     try {
-      this.remote?.sendAgain();
+      this.remote?.resend();
     } catch (error) {
       this.reject(error);
     }
@@ -48,12 +48,12 @@ export class PendingCall extends Wait<unknown> {
     return this.blocker;
   }
 
-  protected override forget(): void {
+  protected override onSettled(): void {
     this.#calls.remove(this);
   }
 
-  protected override gaveUp(): void {
-    this.remote?.takeBack();
+  protected override onAbandoned(): void {
+    this.remote?.cancel();
   }
 }
 
@@ -83,28 +83,28 @@ export class Calls {
       this.#byId.set(call.id, call);
       return call;
     } catch (error) {
-      throw notBegun(error);
+      throw markNotStarted(error);
     }
   }
 
   /** Returns the pending call with this id. Undefined if it has settled, or was not made to the node `from`. */
   find(from: NodeId, id: number): PendingCall | undefined {
     const call = this.#byId.get(id);
-    return call !== undefined && livesOn(call.callee, from) ? call : undefined;
+    return call !== undefined && isPidOnNode(call.callee, from) ? call : undefined;
   }
 
   /** Rejects all calls to a node. Also cancels them, so that the node does not start them if it is in fact still alive. */
   nodeDown(node: NodeId): void {
     for (const call of this.#byId.values()) {
-      if (!livesOn(call.callee, node)) continue;
-      call.remote?.takeBack();
+      if (!isPidOnNode(call.callee, node)) continue;
+      call.remote?.cancel();
       call.reject(new NodeDownError(node));
     }
   }
 
   /** Rejects all calls, and tells remote callees not to start the ones that are still queued. */
   close(error: RollcallError): void {
-    for (const call of this.#byId.values()) call.remote?.takeBack();
+    for (const call of this.#byId.values()) call.remote?.cancel();
     this.#waits.close(error);
   }
 

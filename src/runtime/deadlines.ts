@@ -2,7 +2,7 @@ import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { Alarm } from "./alarm.ts";
 
 /** An entry in the deadline heap. Only `Deadlines` writes `dueAtMs` and `heapIndex`. */
-export interface Due {
+export interface DeadlineEntry {
   dueAtMs: number;
   /** The entry's index in the heap, or -1 if it is not scheduled. */
   heapIndex: number;
@@ -10,7 +10,7 @@ export interface Due {
 }
 
 /** A reusable timer that can be set and cancelled any number of times. */
-export class Deadline implements Due {
+export class Deadline implements DeadlineEntry {
   dueAtMs = 0;
   heapIndex = -1;
   readonly expire: () => void;
@@ -27,11 +27,11 @@ export class Deadline implements Due {
 
   /** Schedules the deadline, replacing any earlier setting. */
   set(delayMs: number): void {
-    this.withdraw();
+    this.cancel();
     this.#deadlines.add(this, delayMs);
   }
 
-  withdraw(): void {
+  cancel(): void {
     this.#deadlines.remove(this);
   }
 }
@@ -40,7 +40,7 @@ export class Deadline implements Due {
 export class Deadlines {
   readonly #clock: Clock;
   readonly #alarm: Alarm;
-  readonly #heap: Due[] = [];
+  readonly #heap: DeadlineEntry[] = [];
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -51,22 +51,22 @@ export class Deadlines {
     return this.#heap.length;
   }
 
-  add(due: Due, delayMs: number): void {
+  add(due: DeadlineEntry, delayMs: number): void {
     due.dueAtMs = monotonicNow(this.#clock) + delayMs;
     this.#heap.push(due);
-    this.#rise(due, this.#heap.length - 1);
+    this.#siftUp(due, this.#heap.length - 1);
     this.#rearm();
   }
 
   /** Does nothing if the entry is not in the heap. */
-  remove(due: Due): void {
+  remove(due: DeadlineEntry): void {
     const index = due.heapIndex;
     if (index < 0) return;
     due.heapIndex = -1;
     const last = this.#heap.pop();
     if (last === undefined || last === due) return;
-    this.#rise(last, index);
-    this.#sink(last, last.heapIndex);
+    this.#siftUp(last, index);
+    this.#siftDown(last, last.heapIndex);
   }
 
   close(): void {
@@ -92,11 +92,11 @@ export class Deadlines {
     this.#alarm.set(this.#heap[0]?.dueAtMs);
   }
 
-  #rise(due: Due, start: number): void {
+  #siftUp(due: DeadlineEntry, start: number): void {
     let index = start;
     while (index > 0) {
       const parentIndex = (index - 1) >> 1;
-      const parent = this.#heap[parentIndex] as Due;
+      const parent = this.#heap[parentIndex] as DeadlineEntry;
       if (parent.dueAtMs <= due.dueAtMs) break;
       this.#put(parent, index);
       index = parentIndex;
@@ -104,7 +104,7 @@ export class Deadlines {
     this.#put(due, index);
   }
 
-  #sink(due: Due, start: number): void {
+  #siftDown(due: DeadlineEntry, start: number): void {
     let index = start;
     for (;;) {
       const left = this.#heap[index * 2 + 1];
@@ -119,7 +119,7 @@ export class Deadlines {
     this.#put(due, index);
   }
 
-  #put(due: Due, index: number): void {
+  #put(due: DeadlineEntry, index: number): void {
     this.#heap[index] = due;
     due.heapIndex = index;
   }

@@ -38,7 +38,7 @@ export class DrainDeadline {
     this.isSet = true;
     const reserveMs = Math.min(RESERVE_MS, deadlineMs / 2);
     for (const stage of Object.keys(STAGES) as DrainStage[])
-      new Deadline(this.#deadlines, () => this.#pass(stage)).set(deadlineMs - reserveMs * STAGES[stage]);
+      new Deadline(this.#deadlines, () => this.#endStage(stage)).set(deadlineMs - reserveMs * STAGES[stage]);
   }
 
   hasPassed(stage: DrainStage): boolean {
@@ -66,7 +66,7 @@ export class DrainDeadline {
     });
   }
 
-  #pass(stage: DrainStage): void {
+  #endStage(stage: DrainStage): void {
     this.#passed.add(stage);
     for (const [giveUp, waitsFor] of this.#waiting) if (waitsFor === stage) giveUp();
   }

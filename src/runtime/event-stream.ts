@@ -37,7 +37,7 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
   readonly #signal: AbortSignal | undefined;
   /** Pending `next` calls that wait for an event. */
   #readers: Reader<T>[] = [];
-  #behind = false;
+  #needsResync = false;
   #ended = false;
   #error: RollcallError | undefined;
 
@@ -67,7 +67,7 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
   /** Queues a change, or passes it to a pending `next` call. */
   push(event: T): void {
     // A reader that is behind will see this change in its `resync` snapshot.
-    if (this.#ended || this.#behind) return;
+    if (this.#ended || this.#needsResync) return;
     const reader = this.#readers.shift();
     if (reader !== undefined) reader.resolve({ value: event, done: false });
     else if (this.#queue.length === this.#queue.capacity) this.evict();
@@ -82,7 +82,7 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
   /** Drops the queued events. The reader gets a `resync` in their place. */
   evict(): void {
     this.#clear();
-    this.#behind = true;
+    this.#needsResync = true;
   }
 
   /** Ends the stream. @param error set for an abnormal end. The reader gets it after the queued events */
@@ -119,8 +119,8 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
       if (failure !== undefined) throw failure;
       return { value: undefined, done: true };
     }
-    if (this.#behind) {
-      this.#behind = false;
+    if (this.#needsResync) {
+      this.#needsResync = false;
       return { value: this.#source.snapshot("resync"), done: false };
     }
     return new Promise((resolve, reject) => this.#readers.push({ resolve, reject }));

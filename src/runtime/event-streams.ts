@@ -39,8 +39,8 @@ interface EventStreamsOptions<T> {
 /** The watchers of one table. Each watches either the whole table or one key. */
 export class EventStreams<T> {
   readonly #options: EventStreamsOptions<T>;
-  readonly #ofAll = new Set<Watcher<T>>();
-  readonly #ofKey = new Map<string, Set<Watcher<T>>>();
+  readonly #tableWatchers = new Set<Watcher<T>>();
+  readonly #keyWatchers = new Map<string, Set<Watcher<T>>>();
   #watches = 0;
 
   constructor(options: EventStreamsOptions<T>) {
@@ -92,34 +92,34 @@ export class EventStreams<T> {
 
   /** @returns false if the watcher was already removed */
   remove(watcher: Watcher<T>, key: string | undefined): boolean {
-    const watchers = key === undefined ? this.#ofAll : this.#ofKey.get(key);
+    const watchers = key === undefined ? this.#tableWatchers : this.#keyWatchers.get(key);
     if (watchers?.delete(watcher) !== true) return false;
-    if (key !== undefined && watchers.size === 0) this.#ofKey.delete(key);
+    if (key !== undefined && watchers.size === 0) this.#keyWatchers.delete(key);
     if (this.#isIdle) this.#options.onInterest(false);
     return true;
   }
 
   /** The number of watchers created with `add` rather than `open`. */
-  get added(): number {
-    let watchers = this.#ofAll.size;
-    for (const { size } of this.#ofKey.values()) watchers += size;
+  get internalWatchers(): number {
+    let watchers = this.#tableWatchers.size;
+    for (const { size } of this.#keyWatchers.values()) watchers += size;
     return watchers - this.#watches;
   }
 
   /** True if this specific key has a watcher. */
   isWatched(key: string): boolean {
-    return this.#ofKey.has(key);
+    return this.#keyWatchers.has(key);
   }
 
   emit(key: string | undefined, event: T): void {
-    for (const watcher of this.#ofAll) watcher.push(event);
+    for (const watcher of this.#tableWatchers) watcher.push(event);
     if (key === undefined) return;
-    for (const watcher of this.#ofKey.get(key) ?? []) watcher.push(event);
+    for (const watcher of this.#keyWatchers.get(key) ?? []) watcher.push(event);
   }
 
   close(error?: RollcallError): void {
-    for (const watcher of [...this.#ofAll]) watcher.end(error);
-    for (const watchers of [...this.#ofKey.values()]) {
+    for (const watcher of [...this.#tableWatchers]) watcher.end(error);
+    for (const watchers of [...this.#keyWatchers.values()]) {
       for (const watcher of [...watchers]) watcher.end(error);
     }
   }
@@ -131,13 +131,13 @@ export class EventStreams<T> {
   }
 
   get #isIdle(): boolean {
-    return this.#ofAll.size === 0 && this.#ofKey.size === 0;
+    return this.#tableWatchers.size === 0 && this.#keyWatchers.size === 0;
   }
 
   #watchersOf(key: string | undefined): Set<Watcher<T>> {
-    if (key === undefined) return this.#ofAll;
-    const watchers = this.#ofKey.get(key) ?? new Set();
-    this.#ofKey.set(key, watchers);
+    if (key === undefined) return this.#tableWatchers;
+    const watchers = this.#keyWatchers.get(key) ?? new Set();
+    this.#keyWatchers.set(key, watchers);
     return watchers;
   }
 }

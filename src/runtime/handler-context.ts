@@ -11,7 +11,7 @@ interface HandlingProcess {
 }
 
 /** The second argument of a handler. */
-export class Context implements HandlerContext {
+export class MessageContext implements HandlerContext {
   readonly self: Process;
   readonly from: Pid | undefined;
   readonly token: bigint | undefined;
@@ -53,4 +53,4 @@ export class Context implements HandlerContext {
   }
 }
 
-export const { callerOf, discardMessage } = Context;
+export const { callerOf, discardMessage } = MessageContext;

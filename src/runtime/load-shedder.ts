@@ -76,15 +76,15 @@ export class LoadShedder {
     const isBehind = nowMs < this.#behindUntilMs && this.#samples >= MIN_SAMPLES;
     this.#busySinceMs ??= nowMs;
     // Accept a burst into an empty queue: the estimate comes from earlier items, which may have been slower.
-    const isStanding = calls + others >= MIN_QUEUE && nowMs - this.#busySinceMs >= WINDOW_MS;
-    if ((isOverloaded || isBehind) && isStanding) {
+    const hasBacklog = calls + others >= MIN_QUEUE && nowMs - this.#busySinceMs >= WINDOW_MS;
+    if ((isOverloaded || isBehind) && hasBacklog) {
       const itemMs = this.#itemMs;
       const waitMs = others * itemMs + Math.min(calls * itemMs, Math.max(0, this.#lastExpiryMs - nowMs));
       const leftMs = call.expiresAtMs - nowMs;
       // 0.95 rather than 1, so that a queue as long as the timeout refuses calls, although its last call expires slightly
       // earlier.
       if (waitMs > leftMs * (isOverloaded ? 0.5 : 0.95)) {
-        this.#missed(call, nowMs);
+        this.#markOverloaded(call, nowMs);
         return false;
       }
     }
@@ -105,20 +105,20 @@ export class LoadShedder {
     // A call that has barely waited always starts, so that a stale estimate corrects itself.
     // Until a call has been late, the estimate refuses only calls that are about to time out.
     if (leftMs >= Math.min(neededMs, timeoutMs * (isOverloaded ? 0.9 : 0.1))) return true;
-    this.#missed(call, nowMs);
+    this.#markOverloaded(call, nowMs);
     return false;
   }
 
   /** Records that the caller of a queued call gave up. This indicates overload only if it happened at the call's timeout. */
   expired(call: CallDeadline, nowMs: number): void {
-    if (call.expiresAtMs - nowMs < call.timeoutMs / 10) this.#missed(call, nowMs);
+    if (call.expiresAtMs - nowMs < call.timeoutMs / 10) this.#markOverloaded(call, nowMs);
   }
 
   isOverloadedAt(nowMs: number): boolean {
     return nowMs < this.#overloadedUntilMs;
   }
 
-  #missed({ timeoutMs }: CallDeadline, nowMs: number): void {
+  #markOverloaded({ timeoutMs }: CallDeadline, nowMs: number): void {
     if (nowMs >= this.#overloadedUntilMs) this.#missedTimeoutMs = 0;
     this.#missedTimeoutMs = Math.max(this.#missedTimeoutMs, timeoutMs);
     this.#overloadedUntilMs = Math.max(this.#overloadedUntilMs, nowMs + timeoutMs);

@@ -2,7 +2,7 @@ import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import type { Logger } from "./logger.ts";
 
 /** A warning is not repeated for this long. */
-const QUIET_MS = 60_000;
+const LOG_INTERVAL_MS = 60_000;
 
 /**
  * Logs each kind of warning at most once a minute, since it may occur thousands of times a second. The stats count every
@@ -12,7 +12,7 @@ export class LogLimiter {
   readonly #logger: Logger;
   readonly #clock: Clock;
   /** When each kind of warning was last logged, and how often it was suppressed since then. */
-  readonly #given = new Map<string, { atMs: number; keptBack: number }>();
+  readonly #lastLogged = new Map<string, { atMs: number; suppressed: number }>();
 
   constructor(logger: Logger, clock: Clock) {
     this.#logger = logger;
@@ -32,12 +32,15 @@ export class LogLimiter {
   #log(level: "warn" | "error", details: object, message: string): void {
     const nowMs = monotonicNow(this.#clock);
     const kind = "object" in details ? `${details.object} ${message}` : message;
-    const last = this.#given.get(kind);
-    if (last !== undefined && nowMs - last.atMs < QUIET_MS) {
-      last.keptBack += 1;
+    const last = this.#lastLogged.get(kind);
+    if (last !== undefined && nowMs - last.atMs < LOG_INTERVAL_MS) {
+      last.suppressed += 1;
       return;
     }
-    this.#given.set(kind, { atMs: nowMs, keptBack: 0 });
-    this.#logger[level](last === undefined ? details : { ...details, sinceLast: last.keptBack + 1 }, message);
+    this.#lastLogged.set(kind, { atMs: nowMs, suppressed: 0 });
+    this.#logger[level](
+      last === undefined ? details : { ...details, sinceLast: last.suppressed + 1 },
+      message,
+    );
   }
 }

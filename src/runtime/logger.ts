@@ -24,14 +24,14 @@ function writeLine(level: LogLevel, details: object, message: string): void {
 
 function lineOf(record: Readonly<Record<string, unknown>>): string {
   try {
-    return JSON.stringify(record, readable);
+    return JSON.stringify(record, jsonReplacer);
   } catch {
     // The details have a circular reference, which a user's error may contain.
     return JSON.stringify({ level: record["level"], library: record["library"], message: record["message"] });
   }
 }
 
-function readable(_key: string, value: unknown): unknown {
+function jsonReplacer(_key: string, value: unknown): unknown {
   if (value instanceof Error) return value.stack ?? value.message;
   if (typeof value === "bigint") return value.toString();
   return value instanceof Map ? [...value] : value;

@@ -6,25 +6,25 @@ import { Value } from "../kernel/value.ts";
 import type { Answer, NodeEffect, NodeInput, NodeMachinePort, RequestId } from "../machine/types.ts";
 import type { Registration } from "../resolve/types.ts";
 import type { Pump } from "./pump.ts";
-import type { Refusals } from "./refusals.ts";
+import type { LimitErrorCache } from "./refusals.ts";
 import { type Queueable, REQUEST_WEIGHT, type RequestQueue } from "./request-queue.ts";
 import { WAIT_BYTES, Wait, type WaitOptions, type Waits } from "./waits.ts";
 
 /** Any answer except an error, which rejects the request instead. */
-type GoodAnswer = Exclude<Answer, { kind: "error" }>;
+type SuccessAnswer = Exclude<Answer, { kind: "error" }>;
 
 /** A request's memory in addition to its `Wait`: the caller's suspended function while queued, then the machine's state too. */
 const QUEUED_BYTES = 768;
-const BEGUN_BYTES = 1_024;
+const STARTED_BYTES = 1_024;
 
 /** A command is refused if it would be queued for more than this fraction of its timeout. */
-const QUEUED_PART = 1 / 3;
+const MAX_QUEUED_FRACTION = 1 / 3;
 
 /** A queued command starts only if it has this fraction of its timeout left, or this many milliseconds, whichever is less. */
-const LEFT = { part: 1 / 4, ms: 2_000 } as const;
+const MIN_REMAINING = { part: 1 / 4, ms: 2_000 } as const;
 
 /** The fraction of `limits.pendingBytes` that is reserved for calls, so that a burst of name operations cannot use it. */
-const RESERVED_PART = 1 / 16;
+const RESERVED_FRACTION = 1 / 16;
 
 const TOO_SLOW =
   "Too many name operations are queued for this one to finish in time, so it has not begun. Start fewer at once, or give it a longer timeoutMs";
@@ -38,54 +38,54 @@ export function memoryOfRequest(name: string, meta = Value.undefined): number {
 }
 
 /** A pending request to the state machine. */
-class Request extends Wait<GoodAnswer> implements Queueable {
+class Request extends Wait<SuccessAnswer> implements Queueable {
   readonly id: RequestId;
   readonly weight: number;
   window = 0;
-  readonly #needs: RequestNeeds;
+  readonly #context: RequestContext;
   readonly #input: NodeInput;
   readonly #timeoutMs: number;
   #hasBegun = false;
 
-  constructor(needs: RequestNeeds, id: RequestId, options: WaitOptions, input: NodeInput) {
-    super(needs.waits, options);
-    this.#needs = needs;
+  constructor(context: RequestContext, id: RequestId, options: WaitOptions, input: NodeInput) {
+    super(context.waits, options);
+    this.#context = context;
     this.#input = input;
     this.#timeoutMs = options.timeoutMs;
     this.id = id;
     const meta = "meta" in input ? input.meta : undefined;
     this.weight = "name" in input ? REQUEST_WEIGHT + (meta?.bytes.length ?? 0) : 0;
-    if ("name" in input) this.hold(memoryOfRequest(input.name, meta));
+    if ("name" in input) this.chargeBytes(memoryOfRequest(input.name, meta));
   }
 
   begin(): void {
     this.#hasBegun = true;
-    if (this.weight > 0) this.hold(BEGUN_BYTES);
-    this.#needs.pump.feed(this.#input);
+    if (this.weight > 0) this.chargeBytes(STARTED_BYTES);
+    this.#context.pump.feed(this.#input);
   }
 
   dequeued(nowMs: number): void {
-    const isLate = this.dueAtMs - nowMs < Math.min(LEFT.ms, this.#timeoutMs * LEFT.part);
+    const isLate = this.dueAtMs - nowMs < Math.min(MIN_REMAINING.ms, this.#timeoutMs * MIN_REMAINING.part);
     if (isLate && this.weight > 0) this.expire();
     else this.begin();
   }
 
   override expire(): void {
     if (this.#hasBegun || this.weight === 0) super.expire();
-    else this.reject(this.#needs.tooSlow());
+    else this.reject(this.#context.tooSlow());
   }
 
-  protected override forget(): void {
-    this.#needs.open.delete(this.id);
-    this.#needs.queue.remove(this);
+  protected override onSettled(): void {
+    this.#context.open.delete(this.id);
+    this.#context.queue.remove(this);
   }
 
-  protected override gaveUp(): void {
-    if (this.#hasBegun) this.#needs.pump.feed({ kind: "abandon", request: this.id });
+  protected override onAbandoned(): void {
+    if (this.#hasBegun) this.#context.pump.feed({ kind: "abandon", request: this.id });
   }
 
   protected override lagging(): readonly NodeId[] {
-    return this.#needs.machine.lagging(this.id);
+    return this.#context.machine.lagging(this.id);
   }
 }
 
@@ -94,25 +94,25 @@ interface RequestOptions {
   readonly machine: NodeMachinePort;
   readonly pump: Pump<NodeInput, NodeEffect>;
   readonly queue: RequestQueue;
-  readonly refusals: Refusals;
+  readonly limitErrors: LimitErrorCache;
   readonly registerMs: number;
 }
 
-interface RequestNeeds extends RequestOptions {
+interface RequestContext extends RequestOptions {
   readonly open: HashTable<RequestId, Request>;
   tooSlow(): LimitExceededError;
 }
 
 /** Sends requests to this node's state machine, and matches the answers to their callers. */
 export class MachineRequests {
-  readonly #needs: RequestNeeds;
+  readonly #context: RequestContext;
   #lastId: RequestId = 0;
   #refused: { readonly error: Error; readonly promise: Promise<never> } | undefined;
 
   constructor(options: RequestOptions) {
     const make = () => new LimitExceededError("registerMs", options.registerMs, TOO_SLOW);
-    const tooSlow = () => options.refusals.error("registerMs", make);
-    this.#needs = { ...options, open: new HashTable(), tooSlow };
+    const tooSlow = () => options.limitErrors.error("registerMs", make);
+    this.#context = { ...options, open: new HashTable(), tooSlow };
   }
 
   /**
@@ -120,12 +120,13 @@ export class MachineRequests {
    *
    * @param queued the options of a command, which is also refused if the queue is too long for its timeout
    */
-  refusal(queued?: WaitOptions): Promise<never> | undefined {
-    const { queue, refusals, waits } = this.#needs;
-    if (!waits.hasRoom(waits.budget.allowed * RESERVED_PART + WAIT_BYTES))
+  rejectIfFull(queued?: WaitOptions): Promise<never> | undefined {
+    const { queue, limitErrors: refusals, waits } = this.#context;
+    if (!waits.hasRoom(waits.budget.allowed * RESERVED_FRACTION + WAIT_BYTES))
       return this.#rejected(refusals.error("waits", () => waits.limitError()));
-    if (queued === undefined || queue.expectedWaitMs <= queued.timeoutMs * QUEUED_PART) return undefined;
-    return this.#rejected(this.#needs.tooSlow());
+    if (queued === undefined || queue.expectedWaitMs <= queued.timeoutMs * MAX_QUEUED_FRACTION)
+      return undefined;
+    return this.#rejected(this.#context.tooSlow());
   }
 
   /**
@@ -134,21 +135,21 @@ export class MachineRequests {
    * @param onFed called once the machine has received the input. If set, the request skips the queue
    * @throws the machine's error, TimeoutError, the signal's reason, LimitExceededError, BusClosedError
    */
-  ask(
+  submit(
     options: WaitOptions,
     input: (request: RequestId) => NodeInput,
     onFed?: () => void,
-  ): Promise<GoodAnswer> {
+  ): Promise<SuccessAnswer> {
     this.#lastId += 1;
     const id = this.#lastId;
     let request: Request;
     try {
-      request = new Request(this.#needs, id, options, input(id));
+      request = new Request(this.#context, id, options, input(id));
     } catch (error) {
       return Promise.reject(error);
     }
-    this.#needs.open.set(id, request);
-    if (onFed !== undefined || this.#needs.queue.admit(request)) request.begin();
+    this.#context.open.set(id, request);
+    if (onFed !== undefined || this.#context.queue.admit(request)) request.begin();
     onFed?.();
     return request.promise;
   }
@@ -159,22 +160,22 @@ export class MachineRequests {
   }
 
   answer(id: RequestId, answer: Answer): void {
-    const request = this.#needs.open.get(id);
+    const request = this.#context.open.get(id);
     if (answer.kind === "error") request?.reject(answer.error);
     else request?.resolve(answer);
   }
 }
 
-export function expectRegistration(answer: GoodAnswer): Registration {
+export function expectRegistration(answer: SuccessAnswer): Registration {
   if (answer.kind === "registration") return answer.registration;
   throw unexpected(answer);
 }
 
-export function expectFlag(answer: GoodAnswer): boolean {
+export function expectFlag(answer: SuccessAnswer): boolean {
   if (answer.kind === "flag") return answer.value;
   throw unexpected(answer);
 }
 
-function unexpected(answer: GoodAnswer): InvariantError {
+function unexpected(answer: SuccessAnswer): InvariantError {
   return new InvariantError(`the answer to this request is not of kind ${answer.kind}`);
 }

@@ -24,7 +24,7 @@ export class Mailbox {
   #gaps: Gap[] | undefined;
   #accepted = 0;
   /** How many messages have left the queue. */
-  taken = 0;
+  dequeuedCount = 0;
   /** How many of the queued messages are calls. */
   calls = 0;
   queuedBytes = 0;
@@ -44,7 +44,7 @@ export class Mailbox {
   }
 
   /** Fast path for most messages: true if the mailbox uses less than a sixteenth of each limit, and the node less than half. */
-  isRoomy({ bytes }: Delivery, mailboxBytes: number): boolean {
+  hasAmpleRoom({ bytes }: Delivery, mailboxBytes: number): boolean {
     const { allowed, used } = this.#inbound;
     return (
       this.#queue.length * 16 < this.#queue.capacity &&
@@ -82,7 +82,7 @@ export class Mailbox {
   shift(): Delivery | undefined {
     const delivery = this.#queue.shift();
     if (delivery === undefined) return undefined;
-    this.taken += 1;
+    this.dequeuedCount += 1;
     if (delivery !== EXPIRED) this.#dequeued(delivery);
     return delivery;
   }
@@ -126,7 +126,7 @@ export class Mailbox {
 
   #takeGaps(gaps: Gap[]): number {
     let missed = 0;
-    while ((gaps[0]?.before ?? this.taken) < this.taken) missed += gaps.shift()?.missed ?? 0;
+    while ((gaps[0]?.before ?? this.dequeuedCount) < this.dequeuedCount) missed += gaps.shift()?.missed ?? 0;
     return missed;
   }
 

@@ -28,7 +28,7 @@ export class NodeNameClaimer {
     this.#pump = new Pump<NodeNameClaimInput, NodeNameClaimEffect>(
       new NodeNameClaim(times),
       clock,
-      (effect) => this.#carryOut(effect),
+      (effect) => this.#execute(effect),
       (error) => this.abandon(error),
     );
   }
@@ -56,7 +56,7 @@ export class NodeNameClaimer {
     this.#outcome.reject(error);
   }
 
-  #carryOut(effect: NodeNameClaimEffect): void {
+  #execute(effect: NodeNameClaimEffect): void {
     switch (effect.kind) {
       case "probeName":
         this.#options.probeName();

@@ -1,11 +1,11 @@
-import { LONGEST_MS } from "../kernel/clock.ts";
+import { MAX_TIMER_MS } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkKeys } from "../kernel/options.ts";
 import type { WaitingOptions } from "./types.ts";
 import type { WaitOptions } from "./waits.ts";
 
 /** Validates `timeoutMs` and `signal`, and returns them as the options of a `Wait`. */
-export function waiting(
+export function toWaitOptions(
   operation: string,
   options: WaitingOptions | undefined,
   defaultMs: number,
@@ -13,12 +13,12 @@ export function waiting(
 ): WaitOptions {
   const given = options?.timeoutMs ?? defaultMs;
   // `Infinity` becomes the longest timer delay, about 24 days.
-  const timeoutMs = given === Number.POSITIVE_INFINITY ? LONGEST_MS : given;
-  if (typeof timeoutMs !== "number" || !(timeoutMs > 0 && timeoutMs <= LONGEST_MS)) {
+  const timeoutMs = given === Number.POSITIVE_INFINITY ? MAX_TIMER_MS : given;
+  if (typeof timeoutMs !== "number" || !(timeoutMs > 0 && timeoutMs <= MAX_TIMER_MS)) {
     throw new InvalidArgumentError(
       "timeoutMs",
       timeoutMs,
-      `a number of milliseconds above 0 and up to ${LONGEST_MS}, or Infinity`,
+      `a number of milliseconds above 0 and up to ${MAX_TIMER_MS}, or Infinity`,
     );
   }
   return { operation, subject, timeoutMs, signal: checkSignal(options?.signal) };

@@ -1,12 +1,12 @@
 import type { NodeId } from "../kernel/ids.ts";
 
 /** The maximum drift between two monotonic clocks, as a fraction of elapsed time. Clocks under NTP stay within half of this. */
-const DRIFT = 0.001;
+const MAX_DRIFT = 0.001;
 
 /** Normal jitter in message delays stays below this. */
-const UNSURE_MS = 20;
+const JITTER_MS = 20;
 
-interface Difference {
+interface ClockOffset {
   readonly ms: number;
   /** When this minimum was observed. */
   readonly atMs: number;
@@ -21,7 +21,7 @@ interface Difference {
  * later messages appear late until `forget` is called for the node.
  */
 export class PeerClocks {
-  readonly #least = new Map<NodeId, Difference>();
+  readonly #minOffsets = new Map<NodeId, ClockOffset>();
 
   /**
    * Records a clock reading from a peer's message.
@@ -29,16 +29,16 @@ export class PeerClocks {
    * @returns the message's delay in milliseconds. Undefined if that is not known yet: for the first reading, and for one that
    * reveals that all earlier ones were late, as when this node stalled soon after it met the peer
    */
-  heard(node: NodeId, theirMs: number, nowMs: number): number | undefined {
+  observe(node: NodeId, theirMs: number, nowMs: number): number | undefined {
     const differenceMs = nowMs - theirMs;
-    const known = this.#least.get(node);
-    const leastMs = known === undefined ? undefined : known.ms + (nowMs - known.atMs) * DRIFT;
-    if (leastMs !== undefined && leastMs < differenceMs) return differenceMs - leastMs;
-    this.#least.set(node, { ms: differenceMs, atMs: nowMs });
-    return leastMs === undefined || leastMs - differenceMs > UNSURE_MS ? undefined : 0;
+    const known = this.#minOffsets.get(node);
+    const minOffsetMs = known === undefined ? undefined : known.ms + (nowMs - known.atMs) * MAX_DRIFT;
+    if (minOffsetMs !== undefined && minOffsetMs < differenceMs) return differenceMs - minOffsetMs;
+    this.#minOffsets.set(node, { ms: differenceMs, atMs: nowMs });
+    return minOffsetMs === undefined || minOffsetMs - differenceMs > JITTER_MS ? undefined : 0;
   }
 
   forget(node: NodeId): void {
-    this.#least.delete(node);
+    this.#minOffsets.delete(node);
   }
 }

@@ -1,8 +1,8 @@
 import { LimitExceededError, NoSuchProcessError, NotLocalError } from "../kernel/errors.ts";
-import { livesOn, makePid, type NodeId, type Pid, serialOfPid } from "../kernel/ids.ts";
+import { isPidOnNode, makePid, type NodeId, type Pid, serialOfPid } from "../kernel/ids.ts";
 import type { Counts } from "./counts.ts";
 import type { Delivery } from "./delivery.ts";
-import { causeOfLoss, LocalProcess } from "./process.ts";
+import { LocalProcess, undeliveredCause } from "./process.ts";
 import type { ProcessHost, ProcessSettings } from "./process-types.ts";
 
 /** The processes of one node. */
@@ -26,9 +26,9 @@ export class ProcessTable {
   }
 
   /** The total number of messages queued in all mailboxes. */
-  get waiting(): number {
+  get queuedMessages(): number {
     let waiting = 0;
-    for (const process of this.#bySerial.values()) waiting += process.waiting;
+    for (const process of this.#bySerial.values()) waiting += process.queuedMessages;
     return waiting;
   }
 
@@ -40,9 +40,9 @@ export class ProcessTable {
   }
 
   /** True if a user's process still has messages or a notice to handle. */
-  get hasUsersWork(): boolean {
+  get hasUserWork(): boolean {
     for (const process of this.#bySerial.values())
-      if (!process.isInternal && (!process.idle || process.isInNotice)) return true;
+      if (!process.isInternal && (!process.idle || process.isHandlingNotice)) return true;
     return false;
   }
 
@@ -69,7 +69,7 @@ export class ProcessTable {
   deliver(serial: number, delivery: Delivery): boolean {
     const process = this.#bySerial.get(serial);
     if (process === undefined) {
-      delivery.reply?.fail({ cause: causeOfLoss(delivery) });
+      delivery.reply?.fail({ cause: undeliveredCause(delivery) });
       return false;
     }
     this.deliverTo(process, delivery);
@@ -83,14 +83,14 @@ export class ProcessTable {
 
   /** Returns the local process. Undefined if the pid belongs to another node or the process has exited. */
   find(pid: Pid): LocalProcess | undefined {
-    return livesOn(pid, this.#self) ? this.#bySerial.get(serialOfPid(pid)) : undefined;
+    return isPidOnNode(pid, this.#self) ? this.#bySerial.get(serialOfPid(pid)) : undefined;
   }
 
   /**
    * @throws NotLocalError, NoSuchProcessError
    */
   checkLocal(pid: Pid, operation: string): LocalProcess {
-    if (!livesOn(pid, this.#self)) throw new NotLocalError(pid, `${operation}()`);
+    if (!isPidOnNode(pid, this.#self)) throw new NotLocalError(pid, `${operation}()`);
     const process = this.#bySerial.get(serialOfPid(pid));
     if (process === undefined) throw new NoSuchProcessError(pid);
     return process;

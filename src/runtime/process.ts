@@ -2,17 +2,17 @@ import type { Notice } from "../global/types.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { abortInEmptyContext, runCaught } from "../kernel/user-code.ts";
-import { type CallChain, chainOf, circleOf } from "../wire/call-chain.ts";
+import { type CallChain, extendChain, findCallCycle } from "../wire/call-chain.ts";
 import type { FailureCause } from "../wire/message-wire.ts";
 import type { BlockedCall, CallbackName, CallbackSite } from "./callbacks.ts";
 import type { Delivery } from "./delivery.ts";
-import { Context } from "./handler-context.ts";
+import { MessageContext } from "./handler-context.ts";
 import { LoadShedder } from "./load-shedder.ts";
 import { EXPIRED, Mailbox, SWEEP_MS } from "./mailbox.ts";
 import { ProcessHandle } from "./process-handle.ts";
 import type { ProcessHost, ProcessSettings } from "./process-types.ts";
 import type { ReplyTo } from "./reply.ts";
-import { type Budget, type Runnable, WEIGHT } from "./run-queue.ts";
+import { type Runnable, type TimeBudget, WEIGHT } from "./run-queue.ts";
 import type { Process } from "./types.ts";
 import { type Deferred, deferred } from "./waits.ts";
 
@@ -20,17 +20,17 @@ import { type Deferred, deferred } from "./waits.ts";
 const MANY_RECEIVERS = 16;
 
 /** The number of messages that one process handles before it yields to other processes. */
-const MESSAGES_AT_ONCE = 64;
+const MESSAGES_PER_SLICE = 64;
 
 /**
  * The grace period before a call that forms a cycle is refused. The handler that caused the call might not await it: it then
  * returns, and the call can run. A handler that awaits it never returns. The period is longer if it is not certain that the
  * handler made the call.
  */
-const CIRCLE_MS = { certain: 250, uncertain: 1_000 };
+const CYCLE_GRACE_MS = { certain: 250, uncertain: 1_000 };
 
 /** The grace period is at most this fraction of the caller's remaining time, so that it gets a cycle error and not a timeout. */
-const CIRCLE_SHARE = 1 / 4;
+const CYCLE_GRACE_FRACTION = 1 / 4;
 
 /** A process, its mailbox, and its handler. */
 export class LocalProcess implements Process, Runnable {
@@ -47,7 +47,7 @@ export class LocalProcess implements Process, Runnable {
   /** Created when a call first has to wait. */
   #shedder: LoadShedder | undefined;
   /** How many messages have started. `#measured` is the value that was last reported to the load shedder. */
-  #begun = 0;
+  #started = 0;
   #measured = 0;
   #isSweepDue = false;
   /** Deliveries whose handler returned a promise that has not settled. */
@@ -55,7 +55,7 @@ export class LocalProcess implements Process, Runnable {
   /** The delivery whose handler is running synchronously right now. */
   #current: Delivery | undefined;
   /** True while handling is deferred until the end of the event-loop turn. */
-  #isHeld = false;
+  #isDeferred = false;
   #exited: Deferred<ExitReason> | undefined;
   /** Internal cleanup callbacks to run when the process ends. */
   #onEnd: Set<() => void> | undefined;
@@ -83,16 +83,16 @@ export class LocalProcess implements Process, Runnable {
     return this.#settings.describe === "internal";
   }
 
-  get isInNotice(): boolean {
+  get isHandlingNotice(): boolean {
     return this.#notice !== undefined || this.#notices !== undefined;
   }
 
   /** True if no message is queued or being handled. */
   get idle(): boolean {
-    return this.waiting === 0 && this.#handling === 0;
+    return this.queuedMessages === 0 && this.#handling === 0;
   }
 
-  get waiting(): number {
+  get queuedMessages(): number {
     return this.#mailbox?.length ?? 0;
   }
 
@@ -135,7 +135,7 @@ export class LocalProcess implements Process, Runnable {
   deliver(delivery: Delivery): boolean {
     const { mailboxBytes } = this.#host;
     const mailbox = this.#mailbox ?? this.#openMailbox();
-    if (!mailbox.isRoomy(delivery, mailboxBytes) && !this.#makeRoom(mailbox, delivery)) return false;
+    if (!mailbox.hasAmpleRoom(delivery, mailboxBytes) && !this.#makeRoom(mailbox, delivery)) return false;
     if (delivery.reply === undefined) mailbox.push(delivery);
     else if (!this.#queueCall(mailbox, delivery, delivery.reply)) return false;
     if (!this.queued && this.#handling < this.#settings.concurrency) this.#schedule();
@@ -149,15 +149,15 @@ export class LocalProcess implements Process, Runnable {
 
   /** True if the caller still waits for the reply. Used by the handler's context. */
   isAwaited(reply: ReplyTo | undefined): boolean {
-    return reply !== undefined && !reply.isOver(this.#host.nowMs());
+    return reply !== undefined && !reply.isAbandoned(this.#host.nowMs());
   }
 
   /** Returns the chain of callers that would wait on a call made by this process now. Undefined if none is known. */
   callChain(): CallChain | undefined {
     const [first, second] = this.#current === undefined ? (this.#running ?? []) : [this.#current];
     if (first === undefined || second !== undefined) return undefined;
-    const caller = { pid: this.pid, message: this.#begun };
-    return chainOf(first.chain, caller, this.#current !== undefined);
+    const caller = { pid: this.pid, message: this.#started };
+    return extendChain(first.chain, caller, this.#current !== undefined);
   }
 
   /** Runs `onNotice`. Returns a promise, which never rejects, if that is async or has to wait for the time budget. */
@@ -173,8 +173,8 @@ export class LocalProcess implements Process, Runnable {
     });
   }
 
-  runSome(budget: Budget): boolean {
-    for (let run = 0; run < MESSAGES_AT_ONCE; run += 1) {
+  runSome(budget: TimeBudget): boolean {
+    for (let run = 0; run < MESSAGES_PER_SLICE; run += 1) {
       if (this.#notices !== undefined) {
         if (!budget.take()) return true;
         const notices = this.#notices;
@@ -212,7 +212,7 @@ export class LocalProcess implements Process, Runnable {
       if (delivery === EXPIRED) continue;
       mailbox.release(delivery);
       if (delivery.reply === undefined) lost += 1;
-      else delivery.reply.fail({ cause: causeOfLoss(delivery) });
+      else delivery.reply.fail({ cause: undeliveredCause(delivery) });
     }
     this.#mailbox = undefined;
     if (lost > 0) this.#host.undelivered(lost);
@@ -243,10 +243,10 @@ export class LocalProcess implements Process, Runnable {
     else this.#host.runQueue.add(this);
   }
 
-  #hold(): void {
-    this.#isHeld = true;
+  #deferToEndOfTurn(): void {
+    this.#isDeferred = true;
     this.#host.runQueue.atEndOfTurn(() => {
-      this.#isHeld = false;
+      this.#isDeferred = false;
       if (this.#canRun()) this.#schedule();
     });
   }
@@ -259,19 +259,19 @@ export class LocalProcess implements Process, Runnable {
   #queueCall(mailbox: Mailbox, delivery: Delivery, reply: ReplyTo): boolean {
     if (!this.#admits(mailbox, reply)) return false;
     mailbox.push(delivery);
-    if (this.#site !== undefined) this.#host.callbacks.queued(this.#site, reply);
-    if (delivery.isLate && !this.#isHeld) this.#hold();
-    if (delivery.chain !== undefined) this.#lookForCircle(reply, delivery.chain);
+    if (this.#site !== undefined) this.#host.callbacks.onCallQueued(this.#site, reply);
+    if (delivery.isLate && !this.#isDeferred) this.#deferToEndOfTurn();
+    if (delivery.chain !== undefined) this.#detectCycle(reply, delivery.chain);
     return true;
   }
 
   /** Slow path for a mailbox that is filling up. Returns false if it is full: the message is then dropped or the call refused. */
   #makeRoom(mailbox: Mailbox, delivery: Delivery): boolean {
     const { inbound, mailboxBytes } = this.#host;
-    if (this.#handling < this.#settings.concurrency) this.#host.runQueue.hurry();
+    if (this.#handling < this.#settings.concurrency) this.#host.runQueue.extendBudget();
     if (mailbox.limitReached(delivery, mailboxBytes) === undefined) return true;
     // Calls mostly expire in arrival order, so scan the queue only if the first call has expired.
-    if (mailbox.first?.reply?.isOver(this.#host.nowMs()) === true) this.#removeExpired(mailbox);
+    if (mailbox.first?.reply?.isAbandoned(this.#host.nowMs()) === true) this.#removeExpired(mailbox);
     const limit = mailbox.limitReached(delivery, mailboxBytes);
     if (limit === undefined) return true;
     const allowed = { mailbox: this.#settings.mailbox, mailboxBytes, inboundBytes: inbound.allowed }[limit];
@@ -311,8 +311,8 @@ export class LocalProcess implements Process, Runnable {
   }
 
   #measure(mailbox: Mailbox, nowMs: number): void {
-    this.#shedder?.started(nowMs, this.#begun - this.#measured, Math.max(1, this.#handling));
-    this.#measured = this.#begun;
+    this.#shedder?.started(nowMs, this.#started - this.#measured, Math.max(1, this.#handling));
+    this.#measured = this.#started;
     if (mailbox.calls === 0) this.#shedder?.emptied(nowMs);
   }
 
@@ -343,26 +343,26 @@ export class LocalProcess implements Process, Runnable {
       if (mailbox === undefined || mailbox.calls === 0) return;
       this.#removeExpired(mailbox);
       // Measure here too, because behind many one-way messages a call may never reach the front.
-      if (this.#begun > this.#measured || mailbox.calls === 0) this.#measure(mailbox, this.#host.nowMs());
+      if (this.#started > this.#measured || mailbox.calls === 0) this.#measure(mailbox, this.#host.nowMs());
       this.#sweepLater();
     });
   }
 
   /** Detects a deadlock: refuses a call that is queued behind the very handler that waits for its reply. */
-  #lookForCircle(reply: ReplyTo, chain: CallChain): void {
-    const message = this.#begun;
-    const circle = this.#settings.concurrency === 1 ? circleOf(chain, this.pid, message) : undefined;
+  #detectCycle(reply: ReplyTo, chain: CallChain): void {
+    const message = this.#started;
+    const circle = this.#settings.concurrency === 1 ? findCallCycle(chain, this.pid, message) : undefined;
     if (circle === undefined) return;
-    const shareMs = (reply.expiresAtMs - this.#host.nowMs()) * CIRCLE_SHARE;
-    this.#host.after(Math.min(CIRCLE_MS[chain.isCertain ? "certain" : "uncertain"], shareMs), () => {
-      if (this.#handling > 0 && this.#begun === message) reply.fail({ cause: "circle", circle });
+    const shareMs = (reply.expiresAtMs - this.#host.nowMs()) * CYCLE_GRACE_FRACTION;
+    this.#host.after(Math.min(CYCLE_GRACE_MS[chain.isCertain ? "certain" : "uncertain"], shareMs), () => {
+      if (this.#handling > 0 && this.#started === message) reply.fail({ cause: "circle", circle });
     });
   }
 
   #canRun(): boolean {
-    if (this.waiting === 0 || this.#handling >= this.#settings.concurrency) return false;
+    if (this.queuedMessages === 0 || this.#handling >= this.#settings.concurrency) return false;
     // A deferred mailbox still runs when it is over half full, to leave room for the messages that arrive in this turn.
-    return !this.#isHeld || this.waiting > this.#settings.mailbox / 2;
+    return !this.#isDeferred || this.queuedMessages > this.#settings.mailbox / 2;
   }
 
   /** Runs the handler for one message. Returns true if the handler is still running. */
@@ -370,12 +370,12 @@ export class LocalProcess implements Process, Runnable {
     const { handler } = this.#settings;
     const { reply } = delivery;
     if (reply !== undefined && !this.#mayBegin(mailbox, reply)) return false;
-    this.#begun += 1;
+    this.#started += 1;
     this.#host.beforeHandler();
     const token = delivery.strictKey === undefined ? undefined : this.#host.tokenOf(this, delivery.strictKey);
     if (!this.alive || (delivery.strictKey !== undefined && token === undefined)) {
       if (reply === undefined) this.#host.undelivered(1);
-      else reply.fail({ cause: causeOfLoss(delivery) });
+      else reply.fail({ cause: undeliveredCause(delivery) });
       return false;
     }
     if (handler === undefined) {
@@ -385,7 +385,7 @@ export class LocalProcess implements Process, Runnable {
     }
     this.#current = delivery;
     try {
-      const context = new Context(this, delivery, token, mailbox.takeMissed());
+      const context = new MessageContext(this, delivery, token, mailbox.takeMissed());
       const result = this.#host.callbacks.runHandler(
         this.#site ?? this.#handlerSite(),
         handler,
@@ -440,13 +440,13 @@ export class LocalProcess implements Process, Runnable {
         if (this.#running?.delete(delivery) !== true) return;
         mailbox.release(delivery);
         delivery.reply?.answer(value);
-        this.#goOn();
+        this.#runNext();
       },
       (error: unknown) => {
         if (this.#running?.delete(delivery) !== true) return;
         mailbox.release(delivery);
         this.#fail(delivery, error);
-        this.#goOn();
+        this.#runNext();
       },
     );
     return this.alive;
@@ -463,7 +463,7 @@ export class LocalProcess implements Process, Runnable {
    * Continues after an async handler has settled. If this turn has time left, the next message runs without waiting for a new
    * turn.
    */
-  #goOn(): void {
+  #runNext(): void {
     if (!this.#canRun()) return;
     if (this.isInternal) this.#schedule();
     else this.#host.runQueue.runOrAdd(this);
@@ -479,6 +479,6 @@ export class LocalProcess implements Process, Runnable {
 }
 
 /** Returns the cause to report for a call that did not start. With `notHolder`, the caller of a strict name repeats its lookup. */
-export function causeOfLoss({ strictKey }: Pick<Delivery, "strictKey">): FailureCause {
+export function undeliveredCause({ strictKey }: Pick<Delivery, "strictKey">): FailureCause {
   return strictKey === undefined ? "noSuchProcess" : "notHolder";
 }

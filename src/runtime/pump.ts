@@ -19,11 +19,11 @@ interface Steppable<Input, Effect> {
 export class Pump<Input, Effect> {
   readonly #machine: Steppable<Input, Effect>;
   readonly #clock: Clock;
-  readonly #carryOut: (effect: Effect) => void;
+  readonly #execute: (effect: Effect) => void;
   readonly #onBug: (error: unknown, input: Input | Tick) => void;
   readonly #alarm: Alarm;
   #inputs: (Input | Tick)[] = [];
-  #afterwards: (() => void)[] = [];
+  #deferred: (() => void)[] = [];
   #steps = 0;
   #running = false;
   #closed = false;
@@ -32,12 +32,12 @@ export class Pump<Input, Effect> {
   constructor(
     machine: Steppable<Input, Effect>,
     clock: Clock,
-    carryOut: (effect: Effect) => void,
+    execute: (effect: Effect) => void,
     onBug: (error: unknown, input: Input | Tick) => void,
   ) {
     this.#machine = machine;
     this.#clock = clock;
-    this.#carryOut = carryOut;
+    this.#execute = execute;
     this.#onBug = onBug;
     this.#alarm = new Alarm(clock, () => this.feed({ kind: "tick" }));
   }
@@ -59,9 +59,9 @@ export class Pump<Input, Effect> {
   }
 
   /** Runs user code now if the pump is idle, otherwise after the queued inputs. The code must not throw. */
-  afterwards(run: () => void): void {
-    this.#afterwards.push(run);
-    if (!this.#running) this.#runAfterwards();
+  whenIdle(run: () => void): void {
+    this.#deferred.push(run);
+    if (!this.#running) this.#runDeferred();
   }
 
   /** Stops feeding inputs. Deferred callbacks still run. */
@@ -78,7 +78,7 @@ export class Pump<Input, Effect> {
       this.#step(input);
     this.#running = false;
     if (!this.#closed) this.#alarm.set(this.#machine.deadlineMs);
-    this.#runAfterwards();
+    this.#runDeferred();
   }
 
   #step(input: Input | Tick): void {
@@ -92,18 +92,18 @@ export class Pump<Input, Effect> {
     }
     for (const effect of effects) {
       try {
-        this.#carryOut(effect);
+        this.#execute(effect);
       } catch (error) {
         this.#onBug(error, input);
       }
     }
   }
 
-  #runAfterwards(): void {
+  #runDeferred(): void {
     // If these callbacks defer further callbacks, the nested call runs those.
-    const afterwards = this.#afterwards;
+    const afterwards = this.#deferred;
     if (afterwards.length === 0) return;
-    this.#afterwards = [];
+    this.#deferred = [];
     for (const run of afterwards) run();
   }
 }

@@ -1,21 +1,21 @@
 import { performance } from "node:perf_hooks";
 import * as timers from "node:timers";
 import { deserialize, serialize } from "node:v8";
-import { type Cancel, type Clock, LONGEST_MS } from "../kernel/clock.ts";
+import { type Cancel, type Clock, MAX_TIMER_MS } from "../kernel/clock.ts";
 
 // Captured once. Tests may install fake timers, which discard their pending callbacks when they are removed, so a node that used
 // them would hang. If the globals are already fake, the real timers come from Node's own modules, or else from behind the fakes.
 // The clocks come from the built-in prototypes.
-const clearTimeout = realOf("clearTimeout", timers.clearTimeout);
-const setImmediate = realOf("setImmediate", timers.setImmediate);
-const setTimeout = realOf("setTimeout", timers.setTimeout);
+const clearTimeout = unwrapFakeTimer("clearTimeout", timers.clearTimeout);
+const setImmediate = unwrapFakeTimer("setImmediate", timers.setImmediate);
+const setTimeout = unwrapFakeTimer("setTimeout", timers.setTimeout);
 // In Bun, `now` is a property of the object itself.
 const { now = performance.now } = Object.getPrototypeOf(performance) as Partial<typeof performance>;
 const monotonicNow = now.bind(performance);
 const { now: wallNow } = deserialize(serialize(new Date(0))).constructor as DateConstructor;
 
 /** Unwraps a fake timer function. Jest, vitest and sinon keep the original on the fake's `clock`. */
-function realOf<F extends object>(name: string, found: F): F {
+function unwrapFakeTimer<F extends object>(name: string, found: F): F {
   const { clock } = found as { readonly clock?: Readonly<Record<string, unknown>> };
   return (clock?.[`_${name}`] ?? found) as F;
 }
@@ -36,8 +36,8 @@ export const realClock: Clock = {
 function startTimer(delayMs: number, run: () => void): Cancel {
   let timer: NodeJS.Timeout;
   const start = (remainingMs: number): void => {
-    // `setTimeout` fires immediately if the delay exceeds `LONGEST_MS`.
-    const stepMs = Math.min(remainingMs, LONGEST_MS);
+    // `setTimeout` fires immediately if the delay exceeds `MAX_TIMER_MS`.
+    const stepMs = Math.min(remainingMs, MAX_TIMER_MS);
     timer = setTimeout(() => (remainingMs > stepMs ? start(remainingMs - stepMs) : run()), Math.ceil(stepMs));
     timer.unref();
   };

@@ -2,7 +2,7 @@ import type { NodeId } from "../kernel/ids.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
 
 /** How long a node waits for its peers after a reconnect. A peer that takes longer loses the messages sent before it is back. */
-const LONGEST_MS = 2_000;
+const MAX_WAIT_MS = 2_000;
 
 /**
  * Waits for the peers after a reconnect. If the bus itself was down, each peer reconnects at its own pace, and messages sent
@@ -11,38 +11,38 @@ const LONGEST_MS = 2_000;
  */
 export class ReconnectWait {
   readonly #deadline: Deadline;
-  readonly #onOver: () => void;
+  readonly #onDone: () => void;
   #missing: Set<NodeId> | undefined;
 
-  constructor(deadlines: Deadlines, onOver: () => void) {
+  constructor(deadlines: Deadlines, onDone: () => void) {
     this.#deadline = new Deadline(deadlines, () => {
       this.#missing?.clear();
-      this.#review();
+      this.#finishIfComplete();
     });
-    this.#onOver = onOver;
+    this.#onDone = onDone;
   }
 
   /** @param peers the peers that this node considers up */
   begin(peers: Iterable<NodeId>): void {
     this.#missing = new Set(peers);
-    this.#deadline.set(LONGEST_MS);
-    this.#review();
+    this.#deadline.set(MAX_WAIT_MS);
+    this.#finishIfComplete();
   }
 
   /** Cancels the wait, for example because the connection dropped again. */
   interrupt(): void {
     this.#missing = undefined;
-    this.#deadline.withdraw();
+    this.#deadline.cancel();
   }
 
   /** Stops waiting for a peer, because it sent a frame or is down. */
-  found(node: NodeId): void {
-    if (this.#missing?.delete(node) === true) this.#review();
+  markSeen(node: NodeId): void {
+    if (this.#missing?.delete(node) === true) this.#finishIfComplete();
   }
 
-  #review(): void {
+  #finishIfComplete(): void {
     if (this.#missing?.size !== 0) return;
     this.interrupt();
-    this.#onOver();
+    this.#onDone();
   }
 }

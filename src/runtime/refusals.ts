@@ -5,7 +5,7 @@ import type { LimitExceededError } from "../kernel/errors.ts";
  * Shares one error among all requests that a limit refuses in one event-loop turn. An error with a stack trace costs about as
  * much as the request would, so a burst of refusals would otherwise stall the node too.
  */
-export class Refusals {
+export class LimitErrorCache {
   readonly #clock: Clock;
   readonly #errors = new Map<string, LimitExceededError>();
 

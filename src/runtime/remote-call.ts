@@ -3,7 +3,7 @@ import { USER } from "../wire/frame.ts";
 import { userMessages } from "../wire/message-wire.ts";
 import type { Outbox } from "../wire/outbox.ts";
 
-const CLOCK_STOOD = userMessages.encode({ kind: "clockStood" });
+const CLOCK_STALLED_MESSAGE = userMessages.encode({ kind: "clockStood" });
 
 /** The wire side of a call to another node: sends the encoded call, and later resends or cancels it. */
 export class RemoteCall {
@@ -31,14 +31,14 @@ export class RemoteCall {
    *
    * @throws LimitExceededError
    */
-  sendAgain(): void {
-    this.#outbox.sendBrief(this.#node, CLOCK_STOOD);
+  resend(): void {
+    this.#outbox.sendCallNotice(this.#node, CLOCK_STALLED_MESSAGE);
     this.send();
   }
 
   /** Cancels the call: removes it from the outbox, and notifies the callee, which may not have started it yet. */
-  takeBack(): void {
+  cancel(): void {
     this.#outbox.withdraw(this.#message);
-    this.#outbox.sendBrief(this.#node, userMessages.encode({ kind: "takenBack", call: this.#call }));
+    this.#outbox.sendCallNotice(this.#node, userMessages.encode({ kind: "takenBack", call: this.#call }));
   }
 }

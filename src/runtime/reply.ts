@@ -7,7 +7,7 @@ import {
 } from "../kernel/errors.ts";
 import type { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
-import { NAME_BYTES } from "../kernel/text.ts";
+import { MAX_NAME_BYTES } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
 import type { ByteLimit } from "../kernel/value-walk.ts";
 import { USER } from "../wire/frame.ts";
@@ -15,10 +15,10 @@ import { tooLargeForBus } from "../wire/least-payload.ts";
 import { type FailureCause, type UserMessage, userMessages } from "../wire/message-wire.ts";
 import type { Outbox } from "../wire/outbox.ts";
 import { exitReason } from "../wire/reason.ts";
-import { trace, traced, traceOf } from "../wire/trace-wire.ts";
+import { attachTrace, trace, traceOf } from "../wire/trace-wire.ts";
 import type { BlockedCall } from "./callbacks.ts";
 import type { PendingCall } from "./calls.ts";
-import { notBegun } from "./not-begun.ts";
+import { markNotStarted } from "./not-begun.ts";
 
 /** Why a call was not answered. */
 export interface Failure {
@@ -37,7 +37,7 @@ export interface ReplyTo extends BlockedCall {
   /** Called before the handler starts. Returns false if the caller has given up, so the handler must not run. */
   begin(nowMs: number): boolean;
   /** True if the caller has given up, as far as this node knows. */
-  isOver(nowMs: number): boolean;
+  isAbandoned(nowMs: number): boolean;
   answer(value: unknown): void;
   fail(failure: Failure): void;
 }
@@ -61,10 +61,10 @@ export class LocalReply implements ReplyTo {
   }
 
   begin(nowMs: number): boolean {
-    return !this.isOver(nowMs);
+    return !this.isAbandoned(nowMs);
   }
 
-  isOver(nowMs: number): boolean {
+  isAbandoned(nowMs: number): boolean {
     return this.#call.settled || nowMs >= this.expiresAtMs;
   }
 
@@ -94,10 +94,10 @@ export interface ReplyChannel {
 }
 
 /** A reply of this size is no larger than the error that would replace it, so it may use the outbox space reserved for errors. */
-const BRIEF_ANSWER_BYTES = 128;
+const SMALL_REPLY_BYTES = 128;
 
 /** The header of an incoming remote call. */
-interface ArrivedCall {
+interface IncomingCall {
   readonly from: NodeId;
   readonly id: number;
   readonly timeoutMs: number;
@@ -110,16 +110,16 @@ interface ArrivedCall {
 export class RemoteReply implements ReplyTo {
   readonly expiresAtMs: number;
   readonly #channel: ReplyChannel;
-  readonly #call: ArrivedCall;
+  readonly #call: IncomingCall;
   /** The unanswered calls from the caller's node, by call id. */
-  readonly #waiting: HashTable<number, RemoteReply>;
-  #isOver = false;
+  readonly #pending: HashTable<number, RemoteReply>;
+  #isClosed = false;
   #isExplained = false;
 
-  constructor(channel: ReplyChannel, call: ArrivedCall, waiting: HashTable<number, RemoteReply>) {
+  constructor(channel: ReplyChannel, call: IncomingCall, waiting: HashTable<number, RemoteReply>) {
     this.#channel = channel;
     this.#call = call;
-    this.#waiting = waiting;
+    this.#pending = waiting;
     this.expiresAtMs = call.atMs + call.timeoutMs - call.lateMs;
     waiting.set(call.id, this);
   }
@@ -129,69 +129,70 @@ export class RemoteReply implements ReplyTo {
   }
 
   /** Called when the caller cancels the call. */
-  takeBack(): void {
-    this.#waiting.delete(this.#call.id);
-    this.#isOver = true;
+  cancel(): void {
+    this.#pending.delete(this.#call.id);
+    this.#isClosed = true;
   }
 
   begin(nowMs: number): boolean {
     const { atMs, id, timeoutMs } = this.#call;
-    if (!this.isOver(nowMs)) return true;
-    this.#waiting.delete(id);
-    if (this.#isOver) return false;
+    if (!this.isAbandoned(nowMs)) return true;
+    this.#pending.delete(id);
+    if (this.#isClosed) return false;
     // The expiry is only an estimate from clocks, so notify the caller, which can resend the call.
     if (nowMs < atMs + timeoutMs) this.#sendBrief({ kind: "tooLate", call: id });
     return false;
   }
 
-  isOver(nowMs: number): boolean {
-    return this.#isOver || nowMs >= this.expiresAtMs;
+  isAbandoned(nowMs: number): boolean {
+    return this.#isClosed || nowMs >= this.expiresAtMs;
   }
 
   explain(reason: string): void {
-    if (this.#isOver || this.#isExplained) return;
+    if (this.#isClosed || this.#isExplained) return;
     this.#isExplained = true;
-    // A string on the wire has at most `NAME_BYTES`. A truncated character becomes a 3-byte replacement character.
-    const by = Buffer.from(reason).toString("utf8", 0, NAME_BYTES - 3);
+    // A string on the wire has at most `MAX_NAME_BYTES`. A truncated character becomes a 3-byte replacement character.
+    const by = Buffer.from(reason).toString("utf8", 0, MAX_NAME_BYTES - 3);
     this.#trySend({ kind: "blocked", call: this.#call.id, by });
   }
 
   answer(value: unknown): void {
-    this.#waiting.delete(this.#call.id);
+    this.#pending.delete(this.#call.id);
     const { message, outbox } = this.#channel;
     let bytes: number | undefined;
     try {
       const { bytes: payload } = encodeAnswer(value, message);
       bytes = payload.length;
       const encoded = userMessages.encode({ kind: "reply", call: this.#call.id, payload });
-      if (bytes <= BRIEF_ANSWER_BYTES && outbox.sendBrief(this.#call.from, encoded)) return;
+      if (bytes <= SMALL_REPLY_BYTES && outbox.sendCallNotice(this.#call.from, encoded)) return;
       outbox.checkRoom(USER, encoded, this.#call.from);
       outbox.sendTo(this.#call.from, USER, encoded);
     } catch (error) {
-      this.fail({ cause: "threw", error: bytes === undefined ? error : noRoom(error, bytes) });
+      this.fail({ cause: "threw", error: bytes === undefined ? error : unsentReplyError(error, bytes) });
     }
   }
 
   fail(failure: Failure): void {
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     const { allowed, cause, circle, error, limit } = failure;
-    this.#waiting.delete(this.#call.id);
-    this.#isOver = true;
-    const told = { kind: "failure", call: this.#call.id, cause, mailbox: allowed, circle, limit } as const;
+    this.#pending.delete(this.#call.id);
+    this.#isClosed = true;
+    const header = { kind: "failure", call: this.#call.id, cause, mailbox: allowed, circle, limit } as const;
     if (cause !== "threw") {
-      this.#sendBrief({ ...told, reason: undefined, trace: undefined });
+      this.#sendBrief({ ...header, reason: undefined, trace: undefined });
       return;
     }
     const reason = { kind: "error", error } as const;
     // If the full error does not fit, send less detail, so that the caller at least learns that the call failed.
     const isSent =
-      this.#trySend({ ...told, reason, trace: traceOf(error) }) ||
-      this.#trySend({ ...told, reason, trace: undefined });
-    if (!isSent) this.#sendBrief({ ...told, reason: { kind: "error", error: UNTOLD }, trace: undefined });
+      this.#trySend({ ...header, reason, trace: traceOf(error) }) ||
+      this.#trySend({ ...header, reason, trace: undefined });
+    if (!isSent)
+      this.#sendBrief({ ...header, reason: { kind: "error", error: UNSENDABLE_ERROR }, trace: undefined });
   }
 
   #trySend(message: UserMessage): boolean {
-    return this.#channel.outbox.sendBrief(this.#call.from, userMessages.encode(message));
+    return this.#channel.outbox.sendCallNotice(this.#call.from, userMessages.encode(message));
   }
 
   #sendBrief(message: UserMessage): void {
@@ -200,12 +201,12 @@ export class RemoteReply implements ReplyTo {
   }
 }
 
-export const UNTOLD = new Error(
+export const UNSENDABLE_ERROR = new Error(
   "The handler threw an error. It is too large to send, or too much data is waiting for the bus.",
 );
 
 /** Returns the error for a reply that is within `limits.messageBytes` but still cannot be sent. */
-export function noRoom(error: unknown, bytes: number): unknown {
+export function unsentReplyError(error: unknown, bytes: number): unknown {
   if (!(error instanceof LimitExceededError)) return error;
   const { allowed, limit } = error;
   if (limit !== "outboundBytes") return tooLargeForBus("The answer", bytes, allowed);
@@ -214,7 +215,7 @@ export function noRoom(error: unknown, bytes: number): unknown {
 }
 
 /**
- * True if a call failed with the error of `noRoom`, so its handler succeeded. Matches the text, since only that survives the
+ * True if a call failed with the error of `unsentReplyError`, so its handler succeeded. Matches the text, since only that survives the
  * wire.
  */
 export function isUnsentAnswer(cause: unknown): boolean {
@@ -257,7 +258,7 @@ export function refusalError(callee: string, limit: string, allowed: number): Li
     what,
     limit === "timeoutMs" ? `timeoutMs is ${allowed}` : undefined,
   );
-  return notBegun(error);
+  return markNotStarted(error);
 }
 
 function encodeAnswer(value: unknown, limit: ByteLimit): Value {
@@ -269,5 +270,5 @@ function asReceived(error: unknown): unknown {
   const reason = exitReason.read(exitReason.write({ kind: "error", error }));
   if (reason.kind !== "error") return error;
   const behind = traceOf(error);
-  return traced(reason.error, behind === undefined ? undefined : trace.read(trace.write(behind)));
+  return attachTrace(reason.error, behind === undefined ? undefined : trace.read(trace.write(behind)));
 }

@@ -9,7 +9,7 @@ export const REQUEST_WEIGHT = 1_024;
  * The maximum weight of the requests in flight, and of those that start in one event-loop turn: about 50 ms of work. With more,
  * replies would arrive so late that every request is resent.
  */
-export const WINDOW = 4_096 * REQUEST_WEIGHT;
+export const WINDOW_WEIGHT = 4_096 * REQUEST_WEIGHT;
 
 /** If the window is full and no request ends for this long, they are waiting for a stalled node. A new window then opens. */
 const STUCK_MS = 250;
@@ -31,19 +31,19 @@ export interface Queueable {
 export class RequestQueue {
   readonly #clock: Clock;
   readonly #queued = new HashTable<number, Queueable>();
-  readonly #stuck: Deadline;
+  readonly #stallTimer: Deadline;
   #window = 1;
-  #underWay = 0;
-  #begunInTurn = 0;
+  #inFlightWeight = 0;
+  #startedInTurn = 0;
   #isScheduled = false;
   /** How many requests have left the queue since `sinceMs`. Undefined if none has left since the queue was last empty. */
   #rate: { sinceMs: number; atMs: number; count: number } | undefined;
 
   constructor(clock: Clock, deadlines: Deadlines) {
     this.#clock = clock;
-    this.#stuck = new Deadline(deadlines, () => {
+    this.#stallTimer = new Deadline(deadlines, () => {
       this.#window += 1;
-      this.#underWay = 0;
+      this.#inFlightWeight = 0;
       this.#schedule();
     });
   }
@@ -70,23 +70,23 @@ export class RequestQueue {
   remove(request: Queueable): void {
     if (request.window === 0) this.#queued.delete(request.id);
     else if (request.window === this.#window) {
-      this.#underWay -= request.weight;
-      this.#stuck.withdraw();
+      this.#inFlightWeight -= request.weight;
+      this.#stallTimer.cancel();
     }
     if (this.#queued.size > 0) this.#schedule();
     else this.#rate = undefined;
   }
 
   get #hasRoom(): boolean {
-    return this.#underWay < WINDOW && this.#begunInTurn < WINDOW;
+    return this.#inFlightWeight < WINDOW_WEIGHT && this.#startedInTurn < WINDOW_WEIGHT;
   }
 
   #count(request: Queueable): void {
     request.window = this.#window;
-    this.#underWay += request.weight;
-    this.#begunInTurn += request.weight;
+    this.#inFlightWeight += request.weight;
+    this.#startedInTurn += request.weight;
     // Do not schedule after every request, which would cost one `setImmediate` each.
-    if (this.#begunInTurn >= WINDOW / 2) this.#schedule();
+    if (this.#startedInTurn >= WINDOW_WEIGHT / 2) this.#schedule();
   }
 
   #schedule(): void {
@@ -97,7 +97,7 @@ export class RequestQueue {
 
   readonly #drain = (): void => {
     this.#isScheduled = false;
-    this.#begunInTurn = 0;
+    this.#startedInTurn = 0;
     if (this.#queued.size === 0) return;
     const nowMs = monotonicNow(this.#clock);
     let count = 0;
@@ -109,7 +109,7 @@ export class RequestQueue {
       request.dequeued(nowMs);
     }
     this.#measure(count, nowMs);
-    if (this.#queued.size > 0 && !this.#stuck.isSet) this.#stuck.set(STUCK_MS);
+    if (this.#queued.size > 0 && !this.#stallTimer.isSet) this.#stallTimer.set(STUCK_MS);
   };
 
   #measure(count: number, nowMs: number): void {

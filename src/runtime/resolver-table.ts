@@ -11,7 +11,7 @@ import type { Callbacks } from "./callbacks.ts";
 import type { Counts } from "./counts.ts";
 import type { Logger } from "./logger.ts";
 
-const A_VERDICT =
+const EXPECTED_VERDICT =
   "{ keep, losers, meta? }, where keep is the pid of a contender and losers " +
   '"exit" or "notify", or { keep: "none", notify }, where notify is true or false';
 
@@ -54,7 +54,7 @@ export class ResolverTable {
    */
   run(ref: ResolverRef, clash: Clash, onOutcome: (outcome: ResolverOutcome) => void): void {
     const resolver = this.#byRef.get(ref) ?? keepOldest;
-    const judge = (verdict: unknown): void => onOutcome(this.#read(verdict, clash));
+    const onVerdict = (verdict: unknown): void => onOutcome(this.#parseVerdict(verdict, clash));
     const fail = (error: unknown): void => onOutcome(this.#failed(clash, error));
     const { name, scope } = clash;
     const describe = () => ({
@@ -68,17 +68,17 @@ export class ResolverTable {
       const verdict = this.#options.callbacks.run({ describe, slowMs: this.#options.resolverMs }, () =>
         resolver(copy),
       );
-      if (verdict instanceof Promise) verdict.then(judge, fail);
-      else judge(verdict);
+      if (verdict instanceof Promise) verdict.then(onVerdict, fail);
+      else onVerdict(verdict);
     } catch (error) {
       fail(error);
     }
   }
 
-  #read(given: unknown, clash: Clash): ResolverOutcome {
+  #parseVerdict(given: unknown, clash: Clash): ResolverOutcome {
     const verdict = checkVerdict(given, clash);
     if (verdict === undefined)
-      return this.#failed(clash, new InvalidArgumentError("verdict", given, A_VERDICT));
+      return this.#failed(clash, new InvalidArgumentError("verdict", given, EXPECTED_VERDICT));
     if ("notify" in verdict) return { kind: "none", notify: verdict.notify };
     try {
       const meta =

@@ -8,7 +8,7 @@ export interface Runnable {
   /** Set by `RunQueue`. */
   queued: boolean;
   /** Runs some callbacks, each after `budget.take()`. Returns true if more are ready. */
-  runSome(budget: Budget): boolean;
+  runSome(budget: TimeBudget): boolean;
 }
 
 /** How long user code may run in one turn of the event loop. */
@@ -27,7 +27,7 @@ const CALLBACKS_PER_TURN = 65_536;
  * Reading the clock costs as much as a fast handler. So it is read after every second callback, and after every eighth one for a
  * message that many processes share. That many slow callbacks can follow fast ones in one turn.
  */
-const READ_CLOCK_AT = 8;
+const CLOCK_READ_WEIGHT = 8;
 export const WEIGHT = { normal: 4, shared: 1 } as const;
 
 /** After callbacks that took longer than this, the clock is read after each one. */
@@ -37,14 +37,14 @@ const SLOW_MS = 1;
 const ASYNC_PER_TICK = 8;
 
 /** The time that a node's user code may still use in this turn of the event loop. */
-export class Budget {
+export class TimeBudget {
   readonly #now: () => number;
   readonly #onFirstUse: () => void;
   /** Undefined if nothing has run in this turn. */
   #startMs: number | undefined;
   #isUrgent = false;
   #callbacks = 0;
-  #weight = READ_CLOCK_AT;
+  #weight = CLOCK_READ_WEIGHT;
   /** The last reading of the clock. */
   nowMs = 0;
   isPaused = false;
@@ -58,7 +58,7 @@ export class Budget {
     this.#startMs = undefined;
     this.#isUrgent = false;
     this.#callbacks = 0;
-    this.#weight = READ_CLOCK_AT;
+    this.#weight = CLOCK_READ_WEIGHT;
   }
 
   extend(): void {
@@ -67,12 +67,12 @@ export class Budget {
 
   /** Makes the next `take` read the clock. */
   interrupt(): void {
-    this.#weight = READ_CLOCK_AT;
+    this.#weight = CLOCK_READ_WEIGHT;
   }
 
   /** Whether one more callback may run. */
   check(): boolean {
-    return this.#weight < READ_CLOCK_AT || this.#readClock();
+    return this.#weight < CLOCK_READ_WEIGHT || this.#readClock();
   }
 
   /** Like `check`, but also counts the callback. */
@@ -93,17 +93,17 @@ export class Budget {
     const { least, most } = URGENT_TURN_MS;
     const limitMs = this.#isUrgent ? Math.min(most, least + this.#callbacks * SLOW_MS) : TURN_MS;
     if (this.nowMs - this.#startMs >= limitMs) return false;
-    this.#weight = isFirst || this.nowMs - lastMs > SLOW_MS ? READ_CLOCK_AT - 1 : 0;
+    this.#weight = isFirst || this.nowMs - lastMs > SLOW_MS ? CLOCK_READ_WEIGHT - 1 : 0;
     return true;
   }
 }
 
-/** Schedules user code round-robin, within one `Budget` per turn of the event loop. */
+/** Schedules user code round-robin, within one `TimeBudget` per turn of the event loop. */
 export class RunQueue {
   readonly #now: () => number;
-  readonly #budget: Budget;
+  readonly #budget: TimeBudget;
   /** The budget for Rollcall's own processes, which only forward work. */
-  readonly #unlimited = new Budget(
+  readonly #unlimited = new TimeBudget(
     () => 0,
     () => undefined,
   );
@@ -129,7 +129,7 @@ export class RunQueue {
   /** @param scheduleTurn must schedule `endTurn` for the end of this turn, and `renew` after the microtasks that follow it */
   constructor(clock: Clock, scheduleTurn: () => void, scheduleRenewal = scheduleTurn) {
     this.#now = () => monotonicNow(clock);
-    this.#budget = new Budget(this.#now, scheduleRenewal);
+    this.#budget = new TimeBudget(this.#now, scheduleRenewal);
     this.#scheduleTurn = scheduleTurn;
   }
 
@@ -186,7 +186,7 @@ export class RunQueue {
 
   /** Runs a function after everything that is queued now. It must not throw. */
   addOnce(run: () => void): void {
-    const runSome = (budget: Budget): boolean => {
+    const runSome = (budget: TimeBudget): boolean => {
       // This cannot fail, because the queue has just checked the budget.
       budget.take();
       run();
@@ -196,7 +196,7 @@ export class RunQueue {
   }
 
   /** Extends this turn's budget, because a mailbox is filling up. */
-  hurry(): void {
+  extendBudget(): void {
     this.#budget.extend();
     this.#budget.isPaused = false;
   }

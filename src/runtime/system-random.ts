@@ -2,15 +2,15 @@ import { randomFillSync } from "node:crypto";
 import type { Random } from "../kernel/random.ts";
 
 /** How many random numbers are fetched from the operating system at once. */
-const POOL = 256;
+const POOL_SIZE = 256;
 
 /** Random numbers from the operating system, fetched in batches. Forks need no seed, because all draws are independent. */
 export class SystemRandom implements Random {
-  readonly #pool = new Uint32Array(POOL);
-  #next = POOL;
+  readonly #pool = new Uint32Array(POOL_SIZE);
+  #next = POOL_SIZE;
 
   u32(): number {
-    if (this.#next === POOL) {
+    if (this.#next === POOL_SIZE) {
       randomFillSync(this.#pool);
       this.#next = 0;
     }

@@ -4,12 +4,12 @@ import type { Clock } from "../kernel/clock.ts";
  * Runs a node's end-of-turn work once per event-loop turn, in stages: first processes handle their messages, then the outbox is
  * flushed. Microtasks run between the stages, so that replies of async handlers are sent in the same turn.
  */
-export class Turn {
+export class TurnScheduler {
   readonly #clock: Clock;
   readonly #stages: readonly (() => void)[];
   /** The index of the next stage. Equals the number of stages if no turn is in progress. */
   #position: number;
-  #again = false;
+  #needsAnotherTurn = false;
   #closed = false;
 
   constructor(clock: Clock, stages: readonly (() => void)[]) {
@@ -22,7 +22,7 @@ export class Turn {
   schedule(stage: number): void {
     if (this.#closed) return;
     if (this.#position === this.#stages.length) this.#start();
-    else if (stage < this.#position) this.#again = true;
+    else if (stage < this.#position) this.#needsAnotherTurn = true;
   }
 
   close(): void {
@@ -30,7 +30,7 @@ export class Turn {
   }
 
   #start(): void {
-    this.#again = false;
+    this.#needsAnotherTurn = false;
     this.#position = 0;
     for (let stage = 0; stage < this.#stages.length; stage += 1) this.#clock.endOfTurn(this.#runNext);
   }
@@ -40,7 +40,7 @@ export class Turn {
     const stage = this.#stages[this.#position];
     this.#position += 1;
     stage?.();
-    if (!this.#again || this.#position < this.#stages.length) return;
+    if (!this.#needsAnotherTurn || this.#position < this.#stages.length) return;
     this.#start();
   };
 }

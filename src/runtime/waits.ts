@@ -3,7 +3,7 @@ import { BusClosedError, LimitExceededError, type RollcallError, TimeoutError } 
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { AbortListeners } from "./abort-listeners.ts";
-import type { Deadlines, Due } from "./deadlines.ts";
+import type { DeadlineEntry, Deadlines } from "./deadlines.ts";
 
 /** How long a caller waits, and what may end the wait early. */
 export interface WaitOptions {
@@ -19,13 +19,13 @@ export interface WaitOptions {
 export const WAIT_BYTES = 512;
 
 /** A pending operation. Its promise settles on a result, on its timeout, when the caller's signal aborts, or when the node stops. */
-export class Wait<T> implements Due {
+export class Wait<T> implements DeadlineEntry {
   dueAtMs = 0;
   heapIndex = -1;
   readonly #waits: Waits;
   readonly #options: WaitOptions;
   readonly #outcome = deferred<T>();
-  readonly #number: number;
+  readonly #id: number;
   /** The memory that this wait counts against `limits.pendingBytes`. */
   #bytes: number;
   #settled = false;
@@ -39,7 +39,7 @@ export class Wait<T> implements Due {
    */
   constructor(waits: Waits, options: WaitOptions, bytes = 0) {
     this.#bytes = WAIT_BYTES + bytes;
-    waits.checkRoom(options, this.#bytes);
+    waits.checkCapacity(options, this.#bytes);
     waits.budget.take(this.#bytes);
     this.#waits = waits;
     this.#options = options;
@@ -47,7 +47,7 @@ export class Wait<T> implements Due {
       this.#abort = () => this.#aborted();
       waits.aborts.add(options.signal, this.#abort);
     }
-    this.#number = waits.add(this, options.timeoutMs);
+    this.#id = waits.add(this, options.timeoutMs);
   }
 
   get promise(): Promise<T> {
@@ -59,7 +59,7 @@ export class Wait<T> implements Due {
   }
 
   /** Counts more memory against `limits.pendingBytes` until the wait ends, whether or not there is room. */
-  hold(bytes: number): this {
+  chargeBytes(bytes: number): this {
     if (this.#settled) return this;
     this.#bytes += bytes;
     this.#waits.budget.take(bytes);
@@ -76,7 +76,7 @@ export class Wait<T> implements Due {
 
   expire(): void {
     if (this.#settled) return;
-    const what = this.describe(wordsFor(this.#options));
+    const what = this.describe(formatOperation(this.#options));
     const error = new TimeoutError(
       what,
       this.#options.timeoutMs,
@@ -84,7 +84,7 @@ export class Wait<T> implements Due {
       this.hint(),
       this.blockedBy(),
     );
-    this.gaveUp();
+    this.onAbandoned();
     this.reject(error);
   }
 
@@ -94,10 +94,10 @@ export class Wait<T> implements Due {
   }
 
   /** A cleanup hook, called once however the wait ends. */
-  protected forget(): void {}
+  protected onSettled(): void {}
 
   /** Called when the caller times out or aborts before there is a result. */
-  protected gaveUp(): void {}
+  protected onAbandoned(): void {}
 
   /** The nodes that a `TimeoutError` names. */
   protected lagging(): readonly NodeId[] {
@@ -116,7 +116,7 @@ export class Wait<T> implements Due {
 
   #aborted(): void {
     if (this.#settled) return;
-    this.gaveUp();
+    this.onAbandoned();
     this.reject(this.#options.signal?.reason);
   }
 
@@ -125,20 +125,20 @@ export class Wait<T> implements Due {
     this.#settled = true;
     const { signal } = this.#options;
     if (signal !== undefined && this.#abort !== undefined) this.#waits.aborts.remove(signal, this.#abort);
-    this.#waits.remove(this, this.#number);
+    this.#waits.remove(this, this.#id);
     this.#waits.budget.release(this.#bytes);
-    this.forget();
+    this.onSettled();
     return true;
   }
 }
 
 /** Formats an operation for an error message, as `register("x")`. Called only on failure, since most waits never need the text. */
-export function wordsFor({ operation, subject }: Pick<WaitOptions, "operation" | "subject">): string {
+export function formatOperation({ operation, subject }: Pick<WaitOptions, "operation" | "subject">): string {
   return `${operation}(${subject === undefined ? "" : JSON.stringify(subject)})`;
 }
 
 /** Any wait, whatever it resolves with. */
-type AnyWait = Pick<Wait<never>, "reject"> & Due;
+type AnyWait = Pick<Wait<never>, "reject"> & DeadlineEntry;
 
 /** The pending operations of a node. It limits their number and memory, and rejects all of them when the node stops. */
 export class Waits {
@@ -148,7 +148,7 @@ export class Waits {
   readonly #limit: string;
   readonly #allowed: number;
   readonly #open = new HashTable<number, AnyWait>();
-  #lastNumber = 0;
+  #lastId = 0;
   #closed: RollcallError | undefined;
 
   /** @param limit the name of the option under `limits` that sets `allowed`, the maximum number of pending waits */
@@ -170,32 +170,32 @@ export class Waits {
     return this.#open.size;
   }
 
-  checkRoom(options: WaitOptions, bytes = WAIT_BYTES): void {
+  checkCapacity(options: WaitOptions, bytes = WAIT_BYTES): void {
     if (this.#closed !== undefined) throw this.#closed;
     options.signal?.throwIfAborted();
     if (!this.hasRoom(bytes)) throw this.limitError();
   }
 
   hasRoom(bytes = WAIT_BYTES): boolean {
-    return !this.#areTooMany && this.budget.hasRoom(bytes);
+    return !this.#isFull && this.budget.hasRoom(bytes);
   }
 
   /** Returns the error for the limit that has been reached. */
   limitError(): LimitExceededError {
-    if (!this.#areTooMany) return this.budget.error("Waiting requests take too much memory");
+    if (!this.#isFull) return this.budget.error("Waiting requests take too much memory");
     return new LimitExceededError(this.#limit, this.#allowed, "Too many requests are waiting");
   }
 
-  get #areTooMany(): boolean {
+  get #isFull(): boolean {
     return this.#open.size >= this.#allowed;
   }
 
   /** @returns the id to pass to `remove` */
   add(wait: AnyWait, timeoutMs: number): number {
-    this.#lastNumber += 1;
-    this.#open.set(this.#lastNumber, wait);
+    this.#lastId += 1;
+    this.#open.set(this.#lastId, wait);
     this.#deadlines.add(wait, timeoutMs);
-    return this.#lastNumber;
+    return this.#lastId;
   }
 
   remove(wait: AnyWait, number: number): void {

@@ -1,7 +1,7 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { EvictingBudget } from "../kernel/evicting-budget.ts";
 import { memoryOfEvent } from "../kernel/memory-estimate.ts";
-import { Budget } from "./run-queue.ts";
+import { TimeBudget } from "./run-queue.ts";
 import { deferred } from "./waits.ts";
 
 export interface QueuedEvent<T> {
@@ -17,12 +17,12 @@ export class WatchBudget extends EvictingBudget {
   #latest: QueuedEvent<unknown> | undefined;
 
   /** Separate from the time budget of callbacks, because a CPU-bound node would otherwise read only one event per turn. */
-  readonly #time: Budget;
+  readonly #time: TimeBudget;
   #nextTurn: Promise<void> | undefined;
 
   constructor(watchBytes: number, clock: Clock) {
     super("watchBytes", watchBytes);
-    this.#time = new Budget(
+    this.#time = new TimeBudget(
       () => monotonicNow(clock),
       () => {
         const { promise, resolve } = deferred<void>();

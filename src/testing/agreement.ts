@@ -1,8 +1,8 @@
 import type { ClusterNode } from "../node/types.ts";
-import type { Member } from "./world.ts";
+import type { NodeInstance } from "./world.ts";
 
 /** Describes the first reason why a cluster has not settled, or returns undefined if it has. */
-export function differences(present: readonly Member[]): string | undefined {
+export function findDisagreement(present: readonly NodeInstance[]): string | undefined {
   const nodes: ClusterNode[] = [];
   for (const { name, node, state, clock } of present) {
     if (node === undefined || state !== "running" || clock.isPaused)

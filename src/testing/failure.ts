@@ -1,7 +1,7 @@
 import { messageOf, RollcallError } from "../kernel/errors.ts";
 
 /** How many log lines the message of a failure includes. */
-const LINES_SHOWN = 40;
+const LOG_TAIL_LINES = 40;
 
 /** One event in the log of a simulated cluster. */
 export interface SimulationLine {
@@ -28,13 +28,13 @@ export class SimulationFailedError extends RollcallError {
         `Seed ${seed} failed: ${messageOf(cause)}`,
         `To repeat only this run, pass { seed: ${JSON.stringify(seed)} } to simulate() instead of \`seeds\`.`,
         `The end of the log, which has ${log.length} lines:`,
-        ...log.slice(-LINES_SHOWN).map(written),
+        ...log.slice(-LOG_TAIL_LINES).map(formatLine),
       ].join("\n"),
       { cause },
     );
   }
 }
 
-function written({ atMs, who, what }: SimulationLine): string {
+function formatLine({ atMs, who, what }: SimulationLine): string {
   return `${atMs.toFixed(1).padStart(10)} ms  ${who}: ${what}`;
 }

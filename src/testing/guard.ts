@@ -2,15 +2,15 @@ import nodeCrypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers";
 import timersPromises from "node:timers/promises";
-import { GLOBAL_LEAKS, type Leak, leaks, replaced } from "./leaks.ts";
+import { apisOf, GLOBAL_APIS, type NondeterministicApi, replaceProperty } from "./leaks.ts";
 
 /** The global sources of nondeterminism, plus their equivalents in Node's built-in modules. */
-const LEAKS: readonly Leak[] = [
-  ...GLOBAL_LEAKS,
-  ...leaks(timers, "node:timers ", ["setTimeout", "setInterval", "setImmediate"]),
-  ...leaks(timersPromises, "node:timers/promises ", ["setTimeout", "setInterval", "setImmediate"]),
-  ...leaks(timersPromises.scheduler, "node:timers/promises scheduler.", ["wait"]),
-  ...leaks(nodeCrypto, "node:crypto ", [
+const NONDETERMINISTIC_APIS: readonly NondeterministicApi[] = [
+  ...GLOBAL_APIS,
+  ...apisOf(timers, "node:timers ", ["setTimeout", "setInterval", "setImmediate"]),
+  ...apisOf(timersPromises, "node:timers/promises ", ["setTimeout", "setInterval", "setImmediate"]),
+  ...apisOf(timersPromises.scheduler, "node:timers/promises scheduler.", ["wait"]),
+  ...apisOf(nodeCrypto, "node:crypto ", [
     "randomUUID",
     "randomBytes",
     "randomInt",
@@ -19,13 +19,13 @@ const LEAKS: readonly Leak[] = [
   ]),
 ];
 
-const THE_DATE: Leak = { owner: globalThis, key: "Date", shown: "new Date()" };
+const DATE_API: NondeterministicApi = { owner: globalThis, key: "Date", displayName: "new Date()" };
 
 /** The real `setImmediate`, captured before any guard is installed. */
 const { setImmediate: immediate } = timers;
 
 /** Resolves when all promise callbacks have run: the microtask and `nextTick` queues are empty before an immediate runs. */
-export function drained(): Promise<void> {
+export function flushMicrotasks(): Promise<void> {
   return new Promise((resolve) => immediate(resolve));
 }
 
@@ -35,7 +35,7 @@ type Callable = (...args: unknown[]) => unknown;
  * While it is installed, code that uses real time or real randomness throws, and unhandled rejections are reported. Installed
  * packages, such as test runners, are exempt.
  */
-export class Guard {
+export class DeterminismGuard {
   readonly #report: (problem: string, cause: unknown) => void;
   readonly #undo: (() => void)[] = [];
 
@@ -44,8 +44,8 @@ export class Guard {
   }
 
   install(): void {
-    for (const leak of LEAKS) this.#stop(leak);
-    this.#stopDates();
+    for (const leak of NONDETERMINISTIC_APIS) this.#block(leak);
+    this.#blockDates();
     // Also update the named imports of Node's modules, which refer to the same functions.
     syncBuiltinESMExports();
     const onRejection = (cause: unknown): void => this.#report("a rejection that nobody handles", cause);
@@ -58,22 +58,22 @@ export class Guard {
     syncBuiltinESMExports();
   }
 
-  #stop(leak: Leak): void {
+  #block(leak: NondeterministicApi): void {
     const original = Reflect.get(leak.owner, leak.key) as Callable | undefined;
     if (original === undefined) return;
-    const refuse = this.#refuseOurs(leak);
+    const refuse = this.#makeCallerCheck(leak);
     const value = function (this: unknown, ...args: unknown[]): unknown {
       refuse(value);
       return Reflect.apply(original, this, args);
     };
     // Keep the function's properties, such as `process.hrtime.bigint` and the `promisify` variants of timers.
     Object.defineProperties(value, Object.getOwnPropertyDescriptors(original));
-    this.#undo.push(replaced(leak, value));
+    this.#undo.push(replaceProperty(leak, value));
   }
 
   /** Blocks reading the current date. Constructing a date from arguments is deterministic, and stays allowed. */
-  #stopDates(): void {
-    const refuse = this.#refuseOurs(THE_DATE);
+  #blockDates(): void {
+    const refuse = this.#makeCallerCheck(DATE_API);
     const guarding: ProxyHandler<DateConstructor> = {
       construct(target, args, newTarget: Callable) {
         if (args.length === 0) refuse(guarding.construct as Callable);
@@ -84,16 +84,16 @@ export class Guard {
         return target();
       },
     };
-    this.#undo.push(replaced(THE_DATE, new Proxy(Date, guarding)));
+    this.#undo.push(replaceProperty(DATE_API, new Proxy(Date, guarding)));
   }
 
-  /** @returns a function that throws unless the caller of `stand` is exempt */
-  #refuseOurs({ shown }: Leak): (stand: Callable) => void {
+  /** @returns a function that throws unless the caller of `wrapper` is exempt */
+  #makeCallerCheck({ displayName: shown }: NondeterministicApi): (wrapper: Callable) => void {
     const report = this.#report;
-    return (stand) => {
+    return (wrapper) => {
       const trace = { stack: "" };
-      Error.captureStackTrace(trace, stand);
-      if (!isOurs(trace.stack)) return;
+      Error.captureStackTrace(trace, wrapper);
+      if (!isApplicationCode(trace.stack)) return;
       const leak = new Error(
         `${shown} in a simulation. Use the time and random numbers of the simulation instead.`,
       );
@@ -104,10 +104,10 @@ export class Guard {
 }
 
 /** Whether the caller is neither Node nor an installed package. */
-function isOurs(stack: string): boolean {
+function isApplicationCode(stack: string): boolean {
   // Skip stack frames without a source location: built-in functions that call back, such as `forEach`.
   const caller = stack.split("\n").find((line) => /:\d+:\d+\)?$/.test(line));
-  return caller !== undefined && !LET_THROUGH.test(caller);
+  return caller !== undefined && !EXEMPT_PATHS.test(caller);
 }
 
-const LET_THROUGH = /[\\/]node_modules[\\/]|[( ]node:/;
+const EXEMPT_PATHS = /[\\/]node_modules[\\/]|[( ]node:/;

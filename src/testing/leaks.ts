@@ -1,26 +1,30 @@
 /** A function that returns real time or randomness, identified by the object and key through which code calls it. */
-export interface Leak {
+export interface NondeterministicApi {
   readonly owner: object;
   readonly key: string;
   /** The name as it is written in source code, for error messages. */
-  readonly shown: string;
+  readonly displayName: string;
 }
 
-export function leaks(owner: object, prefix: string, keys: readonly string[]): readonly Leak[] {
-  return keys.map((key) => ({ owner, key, shown: `${prefix}${key}` }));
+export function apisOf(
+  owner: object,
+  prefix: string,
+  keys: readonly string[],
+): readonly NondeterministicApi[] {
+  return keys.map((key) => ({ owner, key, displayName: `${prefix}${key}` }));
 }
 
 /** The global functions that would make runs with the same seed differ. */
-export const GLOBAL_LEAKS: readonly Leak[] = [
-  ...leaks(globalThis, "", ["setTimeout", "setInterval", "setImmediate", "fetch"]),
-  ...leaks(Date, "Date.", ["now"]),
-  ...leaks(Math, "Math.", ["random"]),
-  ...leaks(performance, "performance.", ["now"]),
+export const GLOBAL_APIS: readonly NondeterministicApi[] = [
+  ...apisOf(globalThis, "", ["setTimeout", "setInterval", "setImmediate", "fetch"]),
+  ...apisOf(Date, "Date.", ["now"]),
+  ...apisOf(Math, "Math.", ["random"]),
+  ...apisOf(performance, "performance.", ["now"]),
   // This must come first, because it is a property of `process.hrtime`, which is replaced next.
-  ...leaks(process.hrtime, "process.hrtime.", ["bigint"]),
-  ...leaks(process, "process.", ["hrtime", "uptime"]),
-  ...leaks(crypto, "crypto.", ["randomUUID", "getRandomValues"]),
-  ...leaks(AbortSignal, "AbortSignal.", ["timeout"]),
+  ...apisOf(process.hrtime, "process.hrtime.", ["bigint"]),
+  ...apisOf(process, "process.", ["hrtime", "uptime"]),
+  ...apisOf(crypto, "crypto.", ["randomUUID", "getRandomValues"]),
+  ...apisOf(AbortSignal, "AbortSignal.", ["timeout"]),
 ];
 
 /**
@@ -28,7 +32,7 @@ export const GLOBAL_LEAKS: readonly Leak[] = [
  *
  * @returns a function that restores the original
  */
-export function replaced({ owner, key }: Leak, value: unknown): () => void {
+export function replaceProperty({ owner, key }: NondeterministicApi, value: unknown): () => void {
   const own = Object.getOwnPropertyDescriptor(owner, key);
   Object.defineProperty(owner, key, { value, configurable: true, writable: true, enumerable: false });
   return () => {

@@ -1,14 +1,14 @@
 import type { Clock, Now } from "../kernel/clock.ts";
 
 /** The clocks of one node. They may run fast or slow, and the wall clock may jump. The monotonic clock never goes back. */
-export class LocalClock {
+export class SkewedClock {
   readonly #global: Clock;
   #rate = 1;
   #sinceGlobalMs: number;
   #sinceLocalMs: number;
   #wallAheadMs = 0;
   /** True while this clock has never been adjusted, and so equals the global clock. */
-  #isTrue = true;
+  #isUnadjusted = true;
 
   constructor(global: Clock) {
     this.#global = global;
@@ -18,7 +18,7 @@ export class LocalClock {
 
   now(): Now {
     const now = this.#global.now();
-    if (this.#isTrue) return now;
+    if (this.#isUnadjusted) return now;
     const { monotonicMs, wallMs } = now;
     const local = this.#sinceLocalMs + (monotonicMs - this.#sinceGlobalMs) * this.#rate;
     return { monotonicMs: local, wallMs: wallMs - monotonicMs + local + this.#wallAheadMs };
@@ -37,11 +37,11 @@ export class LocalClock {
     this.#sinceLocalMs = this.now().monotonicMs;
     this.#sinceGlobalMs = this.#global.now().monotonicMs;
     this.#rate = rate;
-    this.#isTrue = false;
+    this.#isUnadjusted = false;
   }
 
   stepWall(byMs: number): void {
     this.#wallAheadMs += byMs;
-    this.#isTrue = false;
+    this.#isUnadjusted = false;
   }
 }

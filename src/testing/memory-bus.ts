@@ -1,9 +1,9 @@
-import { Interest } from "../bus/interest.ts";
+import { SubscriberIndex } from "../bus/interest.ts";
 import type { Bus, BusConnection, BusConnectOptions } from "../bus/port.ts";
 import type { Clock } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import type { Random } from "../kernel/random.ts";
-import { type Carrier, MemoryConnection, type MemorySubscription } from "./memory-bus/connection.ts";
+import { MemoryConnection, type MemorySubscription, type Transport } from "./memory-bus/connection.ts";
 import { type DelayRange, Link } from "./memory-bus/link.ts";
 
 export interface MemoryNetworkOptions {
@@ -16,11 +16,11 @@ export interface MemoryNetworkOptions {
   /** Whether closed connections are announced to the others, as NATS does if `$SYS` advisories are imported. Default: false. */
   readonly advisories?: boolean;
   /** A tracing hook, called at the moment when a frame arrives or is lost. */
-  readonly onFrame?: ((frame: FrameSeen) => void) | undefined;
+  readonly onFrame?: ((frame: ObservedFrame) => void) | undefined;
 }
 
 /** A frame that has been delivered or lost. */
-export interface FrameSeen {
+export interface ObservedFrame {
   /** The names of the sending and the receiving bus. */
   readonly from: string;
   readonly to: string;
@@ -35,12 +35,12 @@ interface MemoryBus extends Bus {
 }
 
 interface Cut {
-  parts(left: string, right: string): boolean;
+  separates(left: string, right: string): boolean;
   readonly isBlackHole: boolean;
 }
 
 /** How many frames each kind of network fault has lost, delayed or duplicated. */
-interface NetworkEffects {
+interface FaultCounts {
   lostToCut: number;
   lostToDrop: number;
   lostOneWay: number;
@@ -61,36 +61,36 @@ const SERVER = "(server)";
  */
 export class MemoryNetwork {
   readonly #options: MemoryNetworkOptions;
-  readonly #interest = new Interest<MemorySubscription>();
+  readonly #interest = new SubscriberIndex<MemorySubscription>();
   readonly #connections = new Map<string, MemoryConnection>();
   readonly #links = new Map<string, Map<string, Link>>();
   /** For each connection, the arrival time of the last frame that a closed connection sent to it. */
-  readonly #lastWordsAtMs = new Map<string, number>();
-  readonly #carrier: Carrier & { maxPayload: number };
+  readonly #lastFrameAtMs = new Map<string, number>();
+  readonly #transport: Transport & { maxPayload: number };
   readonly #cuts = new Set<Cut>();
   #partition: Cut | undefined;
-  readonly effects: NetworkEffects = { lostToCut: 0, lostToDrop: 0, lostOneWay: 0, clogged: 0, repeated: 0 };
+  readonly effects: FaultCounts = { lostToCut: 0, lostToDrop: 0, lostOneWay: 0, clogged: 0, repeated: 0 };
 
   constructor(options: MemoryNetworkOptions) {
     this.#options = options;
-    this.#carrier = {
+    this.#transport = {
       maxPayload: options.maxPayload ?? DEFAULT_MAX_PAYLOAD,
       add: (subscription) => this.#interest.add(subscription.pattern, subscription),
       remove: (subscription) => this.#interest.remove(subscription.pattern, subscription),
       publish: (from, subject, data) => this.#publish(from, subject, data),
       probe: (from, subject) => this.#probe(from, subject),
       flush: (from, taken) => this.#flush(from, taken),
-      left: (connection) => this.#left(connection),
+      onGone: (connection) => this.#onConnectionGone(connection),
     };
   }
 
   /** The maximum frame size. It can be set, because operators change it while clients are connected. */
   get maxPayload(): number {
-    return this.#carrier.maxPayload;
+    return this.#transport.maxPayload;
   }
 
   set maxPayload(bytes: number) {
-    this.#carrier.maxPayload = bytes;
+    this.#transport.maxPayload = bytes;
   }
 
   /**
@@ -103,7 +103,7 @@ export class MemoryNetwork {
         throw new InvalidArgumentError("MemoryNetwork.bus", name, "a name that no open connection uses");
       }
       const serverId = options.serverId ?? DEFAULT_SERVER;
-      const connection = new MemoryConnection(name, serverId, this.#carrier, connectOptions);
+      const connection = new MemoryConnection(name, serverId, this.#transport, connectOptions);
       this.#connections.set(name, connection);
       return connection;
     };
@@ -126,7 +126,7 @@ export class MemoryNetwork {
     this.heal();
     const sides = sidesOf(groups);
     this.#partition = {
-      parts: (left, right) => sides.get(left) !== sides.get(right),
+      separates: (left, right) => sides.get(left) !== sides.get(right),
       isBlackHole: options.blackHole === true,
     };
     this.#cuts.add(this.#partition);
@@ -148,7 +148,7 @@ export class MemoryNetwork {
     const sides = sidesOf(groups);
     const isPart = (name: string): boolean => options.apart === true || sides.has(name);
     const cut: Cut = {
-      parts: (left, right) => isPart(left) && isPart(right) && sides.get(left) !== sides.get(right),
+      separates: (left, right) => isPart(left) && isPart(right) && sides.get(left) !== sides.get(right),
       isBlackHole: options.blackHole === true,
     };
     this.#cuts.add(cut);
@@ -157,7 +157,7 @@ export class MemoryNetwork {
 
   /** Drops the frames from `from` to `to`, or only the fraction `share` of them. Returns a function that ends the fault. */
   deafen(from: string, to: string, share = 1): () => void {
-    const { lossy } = this.#link(from, to);
+    const { lossRates: lossy } = this.#link(from, to);
     lossy.push(share);
     return once(() => lossy.splice(lossy.indexOf(share), 1));
   }
@@ -165,18 +165,18 @@ export class MemoryNetwork {
   /** Delays the frames from `from` to `to` by an extra `byMs`. Returns a function that ends the fault. */
   clog(from: string, to: string, byMs: number): () => void {
     const link = this.#link(from, to);
-    link.slowerByMs += byMs;
+    link.extraDelayMs += byMs;
     return once(() => {
-      link.slowerByMs -= byMs;
+      link.extraDelayMs -= byMs;
     });
   }
 
   /** Duplicates the frames from `from` to `to`, until the returned function is called. No real bus does, but receivers must cope. */
   repeat(from: string, to: string): () => void {
     const link = this.#link(from, to);
-    link.repeating += 1;
+    link.duplicateFaults += 1;
     return once(() => {
-      link.repeating -= 1;
+      link.duplicateFaults -= 1;
     });
   }
 
@@ -187,7 +187,7 @@ export class MemoryNetwork {
 
   /** Like `disconnect`, but the node does not notice until `noticeDrop` or a reconnect. Frames that it sends are lost. */
   disconnectUnnoticed(name: string): void {
-    this.#connections.get(name)?.lose();
+    this.#connections.get(name)?.dropSilently();
   }
 
   noticeDrop(name: string): void {
@@ -196,7 +196,7 @@ export class MemoryNetwork {
 
   reconnect(name: string, options: { readonly serverId?: string } = {}): void {
     const connection = this.#connections.get(name);
-    connection?.revive(options.serverId ?? connection.serverId);
+    connection?.reconnect(options.serverId ?? connection.serverId);
   }
 
   /** Simulates the node's OS process ending without a goodbye. Frames that it has already sent still arrive. */
@@ -236,10 +236,10 @@ export class MemoryNetwork {
       if (subscriptions === undefined) receivers.set(subscription.connection, [subscription]);
       else subscriptions.push(subscription);
     }
-    for (const [to, subscriptions] of receivers) this.#carry(from, to, subscriptions, subject, data);
+    for (const [to, subscriptions] of receivers) this.#transmit(from, to, subscriptions, subject, data);
   }
 
-  #carry(
+  #transmit(
     from: MemoryConnection,
     to: MemoryConnection,
     subscriptions: readonly MemorySubscription[],
@@ -262,8 +262,8 @@ export class MemoryNetwork {
       lose("lostOneWay");
       return;
     }
-    if (link.slowerByMs > 0) effects.clogged += 1;
-    if (link.repeating > 0) effects.repeated += 1;
+    if (link.extraDelayMs > 0) effects.clogged += 1;
+    if (link.duplicateFaults > 0) effects.repeated += 1;
     const drops = [from.drops, to.drops] as const;
     const number = from.published;
     const arrive = (): void => {
@@ -276,7 +276,7 @@ export class MemoryNetwork {
       }
     };
     link.send(arrive);
-    if (link.repeating > 0) link.send(arrive);
+    if (link.duplicateFaults > 0) link.send(arrive);
   }
 
   #probe(from: MemoryConnection, subject: string): void {
@@ -298,14 +298,14 @@ export class MemoryNetwork {
     const drops = to.drops;
     this.#link(SERVER, to.name).send(() => {
       if (to.drops === drops && !to.hasEnded) arrive();
-    }, this.#lastWordsAtMs.get(to.name));
+    }, this.#lastFrameAtMs.get(to.name));
   }
 
-  #left(gone: MemoryConnection): void {
+  #onConnectionGone(gone: MemoryConnection): void {
     // Only a closed connection has last frames to wait for. A dropped connection loses its frames in flight.
     if (gone.hasEnded) {
       for (const [name, link] of this.#links.get(gone.name) ?? []) {
-        this.#lastWordsAtMs.set(name, Math.max(this.#lastWordsAtMs.get(name) ?? 0, link.lastAtMs));
+        this.#lastFrameAtMs.set(name, Math.max(this.#lastFrameAtMs.get(name) ?? 0, link.lastAtMs));
       }
     }
     if (this.#options.advisories !== true) return;
@@ -316,12 +316,12 @@ export class MemoryNetwork {
   }
 
   #isReachable(left: string, right: string): boolean {
-    for (const cut of this.#cuts) if (cut.parts(left, right)) return false;
+    for (const cut of this.#cuts) if (cut.separates(left, right)) return false;
     return true;
   }
 
   #cutsBetween(left: string, right: string): readonly Cut[] {
-    return [...this.#cuts].filter((cut) => cut.parts(left, right));
+    return [...this.#cuts].filter((cut) => cut.separates(left, right));
   }
 
   #link(from: string, to: string): Link {

@@ -20,7 +20,7 @@ interface MemoryLeasesOptions {
 }
 
 /** The initial uptime of the servers: long enough that their guard period is over. */
-const LONG_MS = 86_400_000;
+const INITIAL_UPTIME_MS = 86_400_000;
 
 /** In-memory lease servers, and the network between them and the nodes of one program. Faults can be injected. */
 export class MemoryLeases implements LeaseStore {
@@ -41,7 +41,12 @@ export class MemoryLeases implements LeaseStore {
     this.members = this.servers.map((_, server) => {
       const now = (): number => serverNow(server);
       const { sharesClock } = options;
-      return new MemoryLeaseServer({ settings: this.settings, now, startedMs: now() - LONG_MS, sharesClock });
+      return new MemoryLeaseServer({
+        settings: this.settings,
+        now,
+        startedMs: now() - INITIAL_UPTIME_MS,
+        sharesClock,
+      });
     });
   }
 
@@ -49,7 +54,7 @@ export class MemoryLeases implements LeaseStore {
   open(options: LeaseOpenOptions, configuration = configurationOf(this)): LeaseLinks {
     const links = new MemoryLinks(options, this, configuration);
     this.#clients.add(links);
-    this.#later(() => {
+    this.#afterDelay(() => {
       for (const server of this.members.keys()) this.#connect(links, server);
     });
     return links;
@@ -67,23 +72,23 @@ export class MemoryLeases implements LeaseStore {
   }
 
   /** For `MemoryLinks` only. */
-  carry(
+  transmit(
     links: MemoryLinks,
     server: number,
     request: LeaseRequest,
     answer: (reply: LeaseReply) => void,
   ): void {
     const lane = links.lane(server);
-    lane.underWay.push(() => {
+    lane.inFlight.push(() => {
       const reply = this.members[server]?.execute(request, links.configuration);
-      if (reply !== undefined) this.#later(() => answer(reply));
+      if (reply !== undefined) this.#afterDelay(() => answer(reply));
     });
     // Run the oldest request: real timers can fire out of order, and a late release would undo a later vote.
-    this.#later(() => lane.underWay.shift()?.(), lane);
+    this.#afterDelay(() => lane.inFlight.shift()?.(), lane);
   }
 
   /** For `MemoryLinks` only. */
-  left(links: MemoryLinks): void {
+  removeClient(links: MemoryLinks): void {
     this.#clients.delete(links);
   }
 
@@ -96,7 +101,7 @@ export class MemoryLeases implements LeaseStore {
   }
 
   /** Runs a function after a random network delay. @param lane keeps the functions of one connection in order */
-  #later(run: () => void, lane: { lastMs: number } = { lastMs: 0 }): void {
+  #afterDelay(run: () => void, lane: { lastMs: number } = { lastMs: 0 }): void {
     const { clock, delayMs = { min: 0.2, max: 2 }, random } = this.#options;
     const nowMs = clock.now().monotonicMs;
     const atMs = nowMs + delayMs.min + fraction(random) * (delayMs.max - delayMs.min);
@@ -115,11 +120,11 @@ function keyOf(server: number, client: string): string {
   return `${server} ${client}`;
 }
 
-interface Lane {
+interface ServerConnection {
   isUp: boolean;
   lastMs: number;
   /** The requests in flight, in the order of sending. */
-  readonly underWay: (() => void)[];
+  readonly inFlight: (() => void)[];
   /** Incremented when the connection breaks, so that replies to earlier requests are dropped. */
   breaks: number;
 }
@@ -130,7 +135,7 @@ class MemoryLinks implements LeaseLinks {
   readonly configuration: string;
   readonly #options: LeaseOpenOptions;
   readonly #store: MemoryLeases;
-  readonly #lanes: Lane[];
+  readonly #lanes: ServerConnection[];
   #closed = false;
 
   constructor(options: LeaseOpenOptions, store: MemoryLeases, configuration: string) {
@@ -138,11 +143,11 @@ class MemoryLinks implements LeaseLinks {
     this.name = options.clientName;
     this.#options = options;
     this.#store = store;
-    this.#lanes = store.servers.map(() => ({ isUp: false, lastMs: 0, underWay: [], breaks: 0 }));
+    this.#lanes = store.servers.map(() => ({ isUp: false, lastMs: 0, inFlight: [], breaks: 0 }));
   }
 
-  lane(server: number): Lane {
-    return this.#lanes[server] ?? { isUp: false, lastMs: 0, underWay: [], breaks: 0 };
+  lane(server: number): ServerConnection {
+    return this.#lanes[server] ?? { isUp: false, lastMs: 0, inFlight: [], breaks: 0 };
   }
 
   connect(server: number): void {
@@ -164,14 +169,14 @@ class MemoryLinks implements LeaseLinks {
     const lane = this.lane(server);
     if (this.#closed || !lane.isUp) return;
     const { breaks } = lane;
-    this.#store.carry(this, server, request, (reply) => {
+    this.#store.transmit(this, server, request, (reply) => {
       if (!this.#closed && lane.breaks === breaks) this.#options.onReply(server, id, reply);
     });
   }
 
   close(): Promise<void> {
     this.#closed = true;
-    this.#store.left(this);
+    this.#store.removeClient(this);
     return Promise.resolve();
   }
 }

@@ -33,7 +33,7 @@ export interface MemoryLeaseStore extends LeaseStore {
 }
 
 const DEFAULT_SERVERS = 3;
-const OPTIONS = { servers: true, ttlMs: true } as const satisfies Record<keyof MemoryLeasesOptions, true>;
+const OPTION_KEYS = { servers: true, ttlMs: true } as const satisfies Record<keyof MemoryLeasesOptions, true>;
 
 /**
  * Creates in-memory lease servers for real nodes in one program, to try out and test strict names without installing a server.
@@ -45,7 +45,7 @@ const OPTIONS = { servers: true, ttlMs: true } as const satisfies Record<keyof M
  * @throws InvalidArgumentError naming the invalid option
  */
 export function memoryLeases(options: MemoryLeasesOptions = {}): MemoryLeaseStore {
-  checkKeys(options, new Set(Object.keys(OPTIONS)), "memoryLeases()");
+  checkKeys(options, new Set(Object.keys(OPTION_KEYS)), "memoryLeases()");
   const { servers = DEFAULT_SERVERS, ttlMs = DEFAULT_LEASE_SETTINGS.ttlMs } = options;
   if (checkCount("servers", servers, MAX_SERVERS) % 2 === 0)
     throw new InvalidArgumentError("servers", servers, `an odd number from 1 to ${MAX_SERVERS}`);
@@ -82,12 +82,12 @@ export class CuttableLeases implements MemoryLeaseStore {
 
   open(options: LeaseOpenOptions): LeaseLinks {
     // Schedule events on the node's own clock, which in a simulation may be paused or killed.
-    const heard = (run: () => void): void => void options.clock.after(0, run);
+    const onNodeClock = (run: () => void): void => void options.clock.after(0, run);
     return this.#store.open({
       ...options,
-      onConnected: (server) => heard(() => options.onConnected(server)),
-      onDisconnected: (server) => heard(() => options.onDisconnected(server)),
-      onReply: (server, id, reply) => heard(() => options.onReply(server, id, reply)),
+      onConnected: (server) => onNodeClock(() => options.onConnected(server)),
+      onDisconnected: (server) => onNodeClock(() => options.onDisconnected(server)),
+      onReply: (server, id, reply) => onNodeClock(() => options.onReply(server, id, reply)),
     });
   }
 

@@ -42,22 +42,22 @@ export class SimulatedObjects implements ObjectStore {
   }
 
   claim(...given: Parameters<ObjectStore["claim"]>): ReturnType<ObjectStore["claim"]> {
-    return this.#do(() => this.#store.claim(...given));
+    return this.#execute(() => this.#store.claim(...given));
   }
 
   save(...given: Parameters<ObjectStore["save"]>): ReturnType<ObjectStore["save"]> {
-    return this.#do(() => this.#store.save(...given));
+    return this.#execute(() => this.#store.save(...given));
   }
 
   due(...given: Parameters<ObjectStore["due"]>): ReturnType<ObjectStore["due"]> {
-    return this.#do(() => this.#store.due(...given));
+    return this.#execute(() => this.#store.due(...given));
   }
 
   dueShards(type: string, beforeMs: number): Promise<readonly number[]> {
-    return this.#do(async () => (await this.#store.dueShards?.(type, beforeMs)) ?? []);
+    return this.#execute(async () => (await this.#store.dueShards?.(type, beforeMs)) ?? []);
   }
 
-  async #do<T>(run: () => Promise<T>): Promise<T> {
+  async #execute<T>(run: () => Promise<T>): Promise<T> {
     await this.#delay();
     if (this.#faults.has("refuse")) throw new Error("The simulated store refuses.");
     if (this.#faults.has("stall")) await new Promise<void>((resolve) => this.#resume.push(resolve));

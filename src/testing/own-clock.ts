@@ -1,5 +1,5 @@
 import type { Cancel, Clock, Now } from "../kernel/clock.ts";
-import { LocalClock } from "./local-clock.ts";
+import { SkewedClock } from "./local-clock.ts";
 import type { VirtualClock } from "./virtual-clock.ts";
 
 interface Timer {
@@ -12,27 +12,27 @@ interface Timer {
  * The clocks, timers and event loop of one simulated OS process. They can drift, and they pause and end with the process. After a
  * pause, all overdue timers fire before any input is read, as in Node.js.
  */
-export class OwnClock implements Clock {
+export class ProcessClock implements Clock {
   readonly #global: VirtualClock;
-  readonly #local: LocalClock;
+  readonly #local: SkewedClock;
   readonly #turnMs: () => number;
   readonly #timers = new Set<Timer>();
   #turn: (() => void)[] = [];
   #isTurnSet = false;
   #floorMs = 0;
   /** The timers that became due during a pause. Undefined if the process is not paused. */
-  #late: Timer[] | undefined;
+  #overdue: Timer[] | undefined;
   #isDead = false;
 
   /** @param turnMs returns the duration of the next turn of the event loop */
   constructor(global: VirtualClock, turnMs: () => number) {
     this.#global = global;
-    this.#local = new LocalClock(global);
+    this.#local = new SkewedClock(global);
     this.#turnMs = turnMs;
   }
 
   get isPaused(): boolean {
-    return this.#late !== undefined;
+    return this.#overdue !== undefined;
   }
 
   now(): Now {
@@ -62,7 +62,7 @@ export class OwnClock implements Clock {
     this.#local.setRate(rate);
     for (const timer of this.#timers) {
       timer.cancel();
-      if (this.#late?.includes(timer) !== true) this.#arm(timer);
+      if (this.#overdue?.includes(timer) !== true) this.#arm(timer);
     }
   }
 
@@ -71,14 +71,14 @@ export class OwnClock implements Clock {
   }
 
   pause(): void {
-    this.#late ??= [];
+    this.#overdue ??= [];
   }
 
   /** @param read delivers the input that arrived during the pause. It runs after the timers, before the end of the turn */
   resume(read: () => void): void {
-    const late = this.#late;
+    const late = this.#overdue;
     if (late === undefined || this.#isDead) return;
-    this.#late = undefined;
+    this.#overdue = undefined;
     for (const timer of late) this.#fire(timer);
     read();
     if (this.#turn.length > 0) this.#setTurn(0);
@@ -97,8 +97,8 @@ export class OwnClock implements Clock {
 
   #fire(timer: Timer): void {
     if (!this.#timers.has(timer)) return;
-    if (this.#late !== undefined) {
-      this.#late.push(timer);
+    if (this.#overdue !== undefined) {
+      this.#overdue.push(timer);
       return;
     }
     this.#timers.delete(timer);
@@ -116,7 +116,7 @@ export class OwnClock implements Clock {
   /** Runs one end-of-turn callback at a time, so that microtasks run in between, as they do between immediates. */
   readonly #runTurn = (): void => {
     this.#isTurnSet = false;
-    if (this.#late !== undefined) return;
+    if (this.#overdue !== undefined) return;
     const run = this.#turn.shift();
     if (run === undefined) return;
     run();

@@ -3,9 +3,9 @@ import { checkKeys } from "../kernel/options.ts";
 import { parseOptions } from "../node/options.ts";
 import { checkCount, checkMs } from "./arguments.ts";
 import { SimulationFailedError, type SimulationLine } from "./failure.ts";
-import { Guard } from "./guard.ts";
+import { DeterminismGuard } from "./guard.ts";
 import { type SimulatedNodeOptions, Simulation } from "./simulation.ts";
-import { ShellWorld } from "./world.ts";
+import { SimulatedCluster } from "./world.ts";
 
 export interface SimulateOptions {
   /** How many seeds to run: 1, 2, 3 and so on. Default: 100. */
@@ -36,11 +36,11 @@ export interface SimulationReport {
 
 const DEFAULT_SEEDS = 100;
 const DEFAULT_NODES = 3;
-const MOST_NODES = 100;
+const MAX_NODES = 100;
 const DEFAULT_DELAY_MS = [0.2, 10] as const;
 const HOUR_MS = 3_600_000;
 /** How much virtual time the nodes get to join, and to stop. */
-const PATIENCE_MS = 120_000;
+const START_STOP_TIMEOUT_MS = 120_000;
 
 /** The known option keys of `simulate`. */
 export const SIMULATE_OPTIONS = {
@@ -55,7 +55,7 @@ export const SIMULATE_OPTIONS = {
 } as const satisfies Record<keyof SimulateOptions, true>;
 
 /** Runs simulations one after another, because each replaces the real timers and clocks of the whole OS process. */
-let line: Promise<unknown> = Promise.resolve();
+let simulationQueue: Promise<unknown> = Promise.resolve();
 
 /**
  * Runs a workload on a simulated cluster, once per seed, and stops at the first seed that fails. Each seed gives a different
@@ -80,8 +80,8 @@ let line: Promise<unknown> = Promise.resolve();
  * @throws InvalidArgumentError
  */
 export function simulate(options: SimulateOptions): Promise<SimulationReport> {
-  const run = line.then(() => runAll(options));
-  line = run.catch(() => {});
+  const run = simulationQueue.then(() => runAll(options));
+  simulationQueue = run.catch(() => {});
   return run;
 }
 
@@ -105,7 +105,7 @@ function check(options: SimulateOptions): void {
   if (seed !== undefined && (typeof seed !== "string" || seed === ""))
     throw new InvalidArgumentError("seed", seed, "a non-empty string, such as the seed of a failed run");
   checkCount("seeds", seeds, Number.MAX_SAFE_INTEGER);
-  checkCount("nodes", nodes, MOST_NODES);
+  checkCount("nodes", nodes, MAX_NODES);
   if (withinMs !== undefined) checkMs("withinMs", withinMs, 1);
   if (delayMs !== undefined) checkMs("delayMs[1]", delayMs[1], checkMs("delayMs[0]", delayMs[0]));
   if (typeof workload !== "function")
@@ -113,31 +113,31 @@ function check(options: SimulateOptions): void {
   parseOptions({ ...options.options, cluster: "simulated", name: "n1" });
 }
 
-async function runOne(seed: string, nodes: number, options: SimulateOptions): Promise<ShellWorld> {
+async function runOne(seed: string, nodes: number, options: SimulateOptions): Promise<SimulatedCluster> {
   const log: SimulationLine[] = [];
   let failure: { readonly cause: unknown } | undefined;
   const fail = (cause: unknown): void => {
     failure ??= { cause };
   };
-  const world = new ShellWorld({
+  const world = new SimulatedCluster({
     seed,
     delayMs: options.delayMs ?? DEFAULT_DELAY_MS,
     turnMs: [0, 0],
-    tell: (who, what) => log.push({ atMs: world.nowMs, who, what }),
-    look: () => {
+    onLog: (who, what) => log.push({ atMs: world.nowMs, who, what }),
+    afterEvent: () => {
       if (failure !== undefined) throw failure.cause;
     },
   });
   const simulation = new Simulation(seed, world, options.options ?? {});
-  const guard = new Guard((problem, cause) => {
+  const guard = new DeterminismGuard((problem, cause) => {
     log.push({ atMs: world.nowMs, who: "simulation", what: problem });
     fail(cause);
   });
   guard.install();
   try {
-    await settled(world, PATIENCE_MS, joined(simulation, nodes));
-    await settled(world, options.withinMs ?? HOUR_MS, carryOut(simulation, options));
-    await settled(world, PATIENCE_MS, stopped(simulation));
+    await runToCompletion(world, START_STOP_TIMEOUT_MS, startNodes(simulation, nodes));
+    await runToCompletion(world, options.withinMs ?? HOUR_MS, runWorkload(simulation, options));
+    await runToCompletion(world, START_STOP_TIMEOUT_MS, stopNodes(simulation));
   } catch (cause) {
     throw new SimulationFailedError(seed, log, cause);
   } finally {
@@ -147,22 +147,26 @@ async function runOne(seed: string, nodes: number, options: SimulateOptions): Pr
   return world;
 }
 
-async function joined(simulation: Simulation, nodes: number): Promise<void> {
+async function startNodes(simulation: Simulation, nodes: number): Promise<void> {
   await Promise.all(Array.from({ length: nodes }, (_, index) => simulation.start(`n${index + 1}`)));
 }
 
-async function carryOut(simulation: Simulation, { workload, check }: SimulateOptions): Promise<void> {
+async function runWorkload(simulation: Simulation, { workload, check }: SimulateOptions): Promise<void> {
   await workload(simulation);
   await check?.(simulation);
 }
 
-async function stopped(simulation: Simulation): Promise<void> {
+async function stopNodes(simulation: Simulation): Promise<void> {
   simulation.heal();
   await Promise.all(simulation.nodes.map((node) => simulation.stop(node)));
 }
 
 /** Advances virtual time until the promise settles. Throws if that takes longer than `withinMs`. */
-async function settled(world: ShellWorld, withinMs: number, promise: Promise<void>): Promise<void> {
+async function runToCompletion(
+  world: SimulatedCluster,
+  withinMs: number,
+  promise: Promise<void>,
+): Promise<void> {
   // Avoid an unhandled rejection if another failure ends the run before this promise is awaited.
   promise.catch(() => {});
   if (await world.runUntilSettled(promise, withinMs)) return promise;

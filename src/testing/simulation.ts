@@ -4,11 +4,11 @@ import { fraction, type Random } from "../kernel/random.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../lease/settings.ts";
 import type { NodeOptions } from "../node/options.ts";
 import type { ClusterNode } from "../node/types.ts";
-import { differences } from "./agreement.ts";
+import { findDisagreement } from "./agreement.ts";
 import { checkMs } from "./arguments.ts";
 import { CuttableLeases, type MemoryLeaseStore } from "./memory-leases.ts";
 import { SimulatedObjects } from "./memory-objects.ts";
-import type { Member, ShellWorld } from "./world.ts";
+import type { NodeInstance, SimulatedCluster } from "./world.ts";
 
 /** A node of the simulation, or its name. */
 export type SimulatedNode = ClusterNode | string;
@@ -22,15 +22,15 @@ export interface WaitInSimulation {
 }
 
 /** Lease servers that nodes connect to on first use, so that the many simulations without strict names have no lease traffic. */
-class LateLeases extends CuttableLeases {
+class LazyLeases extends CuttableLeases {
   override readonly opensLate = true;
 }
 
 const LEASE_SERVERS = 3;
 const DEFAULT_WITHIN_MS = 60_000;
-const LOOK_EVERY_MS = 10;
+const POLL_MS = 10;
 /** `settle` polls less often, because it compares all tables. */
-const COMPARE_EVERY_MS = 200;
+const SETTLE_POLL_MS = 200;
 /** How long all nodes must agree before the cluster counts as settled: two heartbeats, plus the repairs that they trigger. */
 const STEADY_MS = 3_000;
 
@@ -49,19 +49,19 @@ export class Simulation {
   readonly leases: MemoryLeaseStore;
   /** An object store for all nodes. It can be made to stall, refuse requests, or lose its replies, until `heal()`. */
   readonly objects: SimulatedObjects;
-  readonly #world: ShellWorld;
+  readonly #world: SimulatedCluster;
   readonly #options: SimulatedNodeOptions;
   readonly #random: Random;
-  readonly #lasting = new Set<() => void>();
+  readonly #activeFaults = new Set<() => void>();
 
-  constructor(seed: string, world: ShellWorld, options: SimulatedNodeOptions) {
+  constructor(seed: string, world: SimulatedCluster, options: SimulatedNodeOptions) {
     this.seed = seed;
     this.#world = world;
     this.#options = options;
     this.#random = world.random.fork("workload");
     const settings = { ...DEFAULT_LEASE_SETTINGS, serverStepMs: 0 };
     this.objects = new SimulatedObjects(world.clock, world.random.fork("objects"));
-    this.leases = new LateLeases(LEASE_SERVERS, settings, world.clock, world.random.fork("leases"));
+    this.leases = new LazyLeases(LEASE_SERVERS, settings, world.clock, world.random.fork("leases"));
   }
 
   /** The nodes that have joined and were neither killed nor stopped, in the order in which they were started. */
@@ -115,7 +115,7 @@ export class Simulation {
     const endsAtMs = this.nowMs + withinMs;
     while (!(await condition())) {
       if (this.nowMs >= endsAtMs) throw new TimeoutError("eventually()", withinMs);
-      await this.sleep(LOOK_EVERY_MS);
+      await this.sleep(POLL_MS);
     }
   }
 
@@ -128,8 +128,8 @@ export class Simulation {
   async settle(options: WaitInSimulation = {}): Promise<void> {
     const withinMs = checkMs("withinMs", options.withinMs ?? DEFAULT_WITHIN_MS);
     const endsAtMs = this.nowMs + withinMs;
-    for (let sinceMs = this.nowMs; this.nowMs - sinceMs < STEADY_MS; await this.sleep(COMPARE_EVERY_MS)) {
-      const found = differences(this.#world.present);
+    for (let sinceMs = this.nowMs; this.nowMs - sinceMs < STEADY_MS; await this.sleep(SETTLE_POLL_MS)) {
+      const found = findDisagreement(this.#world.present);
       if (found === undefined) continue;
       sinceMs = this.nowMs;
       if (this.nowMs >= endsAtMs)
@@ -144,7 +144,7 @@ export class Simulation {
   partition(...sides: readonly (readonly SimulatedNode[])[]): void {
     const names = sides.map((side) => side.map(nameOf));
     this.log(`partition: ${names.map((side) => side.join(", ")).join(" | ")}`);
-    this.#lasting.add(this.#world.network.cut(names, { apart: true }));
+    this.#activeFaults.add(this.#world.network.cut(names, { apart: true }));
   }
 
   /**
@@ -156,14 +156,14 @@ export class Simulation {
     const names = [this.#member(from).name, this.#member(to).name] as const;
     checkMs("byMs", byMs);
     this.log(`clog: ${names.join(" to ")}, by ${byMs} ms`);
-    this.#lasting.add(this.#world.network.clog(...names, byMs));
+    this.#activeFaults.add(this.#world.network.clog(...names, byMs));
   }
 
   /** Silently drops the messages from `from` to `to`. */
   deafen(from: SimulatedNode, to: SimulatedNode): void {
     const names = [this.#member(from).name, this.#member(to).name] as const;
     this.log(`deafen: what ${names.join(" sends to ")} is lost`);
-    this.#lasting.add(this.#world.network.deafen(...names));
+    this.#activeFaults.add(this.#world.network.deafen(...names));
   }
 
   /** Drops the node's connection to the bus. With `noticeAfterMs`, the node notices the drop only after that time. */
@@ -175,7 +175,7 @@ export class Simulation {
     network.disconnectUnnoticed(name);
     if (noticeAfterMs === 0) network.noticeDrop(name);
     else clock.after(noticeAfterMs, () => network.noticeDrop(name));
-    this.#lasting.add(() => network.reconnect(name));
+    this.#activeFaults.add(() => network.reconnect(name));
   }
 
   reconnect(node: SimulatedNode): void {
@@ -188,7 +188,7 @@ export class Simulation {
   pause(node: SimulatedNode): void {
     const member = this.#member(node);
     this.#world.pause(member);
-    this.#lasting.add(() => this.#world.resume(member));
+    this.#activeFaults.add(() => this.#world.resume(member));
   }
 
   resume(node: SimulatedNode): void {
@@ -198,8 +198,8 @@ export class Simulation {
   /** Ends all faults: partitions, clogs, one-way losses, dropped connections, cuts of lease servers, store faults and pauses. */
   heal(): void {
     this.log("heal");
-    for (const end of this.#lasting) end();
-    this.#lasting.clear();
+    for (const end of this.#activeFaults) end();
+    this.#activeFaults.clear();
     this.leases.heal();
     this.objects.heal();
   }
@@ -238,7 +238,7 @@ export class Simulation {
     return this.#world.start(name, { ...this.#options, leases: this.leases }).started;
   }
 
-  #member(node: SimulatedNode): Member {
+  #member(node: SimulatedNode): NodeInstance {
     const member = this.#world.at(nameOf(node));
     if (member === undefined)
       throw new InvalidArgumentError("node", nameOf(node), "a running node of this simulation");

@@ -39,7 +39,7 @@ export class VirtualClock implements Clock {
     this.#sequence += 1;
     const timer: Timer = { atMs: this.#nowMs + Math.max(0, delayMs), sequence: this.#sequence, run };
     this.#heap.push(timer);
-    this.#rise(this.#heap.length - 1);
+    this.#siftUp(this.#heap.length - 1);
     return () => {
       if (timer.run === undefined) return;
       timer.run = undefined;
@@ -130,12 +130,12 @@ export class VirtualClock implements Clock {
     const last = this.#heap.pop();
     if (last !== undefined && last !== first) {
       this.#heap[0] = last;
-      this.#sink(0);
+      this.#siftDown(0);
     }
     return first;
   }
 
-  #rise(start: number): void {
+  #siftUp(start: number): void {
     let index = start;
     const timer = this.#heap[index];
     while (timer !== undefined && index > 0) {
@@ -148,7 +148,7 @@ export class VirtualClock implements Clock {
     }
   }
 
-  #sink(start: number): void {
+  #siftDown(start: number): void {
     let index = start;
     const timer = this.#heap[index];
     while (timer !== undefined) {

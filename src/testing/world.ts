@@ -5,32 +5,32 @@ import type { ClusterNode } from "../node/types.ts";
 import { keepOldest } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
 import type { Logger } from "../runtime/logger.ts";
-import { drained } from "./guard.ts";
-import { type FrameSeen, MemoryNetwork } from "./memory-bus.ts";
-import { OwnClock } from "./own-clock.ts";
+import { flushMicrotasks } from "./guard.ts";
+import { MemoryNetwork, type ObservedFrame } from "./memory-bus.ts";
+import { ProcessClock } from "./own-clock.ts";
 import { VirtualClock } from "./virtual-clock.ts";
 
-interface ShellWorldOptions {
+interface SimulatedClusterOptions {
   readonly seed: string;
   readonly delayMs: readonly [number, number];
   readonly turnMs: readonly [number, number];
   /** The bus's maximum frame size. */
   readonly frameBytes?: number | undefined;
   /** A tracing hook, called with one log line per event. */
-  readonly tell?: ((who: string, what: string, kind: Kind) => void) | undefined;
+  readonly onLog?: ((who: string, what: string, kind: LogKind) => void) | undefined;
   /** A tracing hook, called for each frame when it arrives or is lost. */
-  readonly onFrame?: ((frame: FrameSeen) => void) | undefined;
+  readonly onFrame?: ((frame: ObservedFrame) => void) | undefined;
   /** Called after each event. It throws to abort the run. */
-  readonly look?: (() => void) | undefined;
+  readonly afterEvent?: (() => void) | undefined;
 }
 
 /** The kind of a log line: an OS process started (`input`), it ended, or any other event (`seen`). */
-type Kind = "input" | "ended" | "seen";
+type LogKind = "input" | "ended" | "seen";
 
 /** One incarnation of a node. */
-export interface Member {
+export interface NodeInstance {
   readonly name: string;
-  readonly clock: OwnClock;
+  readonly clock: ProcessClock;
   readonly started: Promise<ClusterNode>;
   readonly startedAtMs: number;
   /** Undefined until the node has joined. */
@@ -43,18 +43,18 @@ export interface Member {
  * Runs real nodes, as `startNode` creates them, on an in-memory bus in virtual time. Events run one at a time, and all promise
  * callbacks run before the next event.
  */
-export class ShellWorld {
+export class SimulatedCluster {
   readonly clock = new VirtualClock();
   readonly random: Random;
   readonly network: MemoryNetwork;
   /** The number of events that have run. */
   events = 0;
-  readonly #options: ShellWorldOptions;
-  readonly #present = new Map<string, Member>();
+  readonly #options: SimulatedClusterOptions;
+  readonly #running = new Map<string, NodeInstance>();
   #incarnations = 0;
-  #namesakes = 0;
+  #duplicates = 0;
 
-  constructor(options: ShellWorldOptions) {
+  constructor(options: SimulatedClusterOptions) {
     this.#options = options;
     this.random = new SeededRandom(options.seed);
     const [min, max] = options.delayMs;
@@ -72,21 +72,21 @@ export class ShellWorld {
   }
 
   /** The nodes whose OS process is running, in the order in which they were started. */
-  get present(): readonly Member[] {
-    return [...this.#present.values()];
+  get present(): readonly NodeInstance[] {
+    return [...this.#running.values()];
   }
 
-  at(name: string): Member | undefined {
-    return this.#present.get(name);
+  at(name: string): NodeInstance | undefined {
+    return this.#running.get(name);
   }
 
   /** Starts a node. A running node with the same name is killed first. */
-  start(name: string, options: Partial<NodeOptions> = {}): Member {
+  start(name: string, options: Partial<NodeOptions> = {}): NodeInstance {
     this.kill(name);
     this.#incarnations += 1;
     const random = this.random.fork(`incarnation:${name}:${this.#incarnations}`);
-    const clock = new OwnClock(this.clock, this.#turns(random.fork("turns")));
-    const resolve = this.#toldResolver(name, options.resolve ?? keepOldest);
+    const clock = new ProcessClock(this.clock, this.#turnDurations(random.fork("turns")));
+    const resolve = this.#loggingResolver(name, options.resolve ?? keepOldest);
     const settings = parseOptions({
       logger: this.loggerOf(name),
       cluster: "simulated",
@@ -96,7 +96,7 @@ export class ShellWorld {
     });
     const bus = this.network.bus(name);
     const started = launch(settings, { clock, random, host: "simulated", bus });
-    const member: Member = {
+    const member: NodeInstance = {
       name,
       clock,
       started,
@@ -104,7 +104,7 @@ export class ShellWorld {
       node: undefined,
       state: "starting",
     };
-    this.#present.set(name, member);
+    this.#running.set(name, member);
     this.tell(name, "starts", "input");
     started.then(
       (node) => {
@@ -122,10 +122,10 @@ export class ShellWorld {
 
   /** Starts a second OS process with the name of a running node. */
   async startNamesake(name: string): Promise<ClusterNode> {
-    this.#namesakes += 1;
-    const label = `${name}, again ${this.#namesakes}`;
+    this.#duplicates += 1;
+    const label = `${name}, again ${this.#duplicates}`;
     const random = this.random.fork(`namesake:${label}`);
-    const clock = new OwnClock(this.clock, this.#turns(random.fork("turns")));
+    const clock = new ProcessClock(this.clock, this.#turnDurations(random.fork("turns")));
     const settings = parseOptions({ logger: this.loggerOf(label), cluster: "simulated", name });
     this.tell(name, "is started once more", "input");
     return launch(settings, { clock, random, host: "simulated", bus: this.network.bus(label) });
@@ -133,7 +133,7 @@ export class ShellWorld {
 
   /** Kills a node like SIGKILL: it sends no goodbye, and none of its code runs again. */
   kill(name: string): void {
-    const member = this.#present.get(name);
+    const member = this.#running.get(name);
     if (member === undefined) return;
     this.tell(name, "is killed", "ended");
     member.clock.kill();
@@ -142,7 +142,7 @@ export class ShellWorld {
   }
 
   /** Stops or drains a node gracefully, as far as that is possible. */
-  async stop(member: Member, drains = false, deadlineMs?: number): Promise<void> {
+  async stop(member: NodeInstance, drains = false, deadlineMs?: number): Promise<void> {
     if (member.state !== "running") return;
     member.state = "leaving";
     this.tell(member.name, "leaves");
@@ -151,21 +151,21 @@ export class ShellWorld {
     this.#end(member);
   }
 
-  pause(member: Member): void {
+  pause(member: NodeInstance): void {
     if (member.clock.isPaused) return;
     this.tell(member.name, "stands still");
     member.clock.pause();
     this.network.pause(member.name);
   }
 
-  resume(member: Member): void {
+  resume(member: NodeInstance): void {
     if (!member.clock.isPaused || member.state === "gone") return;
     this.tell(member.name, "goes on");
     member.clock.resume(() => this.network.resume(member.name));
   }
 
-  tell(who: string, what: string, kind: Kind = "seen"): void {
-    this.#options.tell?.(who, what, kind);
+  tell(who: string, what: string, kind: LogKind = "seen"): void {
+    this.#options.onLog?.(who, what, kind);
   }
 
   /** Advances virtual time by `ms`. */
@@ -173,7 +173,7 @@ export class ShellWorld {
     const endsAtMs = this.nowMs + ms;
     await this.#run(() => (this.clock.nextAtMs ?? Number.POSITIVE_INFINITY) > endsAtMs);
     this.clock.runUntil(endsAtMs);
-    await drained();
+    await flushMicrotasks();
   }
 
   /** Advances virtual time until the promise settles. Returns false if it did not settle within `withinMs`. */
@@ -193,37 +193,37 @@ export class ShellWorld {
 
   async #run(isOver: () => boolean, isOverInTurn: () => boolean = () => false): Promise<void> {
     for (;;) {
-      await drained();
-      this.#options.look?.();
+      await flushMicrotasks();
+      this.#options.afterEvent?.();
       if (this.clock.isTurnOpen ? isOverInTurn() : isOver()) return;
       this.events += 1;
       if (!this.clock.runNext()) return;
     }
   }
 
-  #end(member: Member): void {
+  #end(member: NodeInstance): void {
     member.state = "gone";
-    if (this.#present.get(member.name) === member) this.#present.delete(member.name);
+    if (this.#running.get(member.name) === member) this.#running.delete(member.name);
   }
 
   /** Wraps a resolver so that its clashes and verdicts are logged. */
-  #toldResolver(name: string, resolve: Resolver): Resolver {
+  #loggingResolver(name: string, resolve: Resolver): Resolver {
     if (typeof resolve !== "function") return resolve;
     return (clash) => {
-      const contenders = clash.contenders.map(({ pid, meta }) => `${pid} ${shown({ meta })}`).join(", ");
+      const contenders = clash.contenders.map(({ pid, meta }) => `${pid} ${toJson({ meta })}`).join(", ");
       this.tell(name, `asks the resolver about ${clash.name}: ${contenders}`);
       const verdict = resolve(clash);
       if (verdict instanceof Promise)
         verdict.then(
-          (settled) => this.tell(name, `the verdict on ${clash.name}: ${shown(settled)}`),
+          (settled) => this.tell(name, `the verdict on ${clash.name}: ${toJson(settled)}`),
           (error: unknown) => this.tell(name, `the resolver of ${clash.name} failed: ${String(error)}`),
         );
-      else this.tell(name, `the verdict on ${clash.name}: ${shown(verdict)}`);
+      else this.tell(name, `the verdict on ${clash.name}: ${toJson(verdict)}`);
       return verdict;
     };
   }
 
-  #turns(random: Random): () => number {
+  #turnDurations(random: Random): () => number {
     const [least, most] = this.#options.turnMs;
     return () => (most === 0 ? 0 : least + fraction(random) * (most - least));
   }
@@ -233,12 +233,12 @@ export class ShellWorld {
     const write =
       (level: keyof Logger) =>
       (details: object, message: string): void =>
-        this.tell(name, `logs (${level}): ${message} ${shown(details)}`);
+        this.tell(name, `logs (${level}): ${message} ${toJson(details)}`);
     return { debug: () => {}, info: write("info"), warn: write("warn"), error: write("error") };
   }
 }
 
-function shown(details: object): string {
+function toJson(details: object): string {
   return JSON.stringify(details, (_key, value: unknown) =>
     value instanceof Error
       ? `${value.name}: ${value.message}`

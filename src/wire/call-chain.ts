@@ -20,10 +20,10 @@ export const callChain: Field<CallChain | undefined> = optional(
 );
 
 /** The pids in a call cycle, with the first one repeated at the end. */
-export const circleField = optional(list(pid, MAX_CALLERS + 1));
+export const cycleField = optional(list(pid, MAX_CALLERS + 1));
 
 /** @param before the chain of the call that the caller is handling, if any */
-export function chainOf(
+export function extendChain(
   before: CallChain | undefined,
   caller: CallChain["callers"][number],
   isCertain: boolean,
@@ -33,7 +33,7 @@ export function chainOf(
 }
 
 /** Returns the cycle that this call would close at `pid`, which is busy with `message`. Undefined if there is no cycle. */
-export function circleOf({ callers }: CallChain, pid: Pid, message: number): readonly Pid[] | undefined {
+export function findCallCycle({ callers }: CallChain, pid: Pid, message: number): readonly Pid[] | undefined {
   const start = callers.findIndex((caller) => caller.pid === pid && caller.message === message);
   return start === -1 ? undefined : [...callers.slice(start).map((caller) => caller.pid), pid];
 }

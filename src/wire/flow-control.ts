@@ -17,7 +17,7 @@ const flowMessages = defineMessages({
  * Maximum bytes that all peers together may queue in the server for one node. NATS throttles senders at half of `max_pending`: 32
  * MiB.
  */
-const SERVER_BYTES = 16 * 1024 * 1024;
+const MAX_SERVER_BACKLOG_BYTES = 16 * 1024 * 1024;
 const MAX_WINDOW_BYTES = 4 * 1024 * 1024;
 
 /** Overhead counted for each queued frame, so that many small frames cannot fill the heap. */
@@ -28,15 +28,15 @@ const PACK_FROM_BYTES = 1024 * 1024;
 
 /** A large broadcast waits for a peer that is at most this far behind, which is cheaper than sending a copy to each peer. */
 const CATCH_UP_BYTES = 512 * 1024;
-const LARGE_BYTES = 16 * 1024;
+const LARGE_FRAME_BYTES = 16 * 1024;
 
 /** Waiting time is measured in timer ticks, so that a stall of this node is not blamed on a peer. */
 const TICK_MS = 100;
 /** A confirmation between two busy nodes takes about this many event-loop turns. */
 const TURNS_PER_ROUND_TRIP = 6;
-const MAX_EXCUSED_MS = 1_000;
+const MAX_OWN_DELAY_MS = 1_000;
 /** An acknowledgement request is repeated after this many ticks, because it or its reply may be lost. */
-const ASK_AGAIN_TICKS = 5;
+const ACK_RETRY_TICKS = 5;
 /** A peer counts as slow, not just behind a burst, after this many ticks of silence, or of a frame waiting in its queue. */
 const SLOW_SILENT_TICKS = 2;
 const SLOW_QUEUED_TICKS = 5;
@@ -95,7 +95,7 @@ export class FlowControl {
    * Confirmation delay caused by this node's own long event-loop turns. Without this allowance, a busy node would collapse its
    * windows.
    */
-  #excusedMs = 0;
+  #ownDelayMs = 0;
 
   constructor(options: FlowOptions, port: FlowPort) {
     this.#options = options;
@@ -129,7 +129,7 @@ export class FlowControl {
       this.#port.transmit(frame);
     } else if (isReady(peer) && this.#port.bus.hasRoom) {
       this.#port.transmit(frame);
-      this.#sent(peer, frame);
+      this.#recordSent(peer, frame);
     } else {
       this.#enqueue(frame, [peer]);
     }
@@ -139,10 +139,10 @@ export class FlowControl {
   drain(): void {
     if (this.#acksDue.size > 0) this.#acknowledge();
     const { bus } = this.#port;
-    bus.resize(this.#excusedMs);
+    bus.resize(this.#ownDelayMs);
     if (this.#progressed.size > 0) this.#resize();
     if (this.isEmpty && this.#waiters.length === 0) return;
-    this.#takeTurns((peer) => bus.hasRoom && peer.hasRoom);
+    this.#sendRoundRobin((peer) => bus.hasRoom && peer.hasRoom);
     for (const peer of this.#backlogged) if (!peer.hasRoom) peer.blockedAtTick = this.#tick;
     this.#wakeWaiters();
   }
@@ -175,12 +175,12 @@ export class FlowControl {
     });
   }
 
-  /** Returns the peers with the largest queues if these total at least `leastBytes`, and otherwise none. */
-  largest(leastBytes: number): readonly PeerQueue[] {
-    let mostBytes = 0;
-    for (const { bytes } of this.#backlogged) mostBytes = Math.max(mostBytes, bytes);
-    const largest = [...this.#backlogged].filter(({ bytes }) => bytes >= 0.75 * mostBytes);
-    return largest.reduce((sum, { bytes }) => sum + bytes, 0) >= leastBytes ? largest : [];
+  /** Returns the peers with the largest queues if these total at least `minBytes`, and otherwise none. */
+  largest(minBytes: number): readonly PeerQueue[] {
+    let maxBytes = 0;
+    for (const { bytes } of this.#backlogged) maxBytes = Math.max(maxBytes, bytes);
+    const largest = [...this.#backlogged].filter(({ bytes }) => bytes >= 0.75 * maxBytes);
+    return largest.reduce((sum, { bytes }) => sum + bytes, 0) >= minBytes ? largest : [];
   }
 
   /** True if the peer's backlog is caused by the peer itself, not by a burst or by the bus. */
@@ -252,8 +252,8 @@ export class FlowControl {
    * server.
    */
   close(): void {
-    this.#takeTurns((peer) => !this.#isStalled(peer));
-    this.#takeTurns(() => true);
+    this.#sendRoundRobin((peer) => !this.#isStalled(peer));
+    this.#sendRoundRobin(() => true);
     for (const node of [...this.#peers.keys()]) this.forget(node);
     this.#timer?.();
   }
@@ -266,7 +266,7 @@ export class FlowControl {
       this.#enqueue(frame, receivers);
     } else if (this.#port.bus.hasRoom && audience.every(isReady) && this.#admitsBroadcast(frame)) {
       this.#port.transmit(frame);
-      for (const peer of audience) this.#sent(peer, frame);
+      for (const peer of audience) this.#recordSent(peer, frame);
     } else if (audience.length > 0) {
       this.#enqueue(frame, audience);
     } else if (scope === undefined || frame.userMessages > 0) {
@@ -281,7 +281,7 @@ export class FlowControl {
   }
 
   get #serverShare(): number {
-    return SERVER_BYTES / Math.max(2, this.#peers.size);
+    return MAX_SERVER_BACKLOG_BYTES / Math.max(2, this.#peers.size);
   }
 
   #enqueue(frame: OutgoingFrame, peers: readonly PeerQueue[]): void {
@@ -295,7 +295,7 @@ export class FlowControl {
       peer.push(entry);
       this.#backlogged.add(peer);
     }
-    if (this.#timer === undefined) this.#tickLater();
+    if (this.#timer === undefined) this.#scheduleTick();
   }
 
   #shift(peer: PeerQueue, entry: QueuedFrame): void {
@@ -307,13 +307,13 @@ export class FlowControl {
   }
 
   /** Sends one frame per peer in round-robin order, until no more can be sent. */
-  #takeTurns(mayGo: (peer: PeerQueue) => boolean): void {
+  #sendRoundRobin(canSend: (peer: PeerQueue) => boolean): void {
     for (let hasSent = true; hasSent; ) {
       hasSent = false;
       for (const peer of [...this.#backlogged]) {
         const entry = peer.first;
-        if (entry === undefined || !mayGo(peer) || !this.#port.isFlowing()) continue;
-        if (!this.#sendFirst(peer, entry, mayGo)) continue;
+        if (entry === undefined || !canSend(peer) || !this.#port.isFlowing()) continue;
+        if (!this.#sendFirst(peer, entry, canSend)) continue;
         hasSent = true;
         if (this.#backlogged.delete(peer)) this.#backlogged.add(peer);
       }
@@ -321,16 +321,16 @@ export class FlowControl {
   }
 
   /** Sends the peer's first queued frame. Returns false if the frame waits for other peers to catch up. */
-  #sendFirst(peer: PeerQueue, entry: QueuedFrame, mayGo: (peer: PeerQueue) => boolean): boolean {
+  #sendFirst(peer: PeerQueue, entry: QueuedFrame, canSend: (peer: PeerQueue) => boolean): boolean {
     const { frame } = entry;
     const { isBroadcast, scope } = frame.route;
     const audience = isBroadcast ? this.#audienceOf(scope) : undefined;
     let receivers: readonly PeerQueue[] = [peer];
-    if (audience?.length === entry.holders && audience.every(mayGo)) {
+    if (audience?.length === entry.holders && audience.every(canSend)) {
       const isCatchingUp = ({ bytes, first }: PeerQueue): boolean =>
         first !== undefined && first.number <= entry.number && bytes <= peer.bytes + CATCH_UP_BYTES;
       if (!audience.every(({ first }) => first === entry)) {
-        if (frame.bytes >= LARGE_BYTES && audience.every(isCatchingUp)) return false;
+        if (frame.bytes >= LARGE_FRAME_BYTES && audience.every(isCatchingUp)) return false;
       } else if (this.#admitsBroadcast(frame)) {
         receivers = audience;
       }
@@ -338,17 +338,17 @@ export class FlowControl {
     if (!isBroadcast) this.#port.trim(frame);
     for (const receiver of receivers) this.#shift(receiver, entry);
     this.#port.transmit(frame, isBroadcast && receivers !== audience ? peer.node : undefined);
-    for (const receiver of receivers) this.#sent(receiver, frame);
+    for (const receiver of receivers) this.#recordSent(receiver, frame);
     return true;
   }
 
-  #sent(peer: PeerQueue, frame: OutgoingFrame): void {
+  #recordSent(peer: PeerQueue, frame: OutgoingFrame): void {
     peer.window?.add(frame.bytes);
-    if (peer.window?.shouldAsk === true) this.#ask(peer);
+    if (peer.window?.needsAckRequest === true) this.#requestAck(peer);
   }
 
-  #ask({ node, window }: PeerQueue): void {
-    const position = window?.ask(monotonicNow(this.#options.clock));
+  #requestAck({ node, window }: PeerQueue): void {
+    const position = window?.recordAckRequest(monotonicNow(this.#options.clock));
     if (position !== undefined)
       this.#port.sendControl(node, flowMessages.encode({ kind: "ackRequest", position }));
   }
@@ -362,8 +362,8 @@ export class FlowControl {
   #resize(): void {
     const nowMs = monotonicNow(this.#options.clock);
     for (const peer of this.#progressed) {
-      peer.window?.resize(nowMs, Math.min(MAX_WINDOW_BYTES, this.#serverShare), this.#excusedMs);
-      if (peer.window?.shouldAsk === true) this.#ask(peer);
+      peer.window?.resize(nowMs, Math.min(MAX_WINDOW_BYTES, this.#serverShare), this.#ownDelayMs);
+      if (peer.window?.needsAckRequest === true) this.#requestAck(peer);
     }
     this.#progressed.clear();
   }
@@ -383,7 +383,7 @@ export class FlowControl {
     return !peer.hasRoom && peer.silentTicks * TICK_MS >= this.#options.stalledAfterMs;
   }
 
-  #tickLater(): void {
+  #scheduleTick(): void {
     const { clock } = this.#options;
     this.#tickDueMs = monotonicNow(clock) + TICK_MS;
     this.#timer = clock.after(TICK_MS, this.#onTick);
@@ -391,18 +391,18 @@ export class FlowControl {
 
   readonly #onTick = (): void => {
     const lateMs = monotonicNow(this.#options.clock) - this.#tickDueMs;
-    this.#excusedMs = this.isEmpty
+    this.#ownDelayMs = this.isEmpty
       ? 0
-      : Math.min(MAX_EXCUSED_MS, Math.max(TURNS_PER_ROUND_TRIP * lateMs, 0.8 * this.#excusedMs));
+      : Math.min(MAX_OWN_DELAY_MS, Math.max(TURNS_PER_ROUND_TRIP * lateMs, 0.8 * this.#ownDelayMs));
     this.#timer = undefined;
-    if (!this.isEmpty) this.#tickLater();
+    if (!this.isEmpty) this.#scheduleTick();
     this.#tick += 1;
     // While the bus itself confirms nothing, a peer is not to blame for its silence.
-    if (!this.#port.isFlowing() || this.lagMs > ASK_AGAIN_TICKS * TICK_MS) return;
+    if (!this.#port.isFlowing() || this.lagMs > ACK_RETRY_TICKS * TICK_MS) return;
     for (const peer of this.#backlogged) {
       if (peer.hasRoom) continue;
       peer.silentTicks += 1;
-      if (peer.silentTicks % ASK_AGAIN_TICKS === 0) this.#ask(peer);
+      if (peer.silentTicks % ACK_RETRY_TICKS === 0) this.#requestAck(peer);
     }
     this.#options.onPending();
   };

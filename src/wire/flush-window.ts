@@ -9,7 +9,7 @@ const MAX_WINDOW_BYTES = 4 * 1024 * 1024;
 /**
  * Delay before requesting a confirmation when far below any limit, so that a quiet node does not double its traffic with flushes.
  */
-const ASK_AFTER_MS = 100;
+const FLUSH_DELAY_MS = 100;
 
 /**
  * Tracks data that was published but not yet confirmed by the server. NATS clients buffer without limit, so periodic flushes are
@@ -18,7 +18,7 @@ const ASK_AFTER_MS = 100;
 export class FlushWindow {
   readonly #connection: BusConnection;
   readonly #clock: Clock;
-  readonly #askAtBytes: number;
+  readonly #flushAtBytes: number;
   readonly #onConfirmed: () => void;
   readonly #window = new SendWindow(BUS_WINDOW);
   #frames: OutgoingFrame[] = [];
@@ -29,7 +29,7 @@ export class FlushWindow {
   constructor(connection: BusConnection, clock: Clock, limitBytes: number, onConfirmed: () => void) {
     this.#connection = connection;
     this.#clock = clock;
-    this.#askAtBytes = Math.floor(limitBytes / 4);
+    this.#flushAtBytes = Math.floor(limitBytes / 4);
     this.#onConfirmed = onConfirmed;
   }
 
@@ -49,13 +49,14 @@ export class FlushWindow {
 
   /** How long the oldest unanswered flush has been pending. */
   get waitedMs(): number {
-    const { askedAtMs } = this.#window;
+    const { oldestRequestAtMs: askedAtMs } = this.#window;
     return askedAtMs === undefined ? 0 : monotonicNow(this.#clock) - askedAtMs;
   }
 
   /** See `SendWindow.resize`. */
-  resize(excusedMs: number): void {
-    if (this.#window.hasProgress) this.#window.resize(monotonicNow(this.#clock), MAX_WINDOW_BYTES, excusedMs);
+  resize(ownDelayMs: number): void {
+    if (this.#window.hasProgress)
+      this.#window.resize(monotonicNow(this.#clock), MAX_WINDOW_BYTES, ownDelayMs);
   }
 
   sent(frame: OutgoingFrame, bytes: number): void {
@@ -64,13 +65,14 @@ export class FlushWindow {
       frame.sentUpTo = this.#window.position;
       this.#frames.push(frame);
     }
-    if (this.#window.shouldAsk || this.#window.unaskedBytes >= this.#askAtBytes) void this.#ask();
-    else this.#timer ??= this.#clock.after(ASK_AFTER_MS, this.#askLate);
+    if (this.#window.needsAckRequest || this.#window.unrequestedBytes >= this.#flushAtBytes)
+      void this.#flush();
+    else this.#timer ??= this.#clock.after(FLUSH_DELAY_MS, this.#onFlushTimer);
   }
 
   /** Resolves when everything sent so far is confirmed; rejects when the connection drops. */
   async confirm(): Promise<void> {
-    if (!(await this.#ask())) throw new Error("The connection to the bus was lost.");
+    if (!(await this.#flush())) throw new Error("The connection to the bus was lost.");
   }
 
   /** Empties the window and returns its frames with user messages, which may not have arrived, in sending order. */
@@ -89,9 +91,9 @@ export class FlushWindow {
   }
 
   /** Flushes the connection. Resolves to true if the server has confirmed. */
-  async #ask(): Promise<boolean> {
+  async #flush(): Promise<boolean> {
     const generation = this.#generation;
-    const upTo = this.#window.ask(monotonicNow(this.#clock));
+    const upTo = this.#window.recordAckRequest(monotonicNow(this.#clock));
     try {
       await this.#connection.flush();
     } catch {
@@ -106,8 +108,8 @@ export class FlushWindow {
     return true;
   }
 
-  readonly #askLate = (): void => {
+  readonly #onFlushTimer = (): void => {
     this.#timer = undefined;
-    if (this.bytes > 0) void this.#ask();
+    if (this.bytes > 0) void this.#flush();
   };
 }

@@ -2,12 +2,12 @@ import { isStamp, type Stamp } from "../kernel/hlc.ts";
 import { isNodeId, type NodeId, nameOfNode } from "../kernel/ids.ts";
 import {
   CLUSTER_BYTES,
+  type FrameSigner,
   isState,
   type RawFrame,
   type RawSegment,
   readFrame,
   readSegments,
-  type Seal,
 } from "./frame.ts";
 import { type Destination, nameToken, type Subjects } from "./subjects.ts";
 
@@ -45,7 +45,7 @@ export interface AdmittedFrame {
 interface FrameGateOptions {
   readonly self: NodeId;
   readonly subjects: Subjects;
-  readonly seal: Seal | undefined;
+  readonly seal: FrameSigner | undefined;
   /** The largest frame that a correct node can send. */
   readonly maxFrameBytes: number;
   /** Maximum number of remembered senders. Beyond it, senders that are not up are evicted, least recently heard first. */
@@ -108,8 +108,8 @@ export class FrameGate {
     if (data.length > this.#options.maxFrameBytes) return this.#drop("oversized", subject);
     const raw = readFrame(data);
     if (typeof raw === "string") return this.#drop(raw, subject);
-    const flaw = this.#flawOf(raw, subject);
-    if (flaw !== undefined) return this.#drop(flaw, subject);
+    const dropCause = this.#checkClusterAndMac(raw, subject);
+    if (dropCause !== undefined) return this.#drop(dropCause, subject);
     const known = this.#senders.get(raw.sender);
     if (known === undefined && !isNodeId(raw.sender)) return this.#drop("malformed", subject);
     const from = known?.id ?? (raw.sender as NodeId);
@@ -136,7 +136,7 @@ export class FrameGate {
     return { from, destination, epoch: raw.epoch, stamp: raw.stamp, segments };
   }
 
-  #flawOf(raw: RawFrame, subject: string): DropCause | undefined {
+  #checkClusterAndMac(raw: RawFrame, subject: string): DropCause | undefined {
     const { clusterHash } = this.#options.subjects;
     for (let index = 0; index < CLUSTER_BYTES; index += 1) {
       if (raw.cluster[index] !== clusterHash[index]) return "cluster";

@@ -1,5 +1,5 @@
 import { createHmac, createSecretKey, type KeyObject, timingSafeEqual } from "node:crypto";
-import { spellingsOf } from "../kernel/file-marks.ts";
+import { secretVariants } from "../kernel/file-marks.ts";
 import type { Stamp } from "../kernel/hlc.ts";
 import type { NodeId } from "../kernel/ids.ts";
 
@@ -67,15 +67,15 @@ const TAKES_PIECES = 2;
 const ACKNOWLEDGES = 4;
 const MAGIC_0 = 0x52;
 const MAGIC_1 = 0x43;
-const FLAGS = 3;
-const CLUSTER = 4;
-const EPOCH = 12;
-const SEQUENCE = 16;
-const STAMP = 24;
+const FLAGS_OFFSET = 3;
+const CLUSTER_OFFSET = 4;
+const EPOCH_OFFSET = 12;
+const SEQUENCE_OFFSET = 16;
+const STAMP_OFFSET = 24;
 const STAMP_CHARS = 13;
-const SENDER_LENGTH = 37;
-const SENDER = 38;
-const HALF = 0x1_0000_0000;
+const SENDER_LENGTH_OFFSET = 37;
+const SENDER_OFFSET = 38;
+const UINT32_RANGE = 0x1_0000_0000;
 
 /** The header fields that change from frame to frame. */
 interface Envelope {
@@ -103,29 +103,30 @@ export function packSegments(segments: readonly Segment[]): Uint8Array {
 /** Encodes the frames of one node. */
 export class FrameWriter {
   readonly #header: Buffer;
-  readonly #seal: Seal | undefined;
+  readonly #signer: FrameSigner | undefined;
 
   /** @param seal signs the frames, or undefined to leave them unsigned */
-  constructor(clusterHash: Uint8Array, sender: NodeId, seal: Seal | undefined) {
-    this.#seal = seal;
-    this.#header = Buffer.alloc(SENDER + sender.length);
+  constructor(clusterHash: Uint8Array, sender: NodeId, seal: FrameSigner | undefined) {
+    this.#signer = seal;
+    this.#header = Buffer.alloc(SENDER_OFFSET + sender.length);
     const flags = TAKES_PIECES | ACKNOWLEDGES | (seal === undefined ? 0 : SIGNED);
     this.#header.set([MAGIC_0, MAGIC_1, FORMAT_VERSION, flags]);
-    this.#header.set(clusterHash.subarray(0, CLUSTER_BYTES), CLUSTER);
-    this.#header[SENDER_LENGTH] = sender.length;
-    this.#header.write(sender, SENDER, "latin1");
+    this.#header.set(clusterHash.subarray(0, CLUSTER_BYTES), CLUSTER_OFFSET);
+    this.#header[SENDER_LENGTH_OFFSET] = sender.length;
+    this.#header.write(sender, SENDER_OFFSET, "latin1");
   }
 
   write(subject: string, envelope: Envelope, segments: readonly (Segment | Uint8Array)[]): Uint8Array {
-    const macBytes = this.#seal === undefined ? 0 : MAC_BYTES;
+    const macBytes = this.#signer === undefined ? 0 : MAC_BYTES;
     const frame = Buffer.allocUnsafe(this.#header.length + sizeOf(segments) + macBytes);
     frame.set(this.#header);
-    frame.writeUInt32BE(envelope.epoch, EPOCH);
-    frame.writeUInt32BE(Math.floor(envelope.sequence / HALF), SEQUENCE);
-    frame.writeUInt32BE(envelope.sequence % HALF, SEQUENCE + 4);
-    frame.write(envelope.stamp, STAMP, "latin1");
+    frame.writeUInt32BE(envelope.epoch, EPOCH_OFFSET);
+    frame.writeUInt32BE(Math.floor(envelope.sequence / UINT32_RANGE), SEQUENCE_OFFSET);
+    frame.writeUInt32BE(envelope.sequence % UINT32_RANGE, SEQUENCE_OFFSET + 4);
+    frame.write(envelope.stamp, STAMP_OFFSET, "latin1");
     const position = writeSegments(frame, segments, this.#header.length);
-    if (this.#seal !== undefined) frame.set(this.#seal.sign(subject, frame.subarray(0, position)), position);
+    if (this.#signer !== undefined)
+      frame.set(this.#signer.sign(subject, frame.subarray(0, position)), position);
     return frame;
   }
 }
@@ -188,21 +189,21 @@ export interface RawFrame {
 
 /** Parses a frame, or returns why its layout is invalid. */
 export function readFrame(data: Uint8Array): RawFrame | "malformed" | "version" {
-  if (data.length < SENDER || data[0] !== MAGIC_0 || data[1] !== MAGIC_1) return "malformed";
+  if (data.length < SENDER_OFFSET || data[0] !== MAGIC_0 || data[1] !== MAGIC_1) return "malformed";
   if (data[2] !== FORMAT_VERSION) return "version";
   const bytes = Buffer.isBuffer(data) ? data : Buffer.from(data.buffer, data.byteOffset, data.length);
-  const signed = ((bytes[FLAGS] as number) & SIGNED) !== 0;
-  const bodyStart = SENDER + (bytes[SENDER_LENGTH] as number);
+  const signed = ((bytes[FLAGS_OFFSET] as number) & SIGNED) !== 0;
+  const bodyStart = SENDER_OFFSET + (bytes[SENDER_LENGTH_OFFSET] as number);
   const bodyEnd = bytes.length - (signed ? MAC_BYTES : 0);
   if (bodyStart > bodyEnd) return "malformed";
   return {
-    cluster: bytes.subarray(CLUSTER, CLUSTER + CLUSTER_BYTES),
-    epoch: bytes.readUInt32BE(EPOCH),
-    sequence: bytes.readUInt32BE(SEQUENCE) * HALF + bytes.readUInt32BE(SEQUENCE + 4),
-    stamp: bytes.toString("latin1", STAMP, STAMP + STAMP_CHARS),
-    sender: bytes.toString("latin1", SENDER, bodyStart),
-    takesPieces: ((bytes[FLAGS] as number) & TAKES_PIECES) !== 0,
-    acknowledges: ((bytes[FLAGS] as number) & ACKNOWLEDGES) !== 0,
+    cluster: bytes.subarray(CLUSTER_OFFSET, CLUSTER_OFFSET + CLUSTER_BYTES),
+    epoch: bytes.readUInt32BE(EPOCH_OFFSET),
+    sequence: bytes.readUInt32BE(SEQUENCE_OFFSET) * UINT32_RANGE + bytes.readUInt32BE(SEQUENCE_OFFSET + 4),
+    stamp: bytes.toString("latin1", STAMP_OFFSET, STAMP_OFFSET + STAMP_CHARS),
+    sender: bytes.toString("latin1", SENDER_OFFSET, bodyStart),
+    takesPieces: ((bytes[FLAGS_OFFSET] as number) & TAKES_PIECES) !== 0,
+    acknowledges: ((bytes[FLAGS_OFFSET] as number) & ACKNOWLEDGES) !== 0,
     body: bytes.subarray(bodyStart, bodyEnd),
     signed: signed ? { content: bytes.subarray(0, bodyEnd), mac: bytes.subarray(bodyEnd) } : undefined,
   };
@@ -244,7 +245,7 @@ export class RepeatedReader {
   }
 
   /** Returns a reader, or undefined if the lengths are inconsistent. They are all checked before any payload is read. */
-  static over(content: Uint8Array): RepeatedReader | undefined {
+  static create(content: Uint8Array): RepeatedReader | undefined {
     const { length } = content;
     if (length < PRELUDE_LENGTH_BYTES) return undefined;
     const preludeEnd = PRELUDE_LENGTH_BYTES + ((content[0] as number) << 8) + (content[1] as number);
@@ -271,12 +272,12 @@ function lengthAt(bytes: Uint8Array, position: number): number {
 }
 
 /** Signs and verifies frames with the cluster's shared secret. */
-export class Seal {
+export class FrameSigner {
   readonly #keys: readonly KeyObject[];
 
   /** @param secrets the first one signs and all of them verify, so a secret can be rotated without stopping the cluster */
   constructor(secrets: readonly string[]) {
-    this.#keys = spellingsOf(secrets).map((secret) => createSecretKey(secret, "utf8"));
+    this.#keys = secretVariants(secrets).map((secret) => createSecretKey(secret, "utf8"));
   }
 
   sign(subject: string, content: Uint8Array): Uint8Array {

@@ -1,21 +1,21 @@
 import { BusClosedError, LimitExceededError } from "../kernel/errors.ts";
 
 /** The smallest usable `max_payload`. It fits a short group message with the longest possible group, scope and node names. */
-const LEAST_PAYLOAD_BYTES = 2_048;
+const MIN_PAYLOAD_BYTES = 2_048;
 
 export const RAISE_MAX_PAYLOAD =
   "Raise max_payload in the configuration of the NATS server, or in the limits of the account.";
 
 /** Returns an error if the bus's payload limit is too small for a node, and otherwise undefined. */
-export function flawOfPayload(maxPayload: number): BusClosedError | undefined {
-  if (maxPayload >= LEAST_PAYLOAD_BYTES) return undefined;
+export function checkMaxPayload(maxPayload: number): BusClosedError | undefined {
+  if (maxPayload >= MIN_PAYLOAD_BYTES) return undefined;
   return new BusClosedError(
-    `The bus accepts messages of up to ${maxPayload} bytes. A node needs at least ${LEAST_PAYLOAD_BYTES}. ${RAISE_MAX_PAYLOAD}`,
+    `The bus accepts messages of up to ${maxPayload} bytes. A node needs at least ${MIN_PAYLOAD_BYTES}. ${RAISE_MAX_PAYLOAD}`,
   );
 }
 
 /** Returns the error for a message that is within `limits.messageBytes`, but exceeds the bus's payload limit. */
-export function tooLargeForBus(what: string, bytes: number, most: number): LimitExceededError {
+export function tooLargeForBus(what: string, bytes: number, maxBytes: number): LimitExceededError {
   const size = `${what} is too large for the bus: ${bytes} bytes`;
-  return new LimitExceededError("messageBytes", most, size, `the bus accepts ${most}`);
+  return new LimitExceededError("messageBytes", maxBytes, size, `the bus accepts ${maxBytes}`);
 }

@@ -1,6 +1,6 @@
 import { MalformedError } from "../kernel/malformed.ts";
 import { quote } from "../kernel/quote.ts";
-import { callChain, circleField } from "./call-chain.ts";
+import { callChain, cycleField } from "./call-chain.ts";
 import { REPEATED_FAMILY, type Stream } from "./frame.ts";
 import { exitReason } from "./reason.ts";
 import {
@@ -75,7 +75,7 @@ export const userMessages = defineMessages({
       mailbox: optional(nat),
       reason: optional(exitReason),
       trace: optional(trace),
-      circle: circleField,
+      circle: cycleField,
       limit: optional(text),
     },
   ],

@@ -8,7 +8,7 @@ import type { PeerQueue } from "./peer-queue.ts";
  * State messages are accepted until the queue reaches this multiple of `limits.outboundBytes`, so user messages cannot crowd them
  * out. The message's own size is not counted, or one that is larger than the limit could never be sent.
  */
-const STATE_SHARE = 1.25;
+const STATE_LIMIT_FACTOR = 1.25;
 
 /**
  * The fraction of the limit left to a slow peer that already loses messages. A full queue would delay it long after the overload.
@@ -42,20 +42,22 @@ export class OutboundLimit {
     const { flow, queuedBytes } = this.#queues;
     if (queuedBytes + bytes > this.#bytes) return false;
     if (flow.overflowing.size === 0) return true;
-    return !this.#overShare().some(({ node }) => (typeof to === "string" ? node === to : to.includes(node)));
+    return !this.#peersOverShare().some(({ node }) =>
+      typeof to === "string" ? node === to : to.includes(node),
+    );
   }
 
   /** Like `fits`, with the higher limit for state messages and for short notices of a call's outcome. */
   fitsEssential(bytes: number, to: NodeId | undefined): boolean {
-    if (this.#queues.queuedBytes + bytes <= this.#bytes * STATE_SHARE) return true;
-    const full = this.#fullQueues(bytes, STATE_SHARE);
+    if (this.#queues.queuedBytes + bytes <= this.#bytes * STATE_LIMIT_FACTOR) return true;
+    const full = this.#fullQueues(bytes, STATE_LIMIT_FACTOR);
     return full.length > 0 && !full.some(({ node }) => node === to);
   }
 
   /** Returns the nodes that a state broadcast must skip because their queues are full, or undefined if there are none. */
   skippedByState(): readonly NodeId[] | "all" | undefined {
-    if (this.#queues.queuedBytes <= this.#bytes * STATE_SHARE) return undefined;
-    const full = this.#fullQueues(0, STATE_SHARE);
+    if (this.#queues.queuedBytes <= this.#bytes * STATE_LIMIT_FACTOR) return undefined;
+    const full = this.#fullQueues(0, STATE_LIMIT_FACTOR);
     return full.length === 0 ? "all" : this.#listOf(full);
   }
 
@@ -69,15 +71,16 @@ export class OutboundLimit {
   overflow(bytes: number, receivers: readonly NodeId[], hasLocalReceivers: boolean): readonly NodeId[] {
     const { flow, queuedBytes } = this.#queues;
     const largest = queuedBytes + bytes > this.#bytes ? this.#fullQueues(bytes, 1) : undefined;
-    const full = largest?.length === 0 ? largest : [...new Set([...(largest ?? []), ...this.#overShare()])];
+    const full =
+      largest?.length === 0 ? largest : [...new Set([...(largest ?? []), ...this.#peersOverShare()])];
     const affected = full.filter(({ node }) => receivers.includes(node));
     for (const peer of affected) flow.overflowed(peer);
     const areSlow = affected.every((peer) => flow.isSlow(peer) || flow.overflowing.has(peer));
     const hasOthers = hasLocalReceivers || affected.length < receivers.length;
     if (full.length > 0 && areSlow && hasOthers) return this.#listOf(full);
     if (areSlow && affected[0] !== undefined) throw this.#tooSlow(affected[0]);
-    const plight = this.#connection.connected ? "" : ", which is not connected";
-    throw this.#error(`Too much data is waiting for the bus${plight}: ${queuedBytes} bytes`);
+    const disconnectedNote = this.#connection.connected ? "" : ", which is not connected";
+    throw this.#error(`Too much data is waiting for the bus${disconnectedNote}: ${queuedBytes} bytes`);
   }
 
   /** @throws LimitExceededError */
@@ -93,7 +96,7 @@ export class OutboundLimit {
     return flow.largest(this.#bytes / 2);
   }
 
-  #overShare(): readonly PeerQueue[] {
+  #peersOverShare(): readonly PeerQueue[] {
     return [...this.#queues.flow.overflowing].filter(({ bytes }) => bytes > this.#bytes * OVERFLOW_SHARE);
   }
 

@@ -16,20 +16,20 @@ import {
 import { tooLargeForBus } from "./least-payload.ts";
 import { OutboundLimit } from "./outbound-limit.ts";
 import { framingBytes, OutgoingFrame, type Route } from "./outgoing-frame.ts";
-import { cutUp } from "./pieces.ts";
+import { splitIntoPieces } from "./pieces.ts";
 import type { Subjects } from "./subjects.ts";
 
 /** A frame of this size is sent immediately. Larger frames save nothing more, and delay the frames behind them. */
-const FRAME_BYTES = 64 * 1024;
+const FULL_FRAME_BYTES = 64 * 1024;
 
 /** Maximum number of cached routes. */
-const ROUTES = 4_096;
+const MAX_CACHED_ROUTES = 4_096;
 
 /**
  * Why a message was dropped: no connection, a full queue, too large for the bus even in pieces, or too large for a node of the
  * first version, which cannot reassemble pieces.
  */
-type WhyDropped = "away" | "full" | "large" | "largeForOld";
+type DropReason = "away" | "full" | "large" | "largeForOld";
 
 export interface OutboxOptions extends FlowOptions {
   readonly connection: BusConnection;
@@ -42,7 +42,7 @@ export interface OutboxOptions extends FlowOptions {
   /** Used to make the state machines send their pending messages. */
   readonly pump: { feed(input: { readonly kind: "flush" }): void };
   /** Called when state messages are dropped. Log replication repairs the loss. */
-  onStateDropped(messages: number, why: WhyDropped): void;
+  onStateDropped(messages: number, why: DropReason): void;
   /** Called when user messages are dropped because their node is down, or the bus's payload limit has shrunk. */
   onUserDropped(messages: number, why: "gone" | "large"): void;
   /** Called when a published message skips this node because its queue is full. */
@@ -71,7 +71,7 @@ export class Outbox {
   readonly #scopeRoutes = new Map<string | undefined, Route>();
   /** Open frames to single nodes. While any is open, no broadcast frame is. */
   #direct: OutgoingFrame[] = [];
-  #wide: OutgoingFrame | undefined;
+  #broadcastFrame: OutgoingFrame | undefined;
   /** Frames that were unconfirmed at the disconnect, then those closed since. Their state messages are removed. */
   #waiting: OutgoingFrame[] = [];
   /** True from a disconnect until the peers are likely to be back. */
@@ -79,9 +79,9 @@ export class Outbox {
   #expectsState = false;
   #openBytes = 0;
   #waitingBytes = 0;
-  readonly #withdrawn = new WeakSet<Uint8Array>();
+  readonly #cancelled = new WeakSet<Uint8Array>();
   #sequence = 0;
-  #cutMessages = 0;
+  #splitCount = 0;
   #framesSent = 0;
   #bytesSent = 0;
 
@@ -95,7 +95,7 @@ export class Outbox {
       bus: this.#window,
       isFlowing: () => this.isFlowing && this.#waiting.length === 0,
       transmit: (frame, to) => this.#transmit(to === undefined ? frame : frame.copyFor(this.#routeTo(to))),
-      trim: (frame) => frame.dropWithdrawn(this.#withdrawn),
+      trim: (frame) => frame.dropCancelled(this.#cancelled),
       sendControl: (to, message) => this.#transmitAlone(this.#routeTo(to), FLOW, message),
       probe: (node) => void connection.probe(subjects.node(node)),
     });
@@ -148,7 +148,7 @@ export class Outbox {
     const skipped = this.#limit.fits(bytes, nodes)
       ? undefined
       : this.#limit.overflow(bytes, nodes, hasLocalReceivers);
-    if (scope !== undefined) this.#sendWide(this.#routeToScope(scope), stream, message, skipped);
+    if (scope !== undefined) this.#sendBroadcast(this.#routeToScope(scope), stream, message, skipped);
     if (scope !== undefined && skipped === undefined) return;
     for (const node of nodes) {
       if (skipped?.includes(node) === true) this.#options.onSkipped(node);
@@ -168,13 +168,13 @@ export class Outbox {
   }
 
   sendTo(node: NodeId, stream: Stream, message: Uint8Array): void {
-    if (stream !== STATE) this.#catchUp();
-    else if (!this.#takesState(this.#limit.fitsEssential(0, node))) return;
+    if (stream !== STATE) this.#flushState();
+    else if (!this.#acceptsState(this.#limit.fitsEssential(0, node))) return;
     if (stream === STATE && !this.#fits(stream, message) && !this.#options.takesPieces(node)) {
       this.#options.onStateDropped(1, "largeForOld");
       return;
     }
-    if (this.#wide !== undefined) this.#closeWide();
+    if (this.#broadcastFrame !== undefined) this.#closeBroadcast();
     const route = this.#routeTo(node);
     if (route.open === undefined) {
       route.open = new OutgoingFrame(route);
@@ -189,25 +189,25 @@ export class Outbox {
    *
    * @returns false if there is still no room, or the message is too large for the bus
    */
-  sendBrief(node: NodeId, message: Uint8Array): boolean {
+  sendCallNotice(node: NodeId, message: Uint8Array): boolean {
     const bytes = framingBytes(USER) + message.length;
-    if (bytes > this.#room || !this.#limit.fitsEssential(bytes, node)) return false;
+    if (bytes > this.#maxBody || !this.#limit.fitsEssential(bytes, node)) return false;
     this.sendTo(node, USER, message);
     return true;
   }
 
   /** Cancels a message if it is still queued. */
   withdraw(message: Uint8Array): void {
-    this.#withdrawn.add(message);
+    this.#cancelled.add(message);
   }
 
   /** Sends to all nodes that have the scope open, or to the whole cluster if `scope` is undefined. */
   broadcast(scope: string | undefined, stream: Stream, message: Uint8Array): void {
     const skipped = stream === STATE ? this.#limit.skippedByState() : undefined;
-    if (stream === STATE && !this.#takesState(skipped !== "all")) return;
+    if (stream === STATE && !this.#acceptsState(skipped !== "all")) return;
     if (skipped === "all") return;
     if (skipped !== undefined) this.#options.onStateDropped(skipped.length, "full");
-    this.#sendWide(this.#routeToScope(scope), stream, message, skipped);
+    this.#sendBroadcast(this.#routeToScope(scope), stream, message, skipped);
   }
 
   /** Sends a small liveness message ahead of all queued frames. Without `to`, it goes to all nodes. */
@@ -226,16 +226,16 @@ export class Outbox {
   sendToNodeName(name: string, stream: Stream, message: Uint8Array): void {
     const subject = this.#options.subjects.name(name);
     const route = { subject, node: undefined, isBroadcast: false, scope: undefined, open: undefined };
-    if (this.#takesState(true)) this.#sendWide(route, stream, message, undefined);
+    if (this.#acceptsState(true)) this.#sendBroadcast(route, stream, message, undefined);
   }
 
   /** Sends the open frames, and those that have waited for room. */
   flush(): void {
     if (this.#expectsState) this.#fetchState();
     this.#closeDirect();
-    this.#closeWide();
+    this.#closeBroadcast();
     this.flow.drain();
-    if (this.#routes.size > ROUTES) this.#routes.clear();
+    if (this.#routes.size > MAX_CACHED_ROUTES) this.#routes.clear();
   }
 
   /** Called when the connection is lost. Keeps unconfirmed user messages for resending, since they may not have arrived. */
@@ -258,7 +258,7 @@ export class Outbox {
     this.#waiting = [];
     this.#waitingBytes = 0;
     for (const frame of waiting) {
-      frame.dropWithdrawn(this.#withdrawn);
+      frame.dropCancelled(this.#cancelled);
       if (frame.userMessages > 0) this.#send(frame);
     }
     this.flow.drain();
@@ -300,37 +300,45 @@ export class Outbox {
     this.#waitingBytes = 0;
   }
 
-  #sendWide(route: Route, stream: Stream, message: Uint8Array, skipped: readonly NodeId[] | undefined): void {
-    if (stream !== STATE) this.#catchUp();
+  #sendBroadcast(
+    route: Route,
+    stream: Stream,
+    message: Uint8Array,
+    skipped: readonly NodeId[] | undefined,
+  ): void {
+    if (stream !== STATE) this.#flushState();
     if (this.#direct.length > 0) this.#closeDirect();
-    if (this.#wide !== undefined && (this.#wide.route !== route || this.#wide.skipped !== skipped))
-      this.#closeWide();
-    if (this.#wide === undefined) {
-      this.#wide = new OutgoingFrame(route);
-      this.#wide.skipped = skipped;
-      route.open = this.#wide;
+    if (
+      this.#broadcastFrame !== undefined &&
+      (this.#broadcastFrame.route !== route || this.#broadcastFrame.skipped !== skipped)
+    )
+      this.#closeBroadcast();
+    if (this.#broadcastFrame === undefined) {
+      this.#broadcastFrame = new OutgoingFrame(route);
+      this.#broadcastFrame.skipped = skipped;
+      route.open = this.#broadcastFrame;
     }
-    this.#put(this.#wide, stream, message);
+    this.#put(this.#broadcastFrame, stream, message);
   }
 
   /** Maximum size of one frame's segments on the current connection. */
-  get #room(): number {
+  get #maxBody(): number {
     return Math.min(this.#options.connection.maxPayload, MAX_FRAME_BYTES) - OVERHEAD_BYTES;
   }
 
   #tooLarge(bytes: number): LimitExceededError {
-    return tooLargeForBus("The message", bytes, this.#room);
+    return tooLargeForBus("The message", bytes, this.#maxBody);
   }
 
   /** @throws LimitExceededError if the message does not fit in a frame */
   #sizeOf(stream: Stream, message: Uint8Array): number {
     const bytes = framingBytes(stream) + message.length;
-    if (bytes > this.#room) throw this.#tooLarge(bytes);
+    if (bytes > this.#maxBody) throw this.#tooLarge(bytes);
     return bytes;
   }
 
   #fits(stream: Stream, message: Uint8Array): boolean {
-    return framingBytes(stream) + message.length <= this.#room;
+    return framingBytes(stream) + message.length <= this.#maxBody;
   }
 
   #put(open: OutgoingFrame, stream: Stream, message: Uint8Array): void {
@@ -339,40 +347,40 @@ export class Outbox {
       return;
     }
     let frame = open;
-    for (const piece of this.#cut(open.route, stream, message)) frame = this.#append(frame, stream, piece);
+    for (const piece of this.#split(open.route, stream, message)) frame = this.#append(frame, stream, piece);
   }
 
   /** Splits an oversized state message into pieces. An oversized user message, accepted under a higher limit, is dropped. */
-  #cut({ node }: Route, stream: Stream, message: Uint8Array): readonly Uint8Array[] {
+  #split({ node }: Route, stream: Stream, message: Uint8Array): readonly Uint8Array[] {
     if (stream !== STATE) {
       this.#options.onUserDropped(1, "large");
       if (stream === USER && node !== undefined)
         this.#options.onCallDropped(node, message, this.#tooLarge(framingBytes(USER) + message.length));
       return [];
     }
-    this.#cutMessages += 1;
-    const room = Math.min(FRAME_BYTES, this.#room) - framingBytes(stream);
-    const pieces = cutUp(message, this.#cutMessages, room);
+    this.#splitCount += 1;
+    const room = Math.min(FULL_FRAME_BYTES, this.#maxBody) - framingBytes(stream);
+    const pieces = splitIntoPieces(message, this.#splitCount, room);
     if (pieces.length === 0) this.#options.onStateDropped(1, "large");
     return pieces;
   }
 
   /** @returns the frame that the message was added to */
   #append(open: OutgoingFrame, stream: Stream, message: Uint8Array): OutgoingFrame {
-    const most = Math.min(FRAME_BYTES, this.#room);
-    const isFull = open.bytes > 0 && open.bytes + framingBytes(stream) + message.length > most;
-    const frame = isFull ? this.#renew(open) : open;
+    const maxBytes = Math.min(FULL_FRAME_BYTES, this.#maxBody);
+    const isFull = open.bytes > 0 && open.bytes + framingBytes(stream) + message.length > maxBytes;
+    const frame = isFull ? this.#rotateFrame(open) : open;
     if (this.#openBytes === 0) this.#options.onPending();
     this.#openBytes += frame.append(stream, message);
     return frame;
   }
 
   /** Sends a full frame and replaces it with an empty one. */
-  #renew(full: OutgoingFrame): OutgoingFrame {
+  #rotateFrame(full: OutgoingFrame): OutgoingFrame {
     const fresh = new OutgoingFrame(full.route);
     fresh.skipped = full.skipped;
     full.route.open = fresh;
-    if (this.#wide === full) this.#wide = fresh;
+    if (this.#broadcastFrame === full) this.#broadcastFrame = fresh;
     else this.#direct[this.#direct.indexOf(full)] = fresh;
     this.#openBytes -= full.bytes;
     this.#send(full);
@@ -385,9 +393,9 @@ export class Outbox {
     for (const frame of frames) this.#close(frame);
   }
 
-  #closeWide(): void {
-    const frame = this.#wide;
-    this.#wide = undefined;
+  #closeBroadcast(): void {
+    const frame = this.#broadcastFrame;
+    this.#broadcastFrame = undefined;
     if (frame !== undefined) this.#close(frame);
   }
 
@@ -423,10 +431,10 @@ export class Outbox {
   #transmit(frame: OutgoingFrame): void {
     const { connection, writer } = this.#options;
     if (frame.bytes === 0) return;
-    if (frame.bytes > this.#room) {
+    if (frame.bytes > this.#maxBody) {
       // The frame was built when the bus had a higher payload limit.
-      const cut = (stream: Stream, message: Uint8Array) => this.#cut(frame.route, stream, message);
-      for (const part of frame.within(this.#room, cut)) this.#transmit(part);
+      const cut = (stream: Stream, message: Uint8Array) => this.#split(frame.route, stream, message);
+      for (const part of frame.splitToFit(this.#maxBody, cut)) this.#transmit(part);
       return;
     }
     if (frame.sequence === 0) {
@@ -453,7 +461,7 @@ export class Outbox {
   }
 
   /** Sends pending state first, so that the receiver of a user message already sees the sender's earlier table changes. */
-  #catchUp(): void {
+  #flushState(): void {
     if (this.#expectsState) this.#fetchState();
   }
 
@@ -462,7 +470,7 @@ export class Outbox {
     this.#options.pump.feed({ kind: "flush" });
   }
 
-  #takesState(hasRoom: boolean): boolean {
+  #acceptsState(hasRoom: boolean): boolean {
     const { connected } = this.#options.connection;
     if (connected && hasRoom) return true;
     this.#options.onStateDropped(1, connected ? "full" : "away");

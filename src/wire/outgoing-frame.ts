@@ -103,12 +103,12 @@ export class OutgoingFrame {
   }
 
   /**
-   * Splits this frame into frames whose segments take at most `most` bytes per frame.
+   * Splits this frame into frames whose segments take at most `maxBytes` bytes per frame.
    *
    * @param cut returns the replacements for a message that is too large for any frame
    */
-  within(
-    most: number,
+  splitToFit(
+    maxBytes: number,
     cut: (stream: Stream, message: Uint8Array) => readonly Uint8Array[],
   ): readonly OutgoingFrame[] {
     const frames: OutgoingFrame[] = [];
@@ -117,9 +117,9 @@ export class OutgoingFrame {
     for (const { stream, messages } of this.segments.flatMap(unpack)) {
       for (const message of messages) {
         if (stream.family !== STATE_FAMILY) number += 1;
-        const fits = framingBytes(stream) + message.length <= most;
+        const fits = framingBytes(stream) + message.length <= maxBytes;
         for (const part of fits ? [message] : cut(stream, message)) {
-          if (last === undefined || last.bytes + framingBytes(stream) + part.length > most) {
+          if (last === undefined || last.bytes + framingBytes(stream) + part.length > maxBytes) {
             last = new OutgoingFrame(this.route);
             frames.push(last);
           }
@@ -150,10 +150,10 @@ export class OutgoingFrame {
   }
 
   /** Removes user messages that were cancelled. */
-  dropWithdrawn(withdrawn: WeakSet<Uint8Array>): void {
+  dropCancelled(cancelled: WeakSet<Uint8Array>): void {
     for (const segment of this.segments) {
       if (!("stream" in segment) || segment.stream !== USER) continue;
-      const kept = segment.messages.filter((message) => !withdrawn.has(message));
+      const kept = segment.messages.filter((message) => !cancelled.has(message));
       this.userMessages -= segment.messages.length - kept.length;
       segment.messages = kept;
       segment.bytes = kept.reduce((sum, message) => sum + message.length, 0);
@@ -170,7 +170,7 @@ export class OutgoingFrame {
 function unpack(segment: Segment | Uint8Array): readonly Segment[] {
   if ("stream" in segment) return [segment];
   return (readSegments(segment) ?? []).flatMap(({ content }) => {
-    const reader = RepeatedReader.over(content);
+    const reader = RepeatedReader.create(content);
     if (reader === undefined) return [];
     const messages: Uint8Array[] = [];
     while (reader.next()) messages.push(content.subarray(reader.start, reader.end));

@@ -38,7 +38,7 @@ export function ownMessage({ content }: Payload): unknown {
 }
 
 function decoded(value: Value): Payload {
-  return { content: value.forMany(), bytes: value.decodedBytes };
+  return { content: value.forFanOut(), bytes: value.decodedBytes };
 }
 
 /**

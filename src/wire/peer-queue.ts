@@ -17,9 +17,9 @@ export interface QueuedFrame {
   holders: number;
 }
 
-interface Link {
+interface ListNode {
   readonly entry: QueuedFrame;
-  next: Link | undefined;
+  next: ListNode | undefined;
 }
 
 /** The FIFO queue of frames for one peer, and its window of unacknowledged bytes. */
@@ -34,8 +34,8 @@ export class PeerQueue {
   silentTicks = 0;
   /** The last tick at which a message for this peer was refused or dropped. */
   overflowedAtTick = Number.NEGATIVE_INFINITY;
-  #first: Link | undefined;
-  #last: Link | undefined;
+  #first: ListNode | undefined;
+  #last: ListNode | undefined;
 
   /** @param position the start position of the peer's window, or undefined for no window */
   constructor(node: NodeId, position: number | undefined) {

@@ -16,13 +16,13 @@ export type Piece = UnionOf<typeof pieceMessages>;
 export const PIECE_OVERHEAD_BYTES = 40;
 
 /** Minimum content per piece. Less is not worth a frame, and such a low payload limit must be reported instead. */
-const LEAST_CONTENT_BYTES = 64;
+const MIN_CONTENT_BYTES = 64;
 
 /**
  * The largest message that can be sent in pieces. One entry takes little more than `limits.metadataBytes` (at most 1 MiB), but
  * the verdict of a clash contains the metadata of all its holders.
  */
-export const MOST_IN_PIECES_BYTES = 32 * 1024 * 1024;
+export const MAX_SPLIT_MESSAGE_BYTES = 32 * 1024 * 1024;
 
 const { encode } = defineMessages(pieceMessages);
 
@@ -30,12 +30,16 @@ const { encode } = defineMessages(pieceMessages);
  * Splits an encoded message into encoded pieces.
  *
  * @param number an id that the sender has not used before
- * @param room the maximum size of each piece
- * @returns an empty list if the message is too large or `room` is too small
+ * @param maxPieceBytes the maximum size of each piece
+ * @returns an empty list if the message is too large or `maxPieceBytes` is too small
  */
-export function cutUp(message: Uint8Array, number: number, room: number): readonly Uint8Array[] {
-  const length = room - PIECE_OVERHEAD_BYTES;
-  if (length < LEAST_CONTENT_BYTES || message.length > MOST_IN_PIECES_BYTES) return [];
+export function splitIntoPieces(
+  message: Uint8Array,
+  number: number,
+  maxPieceBytes: number,
+): readonly Uint8Array[] {
+  const length = maxPieceBytes - PIECE_OVERHEAD_BYTES;
+  if (length < MIN_CONTENT_BYTES || message.length > MAX_SPLIT_MESSAGE_BYTES) return [];
   const count = Math.ceil(message.length / length);
   return Array.from({ length: count }, (_, index) => {
     const content = message.subarray(index * length, (index + 1) * length);

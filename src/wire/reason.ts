@@ -42,7 +42,7 @@ const cause: Field<NodeDownCause> = {
 };
 
 /** A string field that is truncated to `maxUnits` when written. Unlike `text`, it may be empty. */
-export function brief(maxUnits: number): Field<string> {
+export function truncatedText(maxUnits: number): Field<string> {
   return {
     read(wire) {
       if (typeof wire === "string" && wire.length <= maxUnits) return wire;
@@ -52,10 +52,10 @@ export function brief(maxUnits: number): Field<string> {
   };
 }
 
-const errorName = brief(ERROR_NAME_UNITS);
+const errorName = truncatedText(ERROR_NAME_UNITS);
 const wireError = tuple({
   errorName,
-  message: brief(ERROR_MESSAGE_UNITS),
+  message: truncatedText(ERROR_MESSAGE_UNITS),
   code: optional(errorName),
   thrown: optional(bytes),
 });
@@ -104,7 +104,7 @@ function toWire(thrown: unknown): WireError {
 }
 
 function fromWire(wire: WireError): unknown {
-  if (wire.thrown !== undefined) return Value.fromBytes(wire.thrown).kept().get();
+  if (wire.thrown !== undefined) return Value.fromBytes(wire.thrown).ownedCopy().get();
   const error = new Error(wire.message);
   if (wire.errorName !== "" && wire.errorName !== "Error") define(error, "name", wire.errorName);
   if (wire.code !== undefined) define(error, "code", wire.code);

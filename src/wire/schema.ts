@@ -3,7 +3,7 @@ import { isStamp, type Stamp } from "../kernel/hlc.ts";
 import { isNodeId, isPid, type NodeId, type Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import { quote } from "../kernel/quote.ts";
-import { isText, NAME_BYTES } from "../kernel/text.ts";
+import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
 import { readTuples } from "./tuple-reader.ts";
 import { TupleWriter } from "./tuple-writer.ts";
@@ -36,7 +36,7 @@ export const nat: Field<number> = {
     if (typeof value === "number" && value >= 0 && Number.isSafeInteger(value)) return value;
     throw unexpected(value, "a whole number from 0 to 2^53 - 1");
   },
-  write: asIs,
+  write: identity,
 };
 
 export const flag: Field<boolean> = {
@@ -44,7 +44,7 @@ export const flag: Field<boolean> = {
     if (typeof value === "boolean") return value;
     throw unexpected(value, "true or false");
   },
-  write: asIs,
+  write: identity,
 };
 
 /** Any number, NaN and the infinities included. -0 arrives as 0. */
@@ -53,16 +53,16 @@ export const float: Field<number> = {
     if (typeof value === "number") return value;
     throw unexpected(value, "a number");
   },
-  write: asIs,
+  write: identity,
 };
 
 /** A name, group or scope: 1 to 512 bytes of well-formed Unicode. */
 export const text: Field<string> = {
   read(value) {
     if (isText(value)) return value;
-    throw unexpected(value, `a text of 1 to ${NAME_BYTES} bytes`);
+    throw unexpected(value, `a text of 1 to ${MAX_NAME_BYTES} bytes`);
   },
-  write: asIs,
+  write: identity,
 };
 
 /** A byte array, read as a view into the frame. Copy it to keep it longer than the frame. */
@@ -71,7 +71,7 @@ export const bytes: Field<Uint8Array> = {
     if (value instanceof Uint8Array) return value;
     throw unexpected(value, "bytes");
   },
-  write: asIs,
+  write: identity,
 };
 
 export const nodeId: Field<NodeId> = {
@@ -79,7 +79,7 @@ export const nodeId: Field<NodeId> = {
     if (isNodeId(value)) return value;
     throw unexpected(value, "a node id");
   },
-  write: asIs,
+  write: identity,
 };
 
 export const pid: Field<Pid> = {
@@ -87,10 +87,10 @@ export const pid: Field<Pid> = {
     if (isPid(value)) return value;
     throw unexpected(value, "a pid");
   },
-  write: asIs,
+  write: identity,
 };
 
-function asIs(value: unknown): unknown {
+function identity(value: unknown): unknown {
   return value;
 }
 
@@ -167,19 +167,19 @@ export interface Messages<M> {
 }
 
 /** A fast path for some messages of a table, with the same results as their shapes. Returns undefined for other messages. */
-export interface Shortcut<M> {
+export interface FastPath<M> {
   read(wire: readonly unknown[]): M | undefined;
   write(message: M): readonly unknown[] | undefined;
 }
 
 export function defineMessages<const V extends Variants>(
   table: V,
-  shortcut?: Shortcut<UnionOf<V>>,
+  fastPath?: FastPath<UnionOf<V>>,
 ): Messages<UnionOf<V>> {
   const { byCode, byKind } = indexVariants(table);
   const writer = new TupleWriter();
   return {
-    encode: (message) => writer.pack(shortcut?.write(message) ?? writeVariant(byKind, message as Tagged)),
+    encode: (message) => writer.pack(fastPath?.write(message) ?? writeVariant(byKind, message as Tagged)),
     decodeAll(body, onUnknown) {
       const messages: UnionOf<V>[] = [];
       for (const value of readTuples(body)) {
@@ -188,7 +188,7 @@ export function defineMessages<const V extends Variants>(
         if (layout === undefined) onUnknown?.(code);
         else
           messages.push(
-            shortcut?.read(value as unknown[]) ?? (readParts(layout, value as unknown[]) as UnionOf<V>),
+            fastPath?.read(value as unknown[]) ?? (readParts(layout, value as unknown[]) as UnionOf<V>),
           );
       }
       return messages;

@@ -17,7 +17,7 @@ export class SendWindow {
   readonly #settings: WindowSettings;
   #size: number;
   #sent: number;
-  #asked: number;
+  #requestedUpTo: number;
   #confirmed: number;
   /** Unanswered requests for confirmation, oldest first. */
   #requests: { readonly position: number; readonly atMs: number }[] = [];
@@ -32,7 +32,7 @@ export class SendWindow {
     this.#settings = settings;
     this.#size = settings.startBytes;
     this.#sent = position;
-    this.#asked = position;
+    this.#requestedUpTo = position;
     this.#confirmed = position;
   }
 
@@ -51,12 +51,12 @@ export class SendWindow {
   }
 
   /** Bytes sent since the last request for confirmation. */
-  get unaskedBytes(): number {
-    return this.#sent - this.#asked;
+  get unrequestedBytes(): number {
+    return this.#sent - this.#requestedUpTo;
   }
 
-  get shouldAsk(): boolean {
-    return this.unaskedBytes >= (this.hasRoom ? this.#size / 4 : 1);
+  get needsAckRequest(): boolean {
+    return this.unrequestedBytes >= (this.hasRoom ? this.#size / 4 : 1);
   }
 
   /** True if any bytes were confirmed since the last `resize`. */
@@ -65,7 +65,7 @@ export class SendWindow {
   }
 
   /** When the oldest unanswered request was made. */
-  get askedAtMs(): number | undefined {
+  get oldestRequestAtMs(): number | undefined {
     return this.#requests[0]?.atMs;
   }
 
@@ -78,9 +78,9 @@ export class SendWindow {
    * Records a request to confirm everything sent so far.
    * @returns the position to be confirmed
    */
-  ask(nowMs: number): number {
-    if (this.#sent > this.#asked) this.#requests.push({ position: this.#sent, atMs: nowMs });
-    this.#asked = this.#sent;
+  recordAckRequest(nowMs: number): number {
+    if (this.#sent > this.#requestedUpTo) this.#requests.push({ position: this.#sent, atMs: nowMs });
+    this.#requestedUpTo = this.#sent;
     return this.#sent;
   }
 
@@ -99,11 +99,11 @@ export class SendWindow {
    * Adjusts the window size. Call it after all confirmations of an event-loop turn. Only data that is still unconfirmed then
    * counts as late, because a long turn on either side delays all confirmations together and says nothing about the path.
    *
-   * @param excusedMs delay to ignore because this node was busy
+   * @param ownDelayMs delay to ignore because this node was busy
    */
-  resize(nowMs: number, maxBytes: number, excusedMs = 0): void {
+  resize(nowMs: number, maxBytes: number, ownDelayMs = 0): void {
     const { delayMs, minBytes, startBytes } = this.#settings;
-    const queuedMs = nowMs - (this.askedAtMs ?? nowMs) - this.#roundTripMs - excusedMs;
+    const queuedMs = nowMs - (this.oldestRequestAtMs ?? nowMs) - this.#roundTripMs - ownDelayMs;
     if (queuedMs > delayMs) {
       this.#size = Math.max(minBytes, this.#size / 2);
     } else if (this.#isUsed) {
@@ -121,7 +121,7 @@ export class SendWindow {
   /** Resets the window after a disconnect: nothing is in flight, and the next path may differ. */
   reset(): void {
     this.#confirmed = this.#sent;
-    this.#asked = this.#sent;
+    this.#requestedUpTo = this.#sent;
     this.#requests = [];
     this.#progress = 0;
     this.#size = this.#settings.startBytes;

@@ -1,5 +1,5 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
-import { forgetOldest } from "../kernel/forget-oldest.ts";
+import { evictOldest } from "../kernel/forget-oldest.ts";
 import type { NodeId } from "../kernel/ids.ts";
 
 /** Longer than the `write_deadline` of NATS, after which the server closes a connection that takes no data. */
@@ -32,7 +32,7 @@ export class SilentNodes {
 
   add(node: NodeId): void {
     this.#nodes.set(node, { bytes: 0, pausedAtMs: undefined, probedAtMs: Number.NEGATIVE_INFINITY });
-    forgetOldest(this.#nodes, MAX_NODES);
+    evictOldest(this.#nodes, MAX_NODES);
   }
 
   /** Called when the node is up again, or has no connection any more. */
@@ -41,11 +41,11 @@ export class SilentNodes {
   }
 
   /** Returns true, and counts the bytes, if they may be broadcast now. */
-  admit(bytes: number, portionBytes: number): boolean {
+  admit(bytes: number, quotaBytes: number): boolean {
     if (this.#nodes.size === 0) return true;
     let isAdmitted = true;
     for (const [node, silent] of this.#nodes) {
-      if (silent.bytes >= portionBytes && this.#isPaused(node, silent)) isAdmitted = false;
+      if (silent.bytes >= quotaBytes && this.#isPaused(node, silent)) isAdmitted = false;
     }
     if (isAdmitted) for (const silent of this.#nodes.values()) silent.bytes += bytes;
     return isAdmitted;

@@ -14,7 +14,7 @@ export type Destination = (
 const HASH_BYTES = 16;
 
 /** Maximum number of cached parsed subjects: enough for a cluster with this many senders. */
-const REMEMBERED = 8_192;
+const MAX_CACHED_SUBJECTS = 8_192;
 
 /**
  * Builds and parses one node's subjects in a cluster. Each subject ends with a token for the sender's name, so that NATS
@@ -64,7 +64,7 @@ export class Subjects {
   }
 
   /** Turns a subject that this node would publish to into a pattern that matches it for every sender. */
-  static fromAnyone(own: string): string {
+  static withAnySender(own: string): string {
     return `${own.slice(0, own.lastIndexOf(".") + 1)}*`;
   }
 
@@ -72,7 +72,7 @@ export class Subjects {
   parse(subject: string): Destination | undefined {
     const known = this.#parsed.get(subject);
     if (known !== undefined) return known;
-    if (this.#parsed.size >= REMEMBERED) this.#parsed.clear();
+    if (this.#parsed.size >= MAX_CACHED_SUBJECTS) this.#parsed.clear();
     const destination = this.#parse(subject);
     if (destination !== undefined) this.#parsed.set(subject, destination);
     return destination;

@@ -1,4 +1,4 @@
-import { brief, ERROR_CAUSES, ERROR_STACK_UNITS, thrownError } from "./reason.ts";
+import { ERROR_CAUSES, ERROR_STACK_UNITS, thrownError, truncatedText } from "./reason.ts";
 import { type Field, list, optional, tuple } from "./schema.ts";
 
 /** The stack of the error that a call failed with, and its chain of causes, nearest first. */
@@ -13,7 +13,7 @@ interface Cause {
   readonly stack: string | undefined;
 }
 
-const stack = optional(brief(ERROR_STACK_UNITS));
+const stack = optional(truncatedText(ERROR_STACK_UNITS));
 
 /** Sent only with a failed call. Exit reasons omit it, because they go to every node and stay in tables. */
 export const trace: Field<Trace> = tuple({
@@ -34,23 +34,23 @@ export function traceOf(thrown: unknown): Trace | undefined {
 }
 
 /** Attaches the stack and the causes to a received error, and returns it. */
-export function traced(received: unknown, behind: Trace | undefined): unknown {
-  if (behind === undefined) return received;
-  let error = addStack(received, behind.stack);
-  for (const cause of behind.causes) {
-    if (error instanceof Error) addHidden(error, "cause", cause.error);
+export function attachTrace(received: unknown, remoteTrace: Trace | undefined): unknown {
+  if (remoteTrace === undefined) return received;
+  let error = addStack(received, remoteTrace.stack);
+  for (const cause of remoteTrace.causes) {
+    if (error instanceof Error) defineNonEnumerable(error, "cause", cause.error);
     error = addStack(cause.error, cause.stack);
   }
   return received;
 }
 
 function addStack(error: unknown, text: string | undefined): unknown {
-  if (error instanceof Error && text !== undefined) addHidden(error, "stack", text);
+  if (error instanceof Error && text !== undefined) defineNonEnumerable(error, "stack", text);
   return error;
 }
 
 /** Defines a non-enumerable property, as on native errors. */
-function addHidden(error: Error, key: "stack" | "cause", value: unknown): void {
+function defineNonEnumerable(error: Error, key: "stack" | "cause", value: unknown): void {
   Object.defineProperty(error, key, { value, writable: true, configurable: true, enumerable: false });
 }
 

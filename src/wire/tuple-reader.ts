@@ -1,11 +1,11 @@
 import { MalformedError } from "../kernel/malformed.ts";
-import { cutShort, readLength, skipOne, unpack } from "../kernel/msgpack.ts";
+import { readLength, skipValue, truncatedError, unpack } from "../kernel/msgpack.ts";
 
 /** Deeper than any valid message is nested. User values are opaque byte arrays at this level. */
 const MAX_DEPTH = 256;
 
 /** A reusable array of character codes for each length of a short string. */
-const UNITS = Array.from({ length: 32 }, (_, length) => Array.from({ length }, () => 0));
+const CHAR_CODE_BUFFERS = Array.from({ length: 32 }, (_, length) => Array.from({ length }, () => 0));
 
 /**
  * Decodes the consecutive MessagePack values that fill `bytes`, with the same results as `unpack`. That function must validate
@@ -16,9 +16,9 @@ const UNITS = Array.from({ length: 32 }, (_, length) => Array.from({ length }, (
  */
 export function readTuples(bytes: Uint8Array): unknown[] {
   const reader = new TupleReader(bytes);
-  const trees: unknown[] = [];
-  while (!reader.isDone) trees.push(reader.read(0));
-  return trees;
+  const values: unknown[] = [];
+  while (!reader.isDone) values.push(reader.read(0));
+  return values;
 }
 
 class TupleReader {
@@ -27,13 +27,13 @@ class TupleReader {
   readonly #offset: number;
   #at = 0;
   /** How many more array items may be allocated. Each item takes at least a byte, so forged lengths cannot allocate more. */
-  #room: number;
+  #itemBudget: number;
 
   constructor({ buffer, byteOffset, length }: Uint8Array) {
     this.#bytes = Buffer.from(buffer, byteOffset, length);
     this.#buffer = buffer;
     this.#offset = byteOffset;
-    this.#room = length;
+    this.#itemBudget = length;
   }
 
   get isDone(): boolean {
@@ -56,12 +56,12 @@ class TupleReader {
     if (token === 0xd9) return this.#text(this.#take(this.#number(1))); // str 8
     if (token === 0xdc) return this.#array(this.#number(2), depth); // array 16
     this.#at -= 1;
-    return unpack(this.#view(skipOne(this.#bytes, this.#at) - this.#at));
+    return unpack(this.#view(skipValue(this.#bytes, this.#at) - this.#at));
   }
 
   #array(length: number, depth: number): unknown[] {
-    this.#room -= length;
-    if (this.#room < 0) throw cutShort();
+    this.#itemBudget -= length;
+    if (this.#itemBudget < 0) throw truncatedError();
     if (depth === MAX_DEPTH) throw new MalformedError(`a message nested more than ${MAX_DEPTH} deep`);
     const items = new Array<unknown>(length);
     for (let index = 0; index < length; index += 1) items[index] = this.read(depth + 1);
@@ -71,7 +71,7 @@ class TupleReader {
   #shortText(length: number): string {
     const bytes = this.#bytes;
     const start = this.#take(length);
-    const units = UNITS[length] as number[];
+    const units = CHAR_CODE_BUFFERS[length] as number[];
     for (let index = 0; index < length; index += 1) {
       const unit = bytes[start + index] as number;
       if (unit >= 0x80) return this.#text(start);
@@ -96,7 +96,7 @@ class TupleReader {
   /** Consumes this many bytes and returns their start offset. */
   #take(bytes: number): number {
     const start = this.#at;
-    if (bytes > this.#bytes.length - start) throw cutShort();
+    if (bytes > this.#bytes.length - start) throw truncatedError();
     this.#at = start + bytes;
     return start;
   }

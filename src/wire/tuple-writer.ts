@@ -3,9 +3,9 @@ import { pack } from "../kernel/msgpack.ts";
 /** Consecutive messages share a buffer of this size, which stays in memory as long as any of them does. */
 const SLAB_BYTES = 16 * 1024;
 /** The longest MessagePack header that is written here. */
-const HEAD_BYTES = 5;
+const MAX_HEADER_BYTES = 5;
 /** Up to this many bytes, a loop is faster than a native call. */
-const SHORT = 31;
+const MAX_SHORT_BYTES = 31;
 
 /**
  * Encodes exactly the same bytes as `pack`, but faster. The library detects a byte array by testing one class after another, and
@@ -26,13 +26,13 @@ export class TupleWriter {
 
   #array(items: readonly unknown[]): void {
     const { length } = items;
-    this.#reserve(HEAD_BYTES);
+    this.#reserve(MAX_HEADER_BYTES);
     if (length < 0x10) this.#byte(0x90 | length);
-    else if (length < 0x1_0000) this.#head(0xdc, length, 2);
-    else this.#head(0xdd, length, 4);
+    else if (length < 0x1_0000) this.#header(0xdc, length, 2);
+    else this.#header(0xdd, length, 4);
     for (let index = 0; index < length; index += 1) {
       const item = items[index];
-      this.#reserve(HEAD_BYTES + SHORT);
+      this.#reserve(MAX_HEADER_BYTES + MAX_SHORT_BYTES);
       if (typeof item === "number" && item >>> 0 === item) {
         if (item < 0x80) this.#byte(item);
         else this.#sized(0xcc, item);
@@ -51,7 +51,7 @@ export class TupleWriter {
     const { length } = text;
     const bytes = this.#bytes;
     let at = this.#at + 1;
-    let units = length > SHORT ? 0x80 : 0;
+    let units = length > MAX_SHORT_BYTES ? 0x80 : 0;
     for (let index = 0; index < length && units < 0x80; index += 1, at += 1) {
       const unit = text.charCodeAt(index);
       units |= unit;
@@ -70,19 +70,19 @@ export class TupleWriter {
     this.#reserve(length);
     const bytes = this.#bytes;
     const at = this.#at;
-    if (length > SHORT) bytes.set(from, at);
+    if (length > MAX_SHORT_BYTES) bytes.set(from, at);
     else for (let index = 0; index < length; index += 1) bytes[at + index] = from[index] as number;
     this.#at = at + length;
   }
 
   /** @param token the type code for a one-byte number. The codes for two and four bytes are the next two. */
   #sized(token: number, number: number): void {
-    if (number < 0x100) this.#head(token, number, 1);
-    else if (number < 0x1_0000) this.#head(token + 1, number, 2);
-    else this.#head(token + 2, number, 4);
+    if (number < 0x100) this.#header(token, number, 1);
+    else if (number < 0x1_0000) this.#header(token + 1, number, 2);
+    else this.#header(token + 2, number, 4);
   }
 
-  #head(token: number, number: number, size: number): void {
+  #header(token: number, number: number, size: number): void {
     this.#byte(token);
     for (let shift = 8 * (size - 1); shift >= 0; shift -= 8) this.#byte(number >>> shift);
   }
@@ -93,11 +93,11 @@ export class TupleWriter {
   }
 
   #reserve(more: number): void {
-    if (this.#at + more > this.#bytes.length) this.#move(more);
+    if (this.#at + more > this.#bytes.length) this.#grow(more);
   }
 
   /** Moves the current message to a new buffer. Earlier messages stay in place, because callers hold views of them. */
-  #move(more: number): void {
+  #grow(more: number): void {
     const written = this.#bytes.subarray(this.#start, this.#at);
     this.#bytes = Buffer.allocUnsafeSlow(SLAB_BYTES + 2 * written.length + more);
     this.#buffer = this.#bytes.buffer;

@@ -1,6 +1,6 @@
 import { Validator } from "@seriousme/openapi-schema-validator";
 import { expect, test } from "vitest";
-import { homeOf } from "../../src/http/sessions/session-id.ts";
+import { ownerOfSession } from "../../src/http/sessions/session-id.ts";
 import { ServiceStage } from "../support/service-stage.ts";
 
 interface Operation {
@@ -62,7 +62,7 @@ test("/openapi.json is a valid document that tells every route, with what it may
   expect(sent?.content["application/json"]?.schema.required).toEqual(["to", "message"]);
   expect(Object.keys(document.components.schemas)).toContain("SessionEvent");
   const session = document.components.schemas["Session"]?.properties?.["session"];
-  expect(homeOf(String(session?.example))).toBe("web-1@0mwqi6o6xhqrpxhn5/3");
+  expect(ownerOfSession(String(session?.example))).toBe("web-1@0mwqi6o6xhqrpxhn5/3");
   for (const [name, schema] of Object.entries(document.components.schemas))
     expect([name, hasExample(schema)]).toEqual([name, true]);
 });

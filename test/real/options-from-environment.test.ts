@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, expect, test, vi } from "vitest";
-import { isUnchosen } from "../../src/bus/from-environment.ts";
+import { isDefaultBus } from "../../src/bus/from-environment.ts";
 import { readEnvironment } from "../../src/cli/environment.ts";
 import {
   InvalidArgumentError,
@@ -73,7 +73,7 @@ test("a secret read from a file with a byte order mark equals the secret without
 
 test("without variables, the options are the default cluster on the embedded bus", () => {
   const { bus, ...rest } = optionsFromEnvironment({ ROLLCALL_SECRET: "", NATS_URL: "" });
-  expect([rest, bus.kind, isUnchosen(bus)]).toStrictEqual([{ cluster: "default" }, "embedded", true]);
+  expect([rest, bus.kind, isDefaultBus(bus)]).toStrictEqual([{ cluster: "default" }, "embedded", true]);
   expect(optionsFromEnvironment({ ROLLCALL_BUS_PORT: " '4300' " }).bus).toMatchObject({ port: 4300 });
   expect(() => optionsFromEnvironment({ LOG_LEVEL: "trace", REDIS_URLS: "a,b" })).not.toThrow();
 });

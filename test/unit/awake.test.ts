@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { afterAwake } from "../../src/kernel/awake.ts";
+import { afterActiveTime } from "../../src/kernel/awake.ts";
 import { VirtualClock } from "../../src/testing/virtual-clock.ts";
 
 test("a wait that counts only while the event loop goes takes its time, and can be withdrawn", () => {
@@ -8,8 +8,8 @@ test("a wait that counts only while the event loop goes takes its time, and can 
   const run = (): void => {
     runs += 1;
   };
-  afterAwake(clock, 1_000, run);
-  const cancel = afterAwake(clock, 1_000, run);
+  afterActiveTime(clock, 1_000, run);
+  const cancel = afterActiveTime(clock, 1_000, run);
   clock.advanceBy(999);
   expect(runs).toBe(0);
   cancel();

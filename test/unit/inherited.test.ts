@@ -4,7 +4,7 @@ import { natsBus } from "../../src/bus/nats.ts";
 import { parseServiceOptions } from "../../src/http/options.ts";
 import { byName } from "../../src/kernel/by-name.ts";
 import { parseOptions } from "../../src/node/options.ts";
-import { PresenceTable, Said } from "../../src/pubsub/presence.ts";
+import { PresenceTable, ProcessPresences } from "../../src/pubsub/presence.ts";
 
 const ADDED = ["extend", "secret", "servers"];
 
@@ -63,7 +63,7 @@ describe("an object of names that users chose", () => {
 
   test("an object of names that users chose is what presences are read as", () => {
     const table = new PresenceTable();
-    table.set("a@0mwqi6o6xhqrpxhn5/1" as never, new Said({ meta: [["toString", {}, "ref"]] }));
+    table.set("a@0mwqi6o6xhqrpxhn5/1" as never, new ProcessPresences({ meta: [["toString", {}, "ref"]] }));
     const { presences } = table;
     expect(Object.keys(presences)).toEqual(["toString"]);
     expect(presences["constructor"]).toBeUndefined();

@@ -205,7 +205,7 @@ describe("a value is taken by copy and given read-only", () => {
 
   test("kept bytes are independent of the frame", () => {
     const frame = Buffer.concat([encode({ a: "text" }).bytes]);
-    const kept = Value.fromBytes(frame).kept();
+    const kept = Value.fromBytes(frame).ownedCopy();
     frame.fill(0);
     expect(kept.get()).toEqual({ a: "text" });
     expect(kept.bytes.buffer.byteLength).toBe(kept.bytes.length);

@@ -22,7 +22,7 @@ async function main(): Promise<number> {
   const wish = readWish();
   if (wish === "help" || wish === "nonsense") {
     process.stdout.write(`${HELP}\n`);
-    return wish === "help" ? 0 : EXIT.misused;
+    return wish === "help" ? 0 : EXIT.usage;
   }
   const narrator = new Narrator(pageOf(process.stdout, process.env), realClock);
   const stage = new Stage(narrator, realClock);

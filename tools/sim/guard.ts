@@ -1,10 +1,10 @@
-import { GLOBAL_LEAKS, type Leak, leaks, replaced } from "../../src/testing/leaks.ts";
+import { apisOf, GLOBAL_APIS, type NondeterministicApi, replaceProperty } from "../../src/testing/leaks.ts";
 
 /** Machines wait for nothing either, not even for the end of the present turn. */
-const LEAKS: readonly Leak[] = [
-  ...GLOBAL_LEAKS,
-  ...leaks(process, "process.", ["nextTick"]),
-  ...leaks(globalThis, "", ["queueMicrotask"]),
+const LEAKS: readonly NondeterministicApi[] = [
+  ...GLOBAL_APIS,
+  ...apisOf(process, "process.", ["nextTick"]),
+  ...apisOf(globalThis, "", ["queueMicrotask"]),
 ];
 
 /** A run reached for something that differs from run to run. */
@@ -14,13 +14,13 @@ export class LeakError extends Error {}
 export function guarded<T>(run: () => T): T {
   const undo: (() => void)[] = [];
   try {
-    for (const leak of LEAKS) undo.push(replaced(leak, () => refuse(leak)));
+    for (const leak of LEAKS) undo.push(replaceProperty(leak, () => refuse(leak)));
     return run();
   } finally {
     for (const putBack of undo) putBack();
   }
 }
 
-function refuse({ shown }: Leak): never {
+function refuse({ displayName: shown }: NondeterministicApi): never {
   throw new LeakError(`${shown} was used in a simulated run, which would not repeat`);
 }

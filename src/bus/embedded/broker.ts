@@ -1,26 +1,26 @@
 import type { Server, Socket } from "node:net";
-import { afterAwake } from "../../kernel/awake.ts";
-import { type Clock, within } from "../../kernel/clock.ts";
-import { Interest } from "../interest.ts";
+import { afterActiveTime } from "../../kernel/awake.ts";
+import { type Clock, waitAtMost } from "../../kernel/clock.ts";
+import { SubscriberIndex } from "../interest.ts";
 import type { BrokerLimits } from "./limits.ts";
 import { Session, type Subscription } from "./session.ts";
-import { HEIRS, QUESTION, SUCCESSION, writeWill } from "./succession.ts";
+import { CANDIDATES_SUBJECT, encodeHandover, SUCCESSION_SUBJECT, SUCCESSOR_REQUEST } from "./succession.ts";
 
 /**
  * The subject on which the broker reports that a client name's last connection has ended, in the format of NATS `$SYS`
  * advisories.
  */
-export const DISCONNECTS = "$ROLLCALL.DISCONNECT";
+export const DISCONNECT_SUBJECT = "$ROLLCALL.DISCONNECT";
 
 /** The INFO field that identifies a Rollcall broker. Its value is the version of the embedded bus protocol. */
-export const BROKER_MARK = "rollcall_broker";
+export const BROKER_INFO_FIELD = "rollcall_broker";
 export const BROKER_VERSION = 1;
 
 /** How long clients have to read pending output after the broker closes their connection. */
-const GOODBYE_MS = 500;
+const CLOSE_GRACE_MS = 500;
 
 /** How long a stopping host waits for a successor to volunteer. An idle node replies immediately. */
-const HEIR_MS = 500;
+const SUCCESSOR_WAIT_MS = 500;
 
 /** A request handler that runs in the process that hosts the broker. */
 export interface HostService {
@@ -54,16 +54,16 @@ interface BrokerOptions {
  */
 export class Broker {
   readonly #options: BrokerOptions;
-  readonly #interest = new Interest<Subscription>();
+  readonly #subscribers = new SubscriberIndex<Subscription>();
   readonly #sessions = new Map<Session, Socket>();
   /** Number of connections per client name. A disconnect advisory is sent when the last one ends. */
   readonly #names = new Map<string, number>();
-  #touched: Session[] = [];
-  readonly #isTouched = new Set<Session>();
+  #dirty: Session[] = [];
+  readonly #dirtySet = new Set<Session>();
   #lastClient = 0;
-  #turn = 0;
+  #roundRobin = 0;
   #closing = false;
-  #onHeir: (answer: Uint8Array) => void = () => undefined;
+  #onSuccessor: (answer: Uint8Array) => void = () => undefined;
 
   constructor(options: BrokerOptions) {
     this.#options = options;
@@ -78,15 +78,15 @@ export class Broker {
     body: Buffer,
   ): void {
     const { service } = this.#options;
-    if (subject === service?.subject || subject === HEIRS) {
+    if (subject === service?.subject || subject === CANDIDATES_SUBJECT) {
       const data = headerBytes > 0 ? body.subarray(headerBytes) : body;
-      if (subject === HEIRS) this.#onHeir(data);
+      if (subject === CANDIDATES_SUBJECT) this.#onSuccessor(data);
       else if (service !== undefined) this.#answer(service, data);
       return;
     }
     let wasDelivered = false;
     let queues: Map<string, Subscription[]> | undefined;
-    for (const subscription of this.#interest.match(subject)) {
+    for (const subscription of this.#subscribers.match(subject)) {
       if (subscription.session === from && !from.echo) continue;
       wasDelivered = true;
       if (subscription.queue === undefined) {
@@ -99,37 +99,37 @@ export class Broker {
       }
     }
     for (const members of queues?.values() ?? []) {
-      this.#turn += 1;
-      const chosen = members[this.#turn % members.length];
+      this.#roundRobin += 1;
+      const chosen = members[this.#roundRobin % members.length];
       chosen?.session.deliver(chosen, subject, reply, headerBytes, body);
     }
     if (!wasDelivered && reply !== undefined && from?.noResponders === true)
-      this.#sayNoResponders(from, reply);
+      this.#sendNoResponders(from, reply);
   }
 
   add(subscription: Subscription): void {
-    this.#interest.add(subscription.subject, subscription);
+    this.#subscribers.add(subscription.subject, subscription);
   }
 
   remove(subscription: Subscription): void {
-    this.#interest.remove(subscription.subject, subscription);
+    this.#subscribers.remove(subscription.subject, subscription);
   }
 
   rename(session: Session, name: string): void {
-    this.#unname(session.name);
+    this.#releaseName(session.name);
     this.#names.set(name, (this.#names.get(name) ?? 0) + 1);
   }
 
   /** Marks the client as having output to flush at the end of the turn. */
-  touch(session: Session): void {
-    if (this.#isTouched.has(session)) return;
-    this.#isTouched.add(session);
-    this.#touched.push(session);
+  markDirty(session: Session): void {
+    if (this.#dirtySet.has(session)) return;
+    this.#dirtySet.add(session);
+    this.#dirty.push(session);
   }
 
   /** True if only the broker may publish to this subject. */
   isReserved(subject: string): boolean {
-    return subject === DISCONNECTS;
+    return subject === DISCONNECT_SUBJECT;
   }
 
   onSlowClient(clientName: string, pendingBytes: number): void {
@@ -139,44 +139,44 @@ export class Broker {
   forget(session: Session): void {
     if (!this.#sessions.delete(session)) return;
     for (const subscription of session.dropSubscriptions()) this.remove(subscription);
-    if (this.#unname(session.name) && !this.#closing) this.#advise(session.name);
+    if (this.#releaseName(session.name) && !this.#closing) this.#publishDisconnect(session.name);
   }
 
   /** Hands the service's state over to the next host. Call this before `close`. */
   async handOver(): Promise<void> {
     const { clock, service } = this.#options;
-    if (service === undefined || this.#interest.match(SUCCESSION).length === 0) return;
+    if (service === undefined || this.#subscribers.match(SUCCESSION_SUBJECT).length === 0) return;
     const answered = new Promise<void>((resolve) => {
-      this.#onHeir = (answer) => {
-        this.#onHeir = () => undefined;
-        const estate = service.end();
-        const will = estate && writeWill(answer, estate);
-        if (will !== undefined) {
-          this.#say(will.subject, will.data);
-          this.#say(SUCCESSION, will.heir);
+      this.#onSuccessor = (answer) => {
+        this.#onSuccessor = () => undefined;
+        const state = service.end();
+        const handover = state && encodeHandover(answer, state);
+        if (handover !== undefined) {
+          this.#publishOwn(handover.subject, handover.data);
+          this.#publishOwn(SUCCESSION_SUBJECT, handover.announcement);
         }
         resolve();
       };
     });
-    this.#say(SUCCESSION, QUESTION);
+    this.#publishOwn(SUCCESSION_SUBJECT, SUCCESSOR_REQUEST);
     this.#flush();
-    await within(clock, HEIR_MS, answered);
-    this.#onHeir = () => undefined;
+    await waitAtMost(clock, SUCCESSOR_WAIT_MS, answered);
+    this.#onSuccessor = () => undefined;
   }
 
   /** Stops listening, flushes pending output, then closes every connection. */
   async close(): Promise<void> {
     this.#closing = true;
     const closed = new Promise<void>((resolve) => this.#options.server.close(() => resolve()));
-    for (const session of [...this.#sessions.keys()]) session.hangUp();
+    for (const session of [...this.#sessions.keys()]) session.close();
     await closed;
   }
 
   /** Destroys a closing socket if the client does not read the remaining output in time. */
-  endWithin(socket: Socket): void {
+  destroyAfterGrace(socket: Socket): void {
     socket.once(
       "close",
-      this.#options.clock.after(GOODBYE_MS, () => socket.destroy()),
+      this.#options.clock.after(CLOSE_GRACE_MS, () => socket.destroy()),
     );
   }
 
@@ -200,14 +200,14 @@ export class Broker {
       this.#flush();
     });
     this.#lastClient += 1;
-    session.greet(this.#info(this.#lastClient));
+    session.sendInfo(this.#info(this.#lastClient));
     this.#expectConnect(session, socket);
     this.#flush();
   }
 
   #expectConnect(session: Session, socket: Socket): void {
     const { clock, limits } = this.#options;
-    const cancel = afterAwake(clock, limits.connectMs, () => {
+    const cancel = afterActiveTime(clock, limits.connectMs, () => {
       if (!session.hasConnected) session.refuse(`no CONNECT within ${limits.connectMs} ms`);
     });
     socket.on("close", cancel);
@@ -225,16 +225,16 @@ export class Broker {
       headers: true,
       max_payload: limits.maxPayload,
       client_id: clientId,
-      [BROKER_MARK]: BROKER_VERSION,
+      [BROKER_INFO_FIELD]: BROKER_VERSION,
     };
   }
 
   /** Sends the output caused by one incoming chunk, in one write per affected client. */
   #flush(): void {
-    const touched = this.#touched;
+    const touched = this.#dirty;
     if (touched.length === 0) return;
-    this.#touched = [];
-    this.#isTouched.clear();
+    this.#dirty = [];
+    this.#dirtySet.clear();
     for (const session of touched) session.flush();
     // Disconnecting a slow client may have produced an advisory.
     this.#flush();
@@ -243,23 +243,23 @@ export class Broker {
   #answer(service: HostService, request: Uint8Array): void {
     const answer = service.answer(request);
     if (answer === undefined || this.isReserved(answer.subject) || answer.subject === service.subject) return;
-    this.#say(answer.subject, answer.data);
+    this.#publishOwn(answer.subject, answer.data);
   }
 
-  #say(subject: string, data: Uint8Array): void {
+  #publishOwn(subject: string, data: Uint8Array): void {
     this.publish(undefined, subject, undefined, 0, Buffer.from(data));
   }
 
-  #sayNoResponders(from: Session, reply: string): void {
-    for (const subscription of this.#interest.match(reply)) {
+  #sendNoResponders(from: Session, reply: string): void {
+    for (const subscription of this.#subscribers.match(reply)) {
       if (subscription.session !== from) continue;
-      from.sayNoResponders(subscription.sid, reply);
+      from.sendNoResponders(subscription.sid, reply);
       return;
     }
   }
 
   /** @returns true if this was the last connection with that client name */
-  #unname(name: string): boolean {
+  #releaseName(name: string): boolean {
     const count = this.#names.get(name);
     if (count === undefined) return false;
     if (count > 1) this.#names.set(name, count - 1);
@@ -267,7 +267,7 @@ export class Broker {
     return count === 1;
   }
 
-  #advise(name: string): void {
-    this.#say(DISCONNECTS, Buffer.from(JSON.stringify({ client: { name } })));
+  #publishDisconnect(name: string): void {
+    this.#publishOwn(DISCONNECT_SUBJECT, Buffer.from(JSON.stringify({ client: { name } })));
   }
 }

@@ -6,11 +6,11 @@ import { BusClosedError } from "../../kernel/errors.ts";
 import type { NatsBusConnection } from "../nats/connection.ts";
 import { dial } from "../nats/dial.ts";
 import type { Bus, BusConnectOptions } from "../port.ts";
-import { BROKER_MARK, BROKER_VERSION, DISCONNECTS, type HostService } from "./broker.ts";
+import { BROKER_INFO_FIELD, BROKER_VERSION, DISCONNECT_SUBJECT, type HostService } from "./broker.ts";
 import { EmbeddedConnection } from "./connection.ts";
 import { Host } from "./host.ts";
 import { BROKER_LIMITS, type BrokerLimits } from "./limits.ts";
-import type { Legacy } from "./succession.ts";
+import type { HostHandover } from "./succession.ts";
 import { Takeover } from "./takeover.ts";
 
 export interface EmbeddedBusOptions {
@@ -29,21 +29,21 @@ export interface EmbeddedBus extends Bus {
   connect(options: BusConnectOptions): Promise<EmbeddedConnection>;
 }
 
-/** @param legacy the state handed over by the previous host's service, if any */
-type BeginService = (legacy: Legacy | undefined) => HostService;
+/** @param handover the state handed over by the previous host's service, if any */
+type BeginService = (handover: HostHandover | undefined) => HostService;
 
 const DEFAULT_PORT = 4229;
-const TAKES = { port: "a TCP port from 1 to 65535" };
+const EXPECTED = { port: "a TCP port from 1 to 65535" };
 const schema: z.ZodType<EmbeddedBusOptions> = z.strictObject({ port: z.int().min(1).max(65_535).optional() });
 
 /** How long the program that listens on the port has to identify itself as a Rollcall broker. */
-const GREETING_MS = 2_000;
+const GREETING_TIMEOUT_MS = 2_000;
 /**
  * Maximum number of connection attempts. Each failure means that another process became the host and then exited. There is no
  * delay between attempts, because the clock's timers do not keep the OS process alive, and a program that awaits its first
  * connection may have nothing else that does.
  */
-const ATTEMPTS = 100;
+const MAX_CONNECT_ATTEMPTS = 100;
 
 /**
  * Creates a bus for the nodes of one machine, with no server to install. The first node hosts a small broker on a loopback port,
@@ -56,15 +56,15 @@ const ATTEMPTS = 100;
  * @throws InvalidArgumentError if an option is invalid. The message names the option.
  */
 export function embeddedBus(options: EmbeddedBusOptions = {}): EmbeddedBus {
-  const { port = DEFAULT_PORT } = checkBusOptions("embeddedBus", schema, options, TAKES);
+  const { port = DEFAULT_PORT } = checkBusOptions("embeddedBus", schema, options, EXPECTED);
   return embeddedBusWithLimits(port, {});
 }
 
 /** The buses created by this module. A user's wrapper around one is not included. */
-const made = new WeakSet<Bus>();
+const embeddedBuses = new WeakSet<Bus>();
 
 export function isEmbeddedBus(bus: Bus): bus is EmbeddedBus {
-  return made.has(bus);
+  return embeddedBuses.has(bus);
 }
 
 /** Like `embeddedBus`, with other broker limits for tests, which cannot wait for 64 MiB to pile up. */
@@ -79,7 +79,7 @@ export function embeddedBusWithLimits(
     serving: (begin) => embeddedBusWithLimits(port, limits, begin),
     connect: (connectOptions) => connectEmbedded(port, limits, beginService, connectOptions),
   };
-  made.add(bus);
+  embeddedBuses.add(bus);
   return bus;
 }
 
@@ -96,7 +96,7 @@ async function connectEmbedded(
     clock: options.clock,
     random: options.random.fork("broker"),
     limits,
-    beginService: beginService && (() => beginService(takeover.inherit())),
+    beginService: beginService && (() => beginService(takeover.takeHandover())),
     onWarning: (message) => options.onStatus({ kind: "warning", message }),
   });
   const takeover: Takeover = new Takeover(host, port, options);
@@ -114,13 +114,13 @@ async function connectEmbedded(
 /** Becomes the host or finds the current one, then connects. Retries if the host exits in between. */
 async function findBroker(host: Host, port: number, takeover: Takeover): Promise<NatsBusConnection> {
   const { signal } = takeover.options;
-  for (let attempt = 0; attempt < ATTEMPTS; attempt += 1) {
+  for (let attempt = 0; attempt < MAX_CONNECT_ATTEMPTS; attempt += 1) {
     signal?.throwIfAborted();
     const isThere = (await host.tryToHost()) || (await isBrokerThere(port, takeover.options));
     const connection = isThere ? await connectOnce(host, port, takeover) : undefined;
     if (connection !== undefined) return connection;
   }
-  throw stranger(port, "Whatever listens there closes every connection at once.");
+  throw portInUseError(port, "Whatever listens there closes every connection at once.");
 }
 
 /** @returns undefined if the broker has stopped since it was found */
@@ -132,7 +132,7 @@ async function connectOnce(
   try {
     return await dial(
       {
-        settings: checkNatsOptions({ servers: `127.0.0.1:${port}`, advisories: DISCONNECTS }),
+        settings: checkNatsOptions({ servers: `127.0.0.1:${port}`, advisories: DISCONNECT_SUBJECT }),
         link: { onDown: () => takeover.onDown(), onUp: (info) => takeover.onUp(info) },
         redialDelayMs: () => takeover.redialDelayMs(),
       },
@@ -147,30 +147,39 @@ async function connectOnce(
 /** @returns false if nothing listens on the port any more. Throws if the listener is not a usable Rollcall broker. */
 async function isBrokerThere(port: number, options: BusConnectOptions): Promise<boolean> {
   const { clock, signal = new AbortController().signal } = options;
-  const greeting = await readGreeting({ host: "127.0.0.1", port, timeoutMs: GREETING_MS, clock, signal });
+  const greeting = await readGreeting({
+    host: "127.0.0.1",
+    port,
+    timeoutMs: GREETING_TIMEOUT_MS,
+    clock,
+    signal,
+  });
   switch (greeting.kind) {
     case "refused":
       return false;
     case "greeted":
-      if (greeting.info[BROKER_MARK] === BROKER_VERSION) return true;
-      if (greeting.info[BROKER_MARK] === undefined)
-        throw stranger(port, "A NATS server is listening there. To use that server, call natsBus().");
-      throw stranger(port, "A node with an incompatible version of the embedded bus is listening there.");
-    case "silent":
-      throw stranger(
+      if (greeting.info[BROKER_INFO_FIELD] === BROKER_VERSION) return true;
+      if (greeting.info[BROKER_INFO_FIELD] === undefined)
+        throw portInUseError(port, "A NATS server is listening there. To use that server, call natsBus().");
+      throw portInUseError(
         port,
-        `Whatever listens there did not answer within ${GREETING_MS} ms. It may be another program, or a node that hangs.`,
+        "A node with an incompatible version of the embedded bus is listening there.",
+      );
+    case "silent":
+      throw portInUseError(
+        port,
+        `Whatever listens there did not answer within ${GREETING_TIMEOUT_MS} ms. It may be another program, or a node that hangs.`,
       );
     case "turnedAway":
       throw new BusClosedError(
         `Cannot join the embedded bus on port ${port}: ${greeting.error.message}. It accepts up to ${BROKER_LIMITS.clients} nodes. For more, run a NATS server and use natsBus().`,
       );
     case "foreign":
-      throw stranger(port, "Another program is listening there.");
+      throw portInUseError(port, "Another program is listening there.");
   }
 }
 
-function stranger(port: number, what: string): BusClosedError {
+function portInUseError(port: number, what: string): BusClosedError {
   return new BusClosedError(
     `Cannot use port ${port} for the embedded bus. ${what} To use another port, call embeddedBus({ port }).`,
   );

@@ -33,8 +33,8 @@ export class CommandParser {
   readonly #sink: CommandSink;
   readonly #limits: BrokerLimits;
   /** Chunks of an incomplete command. They are joined only when enough bytes have arrived, so a large payload is copied once. */
-  #held: Buffer[] = [];
-  #heldBytes = 0;
+  #partial: Buffer[] = [];
+  #partialBytes = 0;
   #neededBytes = 0;
   #violation: Violation | undefined;
   #closed = false;
@@ -48,35 +48,35 @@ export class CommandParser {
 
   /** @returns the protocol error, if any */
   push(chunk: Buffer): Violation | undefined {
-    if (this.#isOver) return this.#violation;
+    if (this.#isStopped) return this.#violation;
     let buffer = chunk;
-    if (this.#heldBytes > 0) {
-      this.#held.push(chunk);
-      this.#heldBytes += chunk.length;
-      if (this.#heldBytes < this.#neededBytes) return undefined;
-      buffer = Buffer.concat(this.#held, this.#heldBytes);
+    if (this.#partialBytes > 0) {
+      this.#partial.push(chunk);
+      this.#partialBytes += chunk.length;
+      if (this.#partialBytes < this.#neededBytes) return undefined;
+      buffer = Buffer.concat(this.#partial, this.#partialBytes);
     }
     const used = this.#parse(buffer);
-    this.#heldBytes = this.#isOver ? 0 : buffer.length - used;
-    this.#held = this.#heldBytes > 0 ? [buffer.subarray(used)] : [];
+    this.#partialBytes = this.#isStopped ? 0 : buffer.length - used;
+    this.#partial = this.#partialBytes > 0 ? [buffer.subarray(used)] : [];
     return this.#violation;
   }
 
   /** Stops parsing because the sink has disconnected. The rest of the current chunk is discarded too. */
   close(): void {
     this.#closed = true;
-    this.#held = [];
-    this.#heldBytes = 0;
+    this.#partial = [];
+    this.#partialBytes = 0;
   }
 
-  get #isOver(): boolean {
+  get #isStopped(): boolean {
     return this.#closed || this.#violation !== undefined;
   }
 
   /** @returns the number of bytes consumed */
   #parse(buffer: Buffer): number {
     let at = 0;
-    while (at < buffer.length && !this.#isOver) {
+    while (at < buffer.length && !this.#isStopped) {
       const lineEnd = buffer.indexOf(LF, at);
       if ((lineEnd < 0 ? buffer.length : lineEnd) - at > this.#limits.controlLineBytes) {
         return this.#refuse("Maximum Control Line Exceeded", at);

@@ -66,7 +66,7 @@ export class EmbeddedConnection implements BusConnection {
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.#shut();
+    this.#closing ??= this.#shutDown();
     return this.#closing;
   }
 
@@ -74,7 +74,7 @@ export class EmbeddedConnection implements BusConnection {
    * Closes the client first, while the broker can still take its pending messages. Then closes the broker for another node to
    * take over.
    */
-  async #shut(): Promise<void> {
+  async #shutDown(): Promise<void> {
     this.#takeover.stop();
     await this.#inner.close();
     await this.#host.close();

@@ -1,5 +1,5 @@
 import type { Socket } from "node:net";
-import { loose } from "../../kernel/unknown-fields.ts";
+import { looseFields } from "../../kernel/unknown-fields.ts";
 import { WriteBuffer } from "../write-buffer.ts";
 import type { Broker } from "./broker.ts";
 import { CommandParser, type CommandSink } from "./command-parser.ts";
@@ -63,8 +63,8 @@ export class Session implements CommandSink {
     return this.#noResponders;
   }
 
-  greet(info: object): void {
-    this.#say(`INFO ${JSON.stringify(info)}`);
+  sendInfo(info: object): void {
+    this.#sendLine(`INFO ${JSON.stringify(info)}`);
     this.flush();
   }
 
@@ -77,21 +77,21 @@ export class Session implements CommandSink {
   /** Sends the reason as an error, then disconnects. */
   refuse(reason: string): void {
     if (this.#ended) return;
-    this.#say(`-ERR '${reason}'`);
-    this.hangUp();
+    this.#sendLine(`-ERR '${reason}'`);
+    this.close();
   }
 
   /** Flushes pending output, then closes the connection. */
-  hangUp(): void {
+  close(): void {
     this.flush();
     this.#end();
     this.#socket.end();
-    this.#broker.endWithin(this.#socket);
+    this.#broker.destroyAfterGrace(this.#socket);
     this.#broker.forget(this);
   }
 
   /** Destroys the connection and drops pending output. */
-  cut(): void {
+  destroy(): void {
     this.#end();
     this.#socket.destroy();
     this.#broker.forget(this);
@@ -101,7 +101,8 @@ export class Session implements CommandSink {
   flush(): void {
     if (this.#outbox.length === 0 || this.#ended) return;
     this.#socket.write(this.#outbox.take());
-    if (this.#socket.writableLength > this.#limits.pendingBytes) this.#cutOff(this.#socket.writableLength);
+    if (this.#socket.writableLength > this.#limits.pendingBytes)
+      this.#dropSlowClient(this.#socket.writableLength);
   }
 
   /** @returns the removed subscriptions */
@@ -128,19 +129,19 @@ export class Session implements CommandSink {
       this.#outbox.line(`MSG ${subject} ${subscription.sid} ${answer}${plain.length}\r\n`);
       this.#outbox.body(plain);
     }
-    this.#broker.touch(this);
+    this.#broker.markDirty(this);
     subscription.delivered += 1;
     if (subscription.delivered === subscription.max) this.#remove(subscription);
     // The messages of a single turn can exceed the limit if a client has many subscriptions to one subject.
-    if (this.#outbox.length > this.#limits.pendingBytes) this.#cutOff(this.#outbox.length);
+    if (this.#outbox.length > this.#limits.pendingBytes) this.#dropSlowClient(this.#outbox.length);
   }
 
   /** Sends a "no responders" status to the subscription that waits for the reply. */
-  sayNoResponders(sid: string, reply: string): void {
+  sendNoResponders(sid: string, reply: string): void {
     this.#outbox.line(
       `HMSG ${reply} ${sid} ${NO_RESPONDERS.length} ${NO_RESPONDERS.length}\r\n${NO_RESPONDERS}\r\n`,
     );
-    this.#broker.touch(this);
+    this.#broker.markDirty(this);
   }
 
   onConnect(json: Buffer): void {
@@ -151,7 +152,7 @@ export class Session implements CommandSink {
       this.refuse("Parser Error");
       return;
     }
-    const { name, echo, verbose, pedantic, headers, no_responders } = loose<
+    const { name, echo, verbose, pedantic, headers, no_responders } = looseFields<
       "name" | "echo" | "verbose" | "pedantic" | "headers" | "no_responders"
     >(options);
     this.#hasConnected = true;
@@ -168,12 +169,12 @@ export class Session implements CommandSink {
   }
 
   onPing(): void {
-    this.#say("PONG");
+    this.#sendLine("PONG");
   }
 
   onSubscribe(subject: string, queue: string | undefined, sid: string): void {
     if (!SUBSCRIBABLE.test(subject)) {
-      this.#say("-ERR 'Invalid Subject'");
+      this.#sendLine("-ERR 'Invalid Subject'");
       return;
     }
     // A reconnecting client may send a subscription twice: once from its subscription list, once from its output queue.
@@ -203,19 +204,19 @@ export class Session implements CommandSink {
   onPublish(subject: string, reply: string | undefined, headerBytes: number, body: Buffer): void {
     const isPublishable = PUBLISHABLE.test(subject);
     if (this.#pedantic && (!isPublishable || HAS_WILDCARD.test(subject)))
-      this.#say("-ERR 'Invalid Publish Subject'");
+      this.#sendLine("-ERR 'Invalid Publish Subject'");
     if (!isPublishable) return;
     if (this.#broker.isReserved(subject)) {
-      this.#say(`-ERR 'Permissions Violation for Publish to "${subject}"'`);
+      this.#sendLine(`-ERR 'Permissions Violation for Publish to "${subject}"'`);
       return;
     }
     this.#broker.publish(this, subject, reply, headerBytes, body);
     this.#acknowledge();
   }
 
-  #cutOff(pendingBytes: number): void {
+  #dropSlowClient(pendingBytes: number): void {
     this.#broker.onSlowClient(this.#name, pendingBytes);
-    this.cut();
+    this.destroy();
   }
 
   #end(): void {
@@ -229,12 +230,12 @@ export class Session implements CommandSink {
   }
 
   #acknowledge(): void {
-    if (this.#verbose) this.#say("+OK");
+    if (this.#verbose) this.#sendLine("+OK");
   }
 
-  #say(line: string): void {
+  #sendLine(line: string): void {
     if (this.#ended) return;
     this.#outbox.line(`${line}\r\n`);
-    this.#broker.touch(this);
+    this.#broker.markDirty(this);
   }
 }

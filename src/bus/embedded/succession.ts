@@ -10,55 +10,55 @@ import { pack, unpack } from "../../kernel/msgpack.ts";
 // age.
 
 /** The subject on which the host asks for and announces its successor. Every node on the embedded bus subscribes to it. */
-export const SUCCESSION = "$ROLLCALL.SUCCESSION";
+export const SUCCESSION_SUBJECT = "$ROLLCALL.SUCCESSION";
 
 /** The subject on which nodes volunteer as successor. Messages go to the host, and to no client. */
-export const HEIRS = "$ROLLCALL.HEIRS";
+export const CANDIDATES_SUBJECT = "$ROLLCALL.HEIRS";
 
-/** The message on `SUCCESSION` that asks for a successor. */
-export const QUESTION = pack([]);
+/** The message on `SUCCESSION_SUBJECT` that asks for a successor. */
+export const SUCCESSOR_REQUEST = pack([]);
 
 /** How long the other nodes leave the port to the successor. The wait is wasted only if the successor dies during it. */
-const PRECEDENCE_MS = 500;
+const SUCCESSOR_HEAD_START_MS = 500;
 
 /** The service state received from the previous host. */
-export interface Legacy {
+export interface HostHandover {
   readonly estate: Uint8Array;
   /** An upper bound on the time since the previous host's service stopped. */
   readonly ageMs: number;
 }
 
-export interface Will {
+export interface HandoverMessages {
   readonly subject: string;
   readonly data: Uint8Array;
-  /** The announcement of the successor, to publish on `SUCCESSION`. */
-  readonly heir: Uint8Array;
+  /** The announcement of the successor, to publish on `SUCCESSION_SUBJECT`. */
+  readonly announcement: Uint8Array;
 }
 
 /** Returns a node's own subject on the embedded bus. It is used only for liveness probes and to receive a handover. */
-export function presenceOf(clientName: string): string {
+export function presenceSubjectOf(clientName: string): string {
   return `$ROLLCALL.CLIENT.${Buffer.from(clientName).toString("base64url")}`;
 }
 
 /** @returns the handover messages for the node that sent `answer`, or undefined if the answer is malformed */
-export function writeWill(answer: Uint8Array, estate: Uint8Array): Will | undefined {
+export function encodeHandover(answer: Uint8Array, state: Uint8Array): HandoverMessages | undefined {
   const [name, answeredAtMs] = fieldsOf(answer);
   if (typeof name !== "string" || typeof answeredAtMs !== "number") return undefined;
-  return { subject: presenceOf(name), data: pack([answeredAtMs, estate]), heir: pack([name]) };
+  return { subject: presenceSubjectOf(name), data: pack([answeredAtMs, state]), announcement: pack([name]) };
 }
 
 /** One node's side of the host handover. */
-export class Heir {
+export class SuccessorCandidate {
   readonly #name: string;
   readonly #presence: string;
   readonly #clock: Clock;
   readonly #answer: (data: Uint8Array) => void;
-  #will: { readonly estate: Uint8Array; readonly answeredAtMs: number } | undefined;
+  #handover: { readonly state: Uint8Array; readonly answeredAtMs: number } | undefined;
   #waitsUntilMs = 0;
 
   constructor(name: string, clock: Clock, answer: (data: Uint8Array) => void) {
     this.#name = name;
-    this.#presence = presenceOf(name);
+    this.#presence = presenceSubjectOf(name);
     this.#clock = clock;
     this.#answer = answer;
   }
@@ -69,25 +69,25 @@ export class Heir {
   }
 
   /** @returns false if the message is not part of the handover protocol */
-  take(subject: string, data: Uint8Array): boolean {
-    if (subject === SUCCESSION) {
+  handleMessage(subject: string, data: Uint8Array): boolean {
+    if (subject === SUCCESSION_SUBJECT) {
       const [heir] = fieldsOf(data);
       if (heir === undefined) this.#answer(pack([this.#name, this.#nowMs]));
-      else if (heir !== this.#name) this.#waitsUntilMs = this.#nowMs + PRECEDENCE_MS;
+      else if (heir !== this.#name) this.#waitsUntilMs = this.#nowMs + SUCCESSOR_HEAD_START_MS;
       return true;
     }
     if (subject !== this.#presence) return false;
-    const [answeredAtMs, estate] = fieldsOf(data);
-    if (typeof answeredAtMs === "number" && estate instanceof Uint8Array)
-      this.#will = { answeredAtMs, estate };
+    const [answeredAtMs, state] = fieldsOf(data);
+    if (typeof answeredAtMs === "number" && state instanceof Uint8Array)
+      this.#handover = { answeredAtMs, state };
     return true;
   }
 
   /** Returns the received state only once, so that it cannot be reused after it has become stale. */
-  inherit(): Legacy | undefined {
-    const will = this.#will;
-    this.#will = undefined;
-    return will && { estate: will.estate, ageMs: this.#nowMs - will.answeredAtMs };
+  takeHandover(): HostHandover | undefined {
+    const handover = this.#handover;
+    this.#handover = undefined;
+    return handover && { estate: handover.state, ageMs: this.#nowMs - handover.answeredAtMs };
   }
 
   get #nowMs(): number {

@@ -1,12 +1,18 @@
 import type { NatsServerInfo } from "../../clients/nats/client.ts";
 import type { Cancel } from "../../kernel/clock.ts";
-import { doubled, fraction, type Random } from "../../kernel/random.ts";
-import { loose } from "../../kernel/unknown-fields.ts";
+import { exponentialBackoff, fraction, type Random } from "../../kernel/random.ts";
+import { looseFields } from "../../kernel/unknown-fields.ts";
 import type { NatsBusConnection } from "../nats/connection.ts";
 import type { BusConnectOptions } from "../port.ts";
-import { BROKER_MARK } from "./broker.ts";
+import { BROKER_INFO_FIELD } from "./broker.ts";
 import type { Host } from "./host.ts";
-import { HEIRS, Heir, type Legacy, presenceOf, SUCCESSION } from "./succession.ts";
+import {
+  CANDIDATES_SUBJECT,
+  type HostHandover,
+  presenceSubjectOf,
+  SUCCESSION_SUBJECT,
+  SuccessorCandidate,
+} from "./succession.ts";
 
 /** Reconnect backoff. It starts short, because a new host is usually up within milliseconds, and grows if no node can host. */
 const REDIAL_MS = { first: 4, last: 250 } as const;
@@ -15,7 +21,7 @@ const REDIAL_MS = { first: 4, last: 250 } as const;
  * How long the previous host has to connect to the new broker before it is considered dead. A live one reconnects like any other
  * node, so this is a few times the reconnect delay. It adds to the time that peers need to detect a killed host.
  */
-const FORMER_HOST_MS = 100;
+const FORMER_HOST_GRACE_MS = 100;
 
 /** Warn after this many failed connection attempts, which take about five seconds. */
 const DIALS_BEFORE_WARNING = 25;
@@ -29,9 +35,9 @@ export class Takeover {
   readonly options: BusConnectOptions;
   readonly #host: Host;
   readonly #port: number;
-  readonly #outer: BusConnectOptions;
+  readonly #callerOptions: BusConnectOptions;
   readonly #random: Random;
-  readonly #heir: Heir;
+  readonly #candidate: SuccessorCandidate;
   /** Previous hosts that may be dead: client names by presence subject. */
   readonly #formerHosts = new Map<string, string>();
   #connection: NatsBusConnection | undefined;
@@ -44,10 +50,10 @@ export class Takeover {
   constructor(host: Host, port: number, options: BusConnectOptions) {
     this.#host = host;
     this.#port = port;
-    this.#outer = options;
+    this.#callerOptions = options;
     this.#random = options.random.fork("redial");
-    this.#heir = new Heir(options.clientName, options.clock, (data) => {
-      if (!this.#stopped && host.hasService) this.#connection?.publish(HEIRS, data);
+    this.#candidate = new SuccessorCandidate(options.clientName, options.clock, (data) => {
+      if (!this.#stopped && host.hasService) this.#connection?.publish(CANDIDATES_SUBJECT, data);
     });
     this.options = {
       clientName: options.clientName,
@@ -55,9 +61,9 @@ export class Takeover {
       random: options.random,
       ...(options.signal === undefined ? {} : { signal: options.signal }),
       onMessage: (subject, data) => {
-        if (!this.#heir.take(subject, data)) options.onMessage(subject, data);
+        if (!this.#candidate.handleMessage(subject, data)) options.onMessage(subject, data);
       },
-      onNoResponders: (subject) => this.#answered(subject),
+      onNoResponders: (subject) => this.#onNoResponders(subject),
       onStatus: (status) => options.onStatus(status),
     };
   }
@@ -65,13 +71,13 @@ export class Takeover {
   start(connection: NatsBusConnection): void {
     this.#connection = connection;
     this.#broker = connection.info;
-    connection.subscribe(presenceOf(this.#outer.clientName));
-    connection.subscribe(SUCCESSION);
+    connection.subscribe(presenceSubjectOf(this.#callerOptions.clientName));
+    connection.subscribe(SUCCESSION_SUBJECT);
   }
 
   /** Returns the state that the previous host handed over to this node, if any. */
-  inherit(): Legacy | undefined {
-    return this.#heir.inherit();
+  takeHandover(): HostHandover | undefined {
+    return this.#candidate.takeHandover();
   }
 
   stop(): void {
@@ -81,7 +87,7 @@ export class Takeover {
 
   /** Returns how long the NATS client should wait before its next connection attempt. */
   redialDelayMs(): number {
-    return doubled(REDIAL_MS, this.#dials) * (0.5 + fraction(this.#random) / 2);
+    return exponentialBackoff(REDIAL_MS, this.#dials) * (0.5 + fraction(this.#random) / 2);
   }
 
   onDown(): void {
@@ -92,7 +98,7 @@ export class Takeover {
         `The embedded bus on port ${this.#port} does not answer. The process that hosts it may hang, or have too many clients.`,
       );
     }
-    if (this.#heir.hasToWait) return;
+    if (this.#candidate.hasToWait) return;
     this.#host.tryToHost().catch((error: unknown) => {
       // This is retried at each connection attempt, so warn only once per outage.
       if (!this.#hasWarned) this.#warn(String(error));
@@ -105,21 +111,21 @@ export class Takeover {
     this.#broker = broker;
     this.#dials = 0;
     this.#hasWarned = false;
-    if (loose<typeof BROKER_MARK>(broker)[BROKER_MARK] === undefined) {
+    if (looseFields<typeof BROKER_INFO_FIELD>(broker)[BROKER_INFO_FIELD] === undefined) {
       this.#warn(
         `Port ${this.#port} of the embedded bus is now used by another server: ${broker.server_name}`,
       );
     }
     const name = former?.server_id === broker.server_id ? undefined : former?.server_name;
-    if (name !== undefined && name !== this.#outer.clientName && name !== broker.server_name) {
-      this.#formerHosts.set(presenceOf(name), name);
+    if (name !== undefined && name !== this.#callerOptions.clientName && name !== broker.server_name) {
+      this.#formerHosts.set(presenceSubjectOf(name), name);
     }
     if (this.#formerHosts.size === 0) return;
     this.#cancel?.();
-    this.#cancel = this.#outer.clock.after(FORMER_HOST_MS, () => this.#ask());
+    this.#cancel = this.#callerOptions.clock.after(FORMER_HOST_GRACE_MS, () => this.#probeFormerHosts());
   }
 
-  #ask(): void {
+  #probeFormerHosts(): void {
     const connection = this.#connection;
     // Probing needs a connection. The next onUp() tries again.
     if (this.#stopped || connection === undefined || !connection.connected) return;
@@ -134,17 +140,17 @@ export class Takeover {
     );
   }
 
-  #answered(subject: string): void {
+  #onNoResponders(subject: string): void {
     const name = this.#formerHosts.get(subject);
     if (name === undefined) {
-      this.#outer.onNoResponders(subject);
+      this.#callerOptions.onNoResponders(subject);
       return;
     }
     this.#formerHosts.delete(subject);
-    this.#outer.onStatus({ kind: "advisory", clientName: name });
+    this.#callerOptions.onStatus({ kind: "advisory", clientName: name });
   }
 
   #warn(message: string): void {
-    if (!this.#stopped) this.#outer.onStatus({ kind: "warning", message });
+    if (!this.#stopped) this.#callerOptions.onStatus({ kind: "warning", message });
   }
 }

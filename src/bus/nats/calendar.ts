@@ -1,4 +1,4 @@
-import { isRecord, loose } from "../../kernel/unknown-fields.ts";
+import { isRecord, looseFields } from "../../kernel/unknown-fields.ts";
 
 /**
  * Lets a user's NATS client reconnect immediately after the wall clock was set back. Both NATS client packages retry a server
@@ -7,7 +7,9 @@ import { isRecord, loose } from "../../kernel/unknown-fields.ts";
  * unexpected.
  */
 export function forgetFutureDials(client: unknown, wallMs: number): void {
-  const { servers } = loose<"servers">(loose<"servers">(loose<"protocol">(client).protocol).servers);
+  const { servers } = looseFields<"servers">(
+    looseFields<"servers">(looseFields<"protocol">(client).protocol).servers,
+  );
   if (!Array.isArray(servers)) return;
   for (const server of servers) {
     if (isRecord(server) && Number(server["lastConnect"]) > wallMs) server["lastConnect"] = 0;

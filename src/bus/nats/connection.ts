@@ -1,5 +1,5 @@
 import {
-  isSameLink,
+  isSameConnection,
   isUnauthorized,
   type NatsCallback,
   type NatsClient,
@@ -8,12 +8,12 @@ import {
   type NatsServerInfo,
   readPermission,
 } from "../../clients/nats/client.ts";
-import { type Cancel, within } from "../../kernel/clock.ts";
+import { type Cancel, waitAtMost } from "../../kernel/clock.ts";
 import { BusClosedError, UnauthorizedError } from "../../kernel/errors.ts";
-import { loose } from "../../kernel/unknown-fields.ts";
+import { looseFields } from "../../kernel/unknown-fields.ts";
 import { WarningFilter } from "../../kernel/warning-filter.ts";
 import type { BusConnection, BusConnectOptions } from "../port.ts";
-import { Allowance } from "./allowance.ts";
+import { PermissionTracker } from "./allowance.ts";
 import { ProbeTable } from "./probe-table.ts";
 
 /** A server may refuse something ten times a second for each peer. The same warning is logged once in this time. */
@@ -26,16 +26,16 @@ const WARNING_SILENCE_MS = 60_000;
 const CLOSE_FLUSH_MS = 1_000;
 
 /** Interval between checks of a connection that is down or lacks permissions. */
-const NUDGE_MS = 500;
+const RECHECK_MS = 500;
 
 const NO_RESPONDERS = 503;
-const NOTHING = new Uint8Array(0);
+const EMPTY_PAYLOAD = new Uint8Array(0);
 
 export interface NatsLinkSettings {
   /** True if Rollcall created the client and must close it. A user's client is left as it was. */
-  readonly ours: boolean;
+  readonly ownsClient: boolean;
   /** Reports the client's connection events until the returned function is called. */
-  follow(take: (event: NatsEvent) => void): () => void;
+  follow(listener: (event: NatsEvent) => void): () => void;
   /** The subject prefix for replies to probes. */
   readonly inbox: string;
   /** The subject of disconnect advisories, in the format of the server's `$SYS.ACCOUNT.*.DISCONNECT`. */
@@ -63,14 +63,14 @@ export class NatsBusConnection implements BusConnection {
   readonly #options: BusConnectOptions;
   readonly #settings: NatsLinkSettings;
   readonly #stopFollowing: () => void;
-  readonly #allowance: Allowance;
+  readonly #permissions: PermissionTracker;
   readonly #probes = new ProbeTable();
   readonly #flushes = new Set<(error: Error) => void>();
   readonly #warnings = new WarningFilter(WARNING_SILENCE_MS);
   /** Callbacks that wait for a reconnect. */
-  #onUp: (() => void)[] = [];
-  #cancelNudge: Cancel = () => undefined;
-  #isAsking = false;
+  #connectWaiters: (() => void)[] = [];
+  #cancelRecheck: Cancel = () => undefined;
+  #isRetryingPermissions = false;
   #info: NatsServerInfo;
   #epoch = 1;
   #open = true;
@@ -87,12 +87,12 @@ export class NatsBusConnection implements BusConnection {
     this.#info = info;
     this.#options = options;
     this.#settings = settings;
-    this.#allowance = new Allowance(client);
-    this.#listen(`${settings.inbox}.*`, (message) => this.#answered(message));
+    this.#permissions = new PermissionTracker(client);
+    this.#listen(`${settings.inbox}.*`, (message) => this.#onProbeReply(message));
     if (settings.advisories !== undefined)
-      this.#listen(settings.advisories, (message) => this.#advised(message));
-    this.#stopFollowing = settings.follow((event) => this.#follow(event));
-    void this.#followEnd();
+      this.#listen(settings.advisories, (message) => this.#onAdvisory(message));
+    this.#stopFollowing = settings.follow((event) => this.#onClientEvent(event));
+    void this.#watchClosed();
     if (info.headers !== true) {
       // Warn at the end of the turn, so that the caller of connect() already has the connection.
       options.clock.endOfTurn(() =>
@@ -120,11 +120,11 @@ export class NatsBusConnection implements BusConnection {
   }
 
   subscribe(subject: string): void {
-    if (!this.#ended) this.#allowance.subscriptions.add(subject, this.#delivery(subject), true);
+    if (!this.#ended) this.#permissions.subscriptions.add(subject, this.#messageCallback(subject), true);
   }
 
   unsubscribe(subject: string): void {
-    this.#allowance.subscriptions.remove(subject);
+    this.#permissions.subscriptions.remove(subject);
   }
 
   publish(subject: string, data: Uint8Array): boolean {
@@ -139,7 +139,7 @@ export class NatsBusConnection implements BusConnection {
   probe(subject: string): boolean {
     if (!this.#isUp() || this.#info.headers !== true) return false;
     const token = this.#probes.add(subject);
-    if (this.#tryPublish(subject, NOTHING, { reply: `${this.#settings.inbox}.${token}` })) return true;
+    if (this.#tryPublish(subject, EMPTY_PAYLOAD, { reply: `${this.#settings.inbox}.${token}` })) return true;
     this.#probes.take(token);
     return false;
   }
@@ -149,21 +149,22 @@ export class NatsBusConnection implements BusConnection {
   }
 
   async confirm(...subjects: readonly string[]): Promise<void> {
-    const check = this.#allowance.prepare(subjects);
+    const check = this.#permissions.prepare(subjects);
     while (!this.#ended) {
-      this.#allowance.begin(check);
-      for (const subject of subjects) this.#tryPublish(subject, NOTHING);
-      const hasAnswered = await this.#answers();
-      this.#allowance.end(check, hasAnswered);
+      this.#permissions.begin(check);
+      for (const subject of subjects) this.#tryPublish(subject, EMPTY_PAYLOAD);
+      const hasAnswered = await this.#roundTrip();
+      this.#permissions.end(check, hasAnswered);
       if (check.refusal !== undefined) throw refusedBy(check.refusal);
       if (hasAnswered) return;
-      if (!this.#isUp() && !this.#ended) await new Promise<void>((resolve) => void this.#onUp.push(resolve));
+      if (!this.#isUp() && !this.#ended)
+        await new Promise<void>((resolve) => void this.#connectWaiters.push(resolve));
     }
     throw new BusClosedError("The connection to the bus was closed.");
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.#shut();
+    this.#closing ??= this.#shutDown();
     return this.#closing;
   }
 
@@ -177,7 +178,7 @@ export class NatsBusConnection implements BusConnection {
     if (!this.#open || this.#ended) return false;
     const info = this.#client.info;
     if (info === this.#info) return true;
-    if (info === undefined || !isSameLink(info, this.#info)) return false;
+    if (info === undefined || !isSameConnection(info, this.#info)) return false;
     this.#info = info;
     return true;
   }
@@ -186,12 +187,12 @@ export class NatsBusConnection implements BusConnection {
   #admits(): boolean {
     if (this.#isUp()) return true;
     const info = this.#client.info;
-    if (this.#ended || info === undefined || isSameLink(info, this.#info)) return false;
+    if (this.#ended || info === undefined || isSameConnection(info, this.#info)) return false;
     this.#reconnected(info);
     return !this.#ended;
   }
 
-  #delivery(subject: string): NatsCallback {
+  #messageCallback(subject: string): NatsCallback {
     // Decoding each message's subject costs more than the rest of this function, and without a wildcard the subject is known.
     const known = subject.includes("*") || subject.includes(">") ? undefined : subject;
     return (error, message) => {
@@ -207,23 +208,23 @@ export class NatsBusConnection implements BusConnection {
     };
   }
 
-  #listen(subject: string, take: (message: NatsMessage) => void): void {
-    this.#allowance.subscriptions.add(
+  #listen(subject: string, listener: (message: NatsMessage) => void): void {
+    this.#permissions.subscriptions.add(
       subject,
       (error, message) => {
-        if (error === null && this.#admits()) take(message);
+        if (error === null && this.#admits()) listener(message);
       },
       false,
     );
   }
 
-  #answered(message: NatsMessage): void {
+  #onProbeReply(message: NatsMessage): void {
     if (message.data.length > 0 || message.headers?.code !== NO_RESPONDERS) return;
     const subject = this.#probes.take(message.subject.slice(this.#settings.inbox.length + 1));
     if (subject !== undefined) this.#options.onNoResponders(subject);
   }
 
-  #advised(message: NatsMessage): void {
+  #onAdvisory(message: NatsMessage): void {
     const clientName = readClientName(message.data);
     // After a reconnect, the server reports this node's own previous connection.
     if (clientName === undefined || clientName === this.#options.clientName) return;
@@ -240,7 +241,7 @@ export class NatsBusConnection implements BusConnection {
     }
   }
 
-  #follow(event: NatsEvent): void {
+  #onClientEvent(event: NatsEvent): void {
     if (this.#ended) return;
     switch (event.kind) {
       case "dropped":
@@ -250,7 +251,8 @@ export class NatsBusConnection implements BusConnection {
         return;
       case "reconnected": {
         const info = this.#client.info;
-        if (info !== undefined && !(this.#open && isSameLink(info, this.#info))) this.#reconnected(info);
+        if (info !== undefined && !(this.#open && isSameConnection(info, this.#info)))
+          this.#reconnected(info);
         return;
       }
       case "stopping":
@@ -268,13 +270,13 @@ export class NatsBusConnection implements BusConnection {
   }
 
   #refused(words: string): void {
-    const forbidden = this.#allowance.refused(words);
+    const forbidden = this.#permissions.refused(words);
     this.#warn(
       forbidden === undefined
         ? `NATS reported an error: ${words}`
         : `NATS does not allow this user to ${forbidden.operation === "publish" ? "publish" : "subscribe"} to ${forbidden.subject}: ${words}`,
     );
-    if (!this.#open || !this.#allowance.isCutOff) return;
+    if (!this.#open || !this.#permissions.isCutOff) return;
     this.#warn(
       `This node is disconnected from the others, because NATS does not allow what it needs (${words}). It keeps trying.`,
     );
@@ -287,27 +289,27 @@ export class NatsBusConnection implements BusConnection {
     this.#probes.clear();
     this.#rejectFlushes();
     this.#options.onStatus({ kind: "disconnected" });
-    this.#nudge();
+    this.#recheck();
   }
 
   /** Runs periodically while the connection is down. If only a permission is missing, tests it again. */
-  #nudge(): void {
-    this.#cancelNudge();
+  #recheck(): void {
+    this.#cancelRecheck();
     if (this.#open || this.#ended) return;
     this.#settings.onStillDown?.();
     const info = this.#client.info;
-    if (this.#allowance.isCutOff && info !== undefined && isSameLink(info, this.#info))
-      void this.#askAgain(info);
-    this.#cancelNudge = this.#options.clock.after(NUDGE_MS, () => this.#nudge());
+    if (this.#permissions.isCutOff && info !== undefined && isSameConnection(info, this.#info))
+      void this.#retryPermissions(info);
+    this.#cancelRecheck = this.#options.clock.after(RECHECK_MS, () => this.#recheck());
   }
 
-  async #askAgain(info: NatsServerInfo): Promise<void> {
-    if (this.#isAsking) return;
-    this.#isAsking = true;
-    for (const subject of this.#allowance.askAgain()) this.#tryPublish(subject, NOTHING);
-    const hasAnswered = await this.#answers();
-    this.#isAsking = false;
-    if (hasAnswered && !this.#open && !this.#allowance.isCutOff) this.#reconnected(info);
+  async #retryPermissions(info: NatsServerInfo): Promise<void> {
+    if (this.#isRetryingPermissions) return;
+    this.#isRetryingPermissions = true;
+    for (const subject of this.#permissions.retry()) this.#tryPublish(subject, EMPTY_PAYLOAD);
+    const hasAnswered = await this.#roundTrip();
+    this.#isRetryingPermissions = false;
+    if (hasAnswered && !this.#open && !this.#permissions.isCutOff) this.#reconnected(info);
   }
 
   #reconnected(info: NatsServerInfo): void {
@@ -316,8 +318,8 @@ export class NatsBusConnection implements BusConnection {
     this.#info = info;
     this.#open = true;
     this.#epoch += 1;
-    this.#allowance.renew();
-    void this.#answers();
+    this.#permissions.onReconnect();
+    void this.#roundTrip();
     this.#options.onStatus({ kind: "connected", epoch: this.#epoch, serverId: info.server_id });
     if (!this.#ended) this.#settings.onUp?.(info);
     this.#wakeWaiting();
@@ -326,8 +328,8 @@ export class NatsBusConnection implements BusConnection {
   /**
    * Resolves to true when the server has processed all earlier commands and its errors have been handled, or to false on failure.
    */
-  async #answers(): Promise<boolean> {
-    const confirm = this.#allowance.subscriptions.awaitAnswer();
+  async #roundTrip(): Promise<boolean> {
+    const confirm = this.#permissions.subscriptions.prepareConfirmation();
     try {
       await this.#flush();
     } catch {
@@ -358,39 +360,39 @@ export class NatsBusConnection implements BusConnection {
   }
 
   #wakeWaiting(): void {
-    const waiting = this.#onUp;
-    this.#onUp = [];
+    const waiting = this.#connectWaiters;
+    this.#connectWaiters = [];
     for (const resume of waiting) resume();
   }
 
-  async #followEnd(): Promise<void> {
+  async #watchClosed(): Promise<void> {
     const error = await this.#client.closed();
     this.#stopFollowing();
     if (this.#ended) return;
     this.#dropped();
     if (this.#ended) return;
     this.#ended = true;
-    this.#cancelNudge();
+    this.#cancelRecheck();
     this.#wakeWaiting();
     const unauthorized = isUnauthorized(error);
     this.#options.onStatus({ kind: "closed", unauthorized, ...(error instanceof Error ? { error } : {}) });
   }
 
-  async #shut(): Promise<void> {
+  async #shutDown(): Promise<void> {
     const wasUp = this.#isUp();
     this.#ended = true;
-    this.#cancelNudge();
+    this.#cancelRecheck();
     this.#wakeWaiting();
     if (wasUp) {
       const client = this.#client;
       // Wait until the server has accepted everything, or the connection has closed.
       const settled = Promise.race([client.flush(), client.closed()]);
-      await within(this.#options.clock, CLOSE_FLUSH_MS, settled);
+      await waitAtMost(this.#options.clock, CLOSE_FLUSH_MS, settled);
     }
     this.#rejectFlushes();
     this.#stopFollowing();
-    if (this.#settings.ours) await this.#client.close();
-    else this.#allowance.subscriptions.removeAll();
+    if (this.#settings.ownsClient) await this.#client.close();
+    else this.#permissions.subscriptions.removeAll();
   }
 
   #rejectFlushes(): void {
@@ -420,7 +422,7 @@ function refusedBy(words: string): BusClosedError | UnauthorizedError {
 function readClientName(data: Uint8Array): string | undefined {
   try {
     const advisory: unknown = JSON.parse(new TextDecoder().decode(data));
-    const { name } = loose<"name">(loose<"client">(advisory).client);
+    const { name } = looseFields<"name">(looseFields<"client">(advisory).client);
     return typeof name === "string" && name !== "" ? name : undefined;
   } catch {
     return undefined;

@@ -2,14 +2,14 @@ import { followStatuses, isUnauthorized, type NatsClient } from "../../clients/n
 import type { NatsSettings } from "../../clients/nats/options.ts";
 import { TlsError } from "../../clients/nats/tls.ts";
 import { BusClosedError, InvalidArgumentError, messageOf, UnauthorizedError } from "../../kernel/errors.ts";
-import { uniqueText } from "../../kernel/random.ts";
-import { loose } from "../../kernel/unknown-fields.ts";
+import { randomId } from "../../kernel/random.ts";
+import { looseFields } from "../../kernel/unknown-fields.ts";
 import type { BusConnectOptions } from "../port.ts";
 import { forgetFutureDials } from "./calendar.ts";
 import { NatsBusConnection, type NatsLinkSettings } from "./connection.ts";
-import { causesOf, OwnClient } from "./own-client.ts";
+import { BuiltInNatsClient, causesOf } from "./own-client.ts";
 
-interface DialPlan {
+interface DialOptions {
   readonly settings: NatsSettings;
   readonly link?: Pick<NatsLinkSettings, "onDown" | "onUp">;
   readonly redialDelayMs?: () => number;
@@ -18,23 +18,23 @@ interface DialPlan {
 }
 
 /** Opens the first connection. Releases all resources if it fails or is aborted. */
-export async function dial(plan: DialPlan, options: BusConnectOptions): Promise<NatsBusConnection> {
+export async function dial(plan: DialOptions, options: BusConnectOptions): Promise<NatsBusConnection> {
   const { settings, redialDelayMs, pingMs } = plan;
   const { clientName, clock, random, signal = new AbortController().signal } = options;
   signal.throwIfAborted();
-  const client = await OwnClient.connect(
+  const client = await BuiltInNatsClient.connect(
     { settings, clientName, clock, random: random.fork("dials"), redialDelayMs, pingMs },
     signal,
   ).catch((cause: unknown) => {
     signal.throwIfAborted();
-    throw explain(cause);
+    throw toConnectError(cause);
   });
   const info = client.info;
-  if (info === undefined) throw explain(new Error("the connection was closed at once"));
+  if (info === undefined) throw toConnectError(new Error("the connection was closed at once"));
   return new NatsBusConnection(client, info, options, {
-    ours: true,
+    ownsClient: true,
     follow: (take) => client.follow(take),
-    inbox: `${settings.inboxPrefix}.${uniqueText(random)}`,
+    inbox: `${settings.inboxPrefix}.${randomId(random)}`,
     advisories: settings.advisories,
     ...plan.link,
   });
@@ -50,7 +50,7 @@ export async function adopt(
   options: BusConnectOptions,
 ): Promise<NatsBusConnection> {
   options.signal?.throwIfAborted();
-  const release = claimEcho(client);
+  const release = reserveIfNoEcho(client);
   try {
     await unlessAborted(client.flush(), options.signal);
   } catch (cause) {
@@ -64,7 +64,7 @@ export async function adopt(
     throw new BusClosedError("natsBus.connection is not connected. Pass an open connection.");
   }
   return new NatsBusConnection(client, info, options, {
-    ours: false,
+    ownsClient: false,
     follow: (take) => {
       const stop = followStatuses(client, take);
       return () => {
@@ -73,7 +73,7 @@ export async function adopt(
       };
     },
     onStillDown: () => forgetFutureDials(client, options.clock.now().wallMs),
-    inbox: `${settings.inboxPrefix}.${uniqueText(options.random)}`,
+    inbox: `${settings.inboxPrefix}.${randomId(options.random)}`,
     advisories: settings.advisories,
   });
 }
@@ -83,8 +83,8 @@ export async function adopt(
  *
  * @returns a function that releases the connection for another node
  */
-function claimEcho(client: NatsClient): () => void {
-  if (loose<"noEcho">(loose<"options">(client).options).noEcho !== true) return () => undefined;
+function reserveIfNoEcho(client: NatsClient): () => void {
+  if (looseFields<"noEcho">(looseFields<"options">(client).options).noEcho !== true) return () => undefined;
   if (Reflect.get(client, IN_USE) === true) {
     throw new InvalidArgumentError(
       "natsBus.connection",
@@ -110,7 +110,7 @@ function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Pr
 const CHECK_LISTENING =
   "Check that a NATS server is listening there and that this machine may connect to it.";
 
-function explain(cause: unknown): UnauthorizedError | BusClosedError {
+function toConnectError(cause: unknown): UnauthorizedError | BusClosedError {
   const reason = messageOf(cause);
   const causes = causesOf(cause);
   const unauthorized = causes.find(isUnauthorized);

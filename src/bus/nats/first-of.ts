@@ -16,7 +16,7 @@ export interface Attempt {
  * @param discard disposes of the result of an attempt that succeeded too late
  * @throws AggregateError with all errors in order if every attempt fails, or the signal's reason if it aborts
  */
-export function firstOf<T, R>(
+export function firstSuccessful<T, R>(
   items: readonly T[],
   attempt: (item: T, attempt: Attempt) => Promise<R>,
   discard: (late: R) => void,

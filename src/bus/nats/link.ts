@@ -15,12 +15,12 @@ import {
   type TlsSetting,
   tlsOptionsFor,
 } from "../../clients/nats/tls.ts";
-import { afterAwake } from "../../kernel/awake.ts";
+import { afterActiveTime } from "../../kernel/awake.ts";
 import type { Cancel, Clock } from "../../kernel/clock.ts";
 import { isRecord } from "../../kernel/unknown-fields.ts";
 import { WriteBuffer } from "../write-buffer.ts";
 
-interface LinkPlan {
+interface LinkOptions {
   /** The address to connect to: an IP address, unless the host name could not be resolved. */
   readonly address: string;
   readonly port: number;
@@ -45,53 +45,53 @@ interface LinkHandlers {
   onEnd(): void;
 }
 
-interface Step {
+interface Deferred {
   resolve(): void;
   reject(error: Error): void;
 }
 
 /** Once this many bytes are buffered, they are sent without waiting for the end of the turn. */
-const FULL_BYTES = 65_536;
+const FLUSH_BYTES = 65_536;
 /** Consecutive reads share a buffer of this size until too little of it is left. */
 const READ_BYTES = 65_536;
-const LEAST_READ_BYTES = 16_384;
+const MIN_READ_BYTES = 16_384;
 const PING = "PING\r\n";
 const HEADER_CODE = /^NATS\/1\.0\s+(\d{3})/;
-const NOBODY: LinkHandlers = { onMessage() {}, onInfo() {}, onRefusal() {}, onEnd() {} };
+const NO_HANDLERS: LinkHandlers = { onMessage() {}, onInfo() {}, onRefusal() {}, onEnd() {} };
 
 /** One connection to one NATS server. It never reconnects: the caller opens a new link instead. */
 export class Link implements ServerSink {
-  readonly #plan: LinkPlan;
+  readonly #options: LinkOptions;
   #reader = new ServerReader(this);
   readonly #out = new WriteBuffer();
-  readonly #pongs: Step[] = [];
-  #handlers = NOBODY;
+  readonly #pongs: Deferred[] = [];
+  #handlers = NO_HANDLERS;
   #socket: Socket | TLSSocket;
   #info: NatsServerInfo | undefined;
   #isSending = false;
-  #isOver = false;
+  #hasEnded = false;
   #bytesRead = 0;
   /** The handshake step that is being awaited. */
-  #step: Step | undefined;
+  #step: Deferred | undefined;
   /** The reason to report when the connection ends: the last socket error or server error. */
   #reason: Error = new Error("the server closed the connection");
 
-  private constructor(plan: LinkPlan) {
-    this.#plan = plan;
+  private constructor(plan: LinkOptions) {
+    this.#options = plan;
     const target = { host: plan.address, port: plan.port };
-    this.#socket = createConnection(plan.tls ? target : { ...target, onread: this.#directly() });
+    this.#socket = createConnection(plan.tls ? target : { ...target, onread: this.#directReadOptions() });
   }
 
   /**
    * Resolves when the server has accepted the login. On failure, releases all resources and rejects with the signal's reason, a
    * `ServerRefusal`, a `TlsError`, or the underlying error.
    */
-  static async open(plan: LinkPlan): Promise<Link> {
+  static async open(plan: LinkOptions): Promise<Link> {
     const link = new Link(plan);
     const onAbort = (): void => link.#end(new Error("the attempt was aborted"));
     plan.signal.addEventListener("abort", onAbort, { once: true });
     try {
-      await link.#greet();
+      await link.#awaitGreeting();
       await link.#logIn();
       return link;
     } catch (error) {
@@ -107,8 +107,8 @@ export class Link implements ServerSink {
     return this.#info;
   }
 
-  get isOver(): boolean {
-    return this.#isOver;
+  get hasEnded(): boolean {
+    return this.#hasEnded;
   }
 
   get bytesRead(): number {
@@ -122,10 +122,10 @@ export class Link implements ServerSink {
 
   /** Buffers a command. All commands of one turn are sent together. */
   command(line: string, body?: Uint8Array): void {
-    if (this.#isOver) return;
+    if (this.#hasEnded) return;
     this.#out.utf8Line(line);
     if (body !== undefined) this.#out.body(body);
-    if (this.#out.length >= FULL_BYTES) this.#send();
+    if (this.#out.length >= FLUSH_BYTES) this.#send();
     else if (!this.#isSending) {
       this.#isSending = true;
       // Do not use `queueMicrotask`: tests replace it with a fake that would never send.
@@ -136,7 +136,7 @@ export class Link implements ServerSink {
   /** Resolves when the server has processed all earlier commands. Rejects if the connection ends. */
   ping(): Promise<void> {
     return new Promise((resolve, reject) => {
-      if (this.#isOver) {
+      if (this.#hasEnded) {
         reject(this.#reason);
         return;
       }
@@ -148,7 +148,7 @@ export class Link implements ServerSink {
   /** Pauses reading until the end of the turn. Otherwise libuv reads a busy socket up to 32 times in a row. */
   readLater(): void {
     this.#socket.pause();
-    this.#plan.clock.endOfTurn(() => this.#socket.resume());
+    this.#options.clock.endOfTurn(() => this.#socket.resume());
   }
 
   /** Closes immediately and drops pending output. */
@@ -182,31 +182,31 @@ export class Link implements ServerSink {
     this.#pongs.shift()?.resolve();
   }
 
-  onError(words: string): void {
-    const refusal = new ServerRefusal(words);
+  onError(errorText: string): void {
+    const refusal = new ServerRefusal(errorText);
     this.#reason = refusal;
     if (this.#step === undefined) this.#handlers.onRefusal(refusal);
     else this.#end(refusal);
   }
 
   /** Waits for the INFO line, and sets up TLS if either side requires it. */
-  async #greet(): Promise<void> {
-    const { tls, signal, timeoutMs } = this.#plan;
+  async #awaitGreeting(): Promise<void> {
+    const { tls, signal, timeoutMs } = this.#options;
     const silence = `no answer within ${timeoutMs} ms`;
     this.#socket.setNoDelay(true);
     if (signal.aborted) throw signal.reason;
     if (isHandshakeFirst(tls)) {
-      await this.#within(silence, () => this.#onceOpen("connect"));
+      await this.#runStep(silence, () => this.#onceOpen("connect"));
       await this.#encrypt();
     }
-    await this.#within(silence, () => this.#listen());
+    await this.#runStep(silence, () => this.#listen());
     if (isHandshakeFirst(tls) || !negotiateTls(tls, this.#info)) return;
     await this.#encrypt();
     this.#listen();
   }
 
   async #logIn(): Promise<void> {
-    const { clientName, onGreeted, timeoutMs } = this.#plan;
+    const { clientName, onGreeted, timeoutMs } = this.#options;
     onGreeted();
     const headers = this.#info?.headers === true;
     const options = {
@@ -219,32 +219,32 @@ export class Link implements ServerSink {
       echo: false,
       headers,
       no_responders: headers,
-      tls_required: Boolean(this.#plan.tls),
-      ...this.#identify(),
+      tls_required: Boolean(this.#options.tls),
+      ...this.#credentials(),
     };
     this.command(`CONNECT ${JSON.stringify(options)}\r\n`);
-    await this.#within(`no answer to the login within ${timeoutMs} ms`, (step) => {
+    await this.#runStep(`no answer to the login within ${timeoutMs} ms`, (step) => {
       this.ping().then(step.resolve, step.reject);
     });
   }
 
-  #identify(): object {
+  #credentials(): object {
     try {
-      return this.#plan.authenticator?.(this.#info?.nonce) ?? {};
+      return this.#options.authenticator?.(this.#info?.nonce) ?? {};
     } catch (cause) {
       throw new LoginError(`cannot read the credentials: ${String(cause)}`, { cause });
     }
   }
 
   async #encrypt(): Promise<void> {
-    const { certificateNames, tls, timeoutMs } = this.#plan;
+    const { certificateNames, tls, timeoutMs } = this.#options;
     const options = await tlsOptionsFor(tls, certificateNames);
     const plain = this.#socket;
     // The plain socket may still emit an error, which would be thrown without a listener. The TLS socket reports it too.
     plain.removeAllListeners().on("error", () => undefined);
     // Reset the parser. An attacker on the path could have injected a partial line, which the encrypted data would complete.
     this.#reader = new ServerReader(this);
-    await this.#within(`no TLS handshake within ${timeoutMs} ms`, () => {
+    await this.#runStep(`no TLS handshake within ${timeoutMs} ms`, () => {
       this.#socket = connectTls({ socket: plain, ...options });
       this.#onceOpen("secureConnect");
     });
@@ -261,11 +261,11 @@ export class Link implements ServerSink {
   }
 
   /** Reads unencrypted data directly, bypassing the socket's stream, which allocates a full-size buffer for every read. */
-  #directly(): OnReadOpts {
+  #directReadOptions(): OnReadOpts {
     let room = Buffer.alloc(0);
     return {
       buffer: () => {
-        if (room.length < LEAST_READ_BYTES) room = Buffer.allocUnsafe(READ_BYTES);
+        if (room.length < MIN_READ_BYTES) room = Buffer.allocUnsafe(READ_BYTES);
         return room;
       },
       callback: (length, filled) => {
@@ -297,14 +297,14 @@ export class Link implements ServerSink {
   }
 
   /** Runs one handshake step. Fails if the connection ends or the step times out. */
-  async #within(tooLong: string, begin: (step: Step) => void): Promise<void> {
-    const { clock, timeoutMs } = this.#plan;
+  async #runStep(timeoutMessage: string, begin: (step: Deferred) => void): Promise<void> {
+    const { clock, timeoutMs } = this.#options;
     // A server at its connection limit sends an error right after its greeting.
-    if (this.#isOver) throw this.#reason;
+    if (this.#hasEnded) throw this.#reason;
     let cancel: Cancel = () => undefined;
     try {
       await new Promise<void>((resolve, reject) => {
-        cancel = afterAwake(clock, timeoutMs, () => this.#end(new Error(tooLong)));
+        cancel = afterActiveTime(clock, timeoutMs, () => this.#end(new Error(timeoutMessage)));
         this.#step = { resolve, reject };
         begin(this.#step);
       });
@@ -316,13 +316,13 @@ export class Link implements ServerSink {
 
   #send(): void {
     this.#isSending = false;
-    if (this.#isOver || this.#out.length === 0) return;
+    if (this.#hasEnded || this.#out.length === 0) return;
     this.#socket.write(this.#out.take());
   }
 
   #end(reason: Error): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
     this.#reason = reason;
     this.#reader.close();
     this.#socket.removeAllListeners().on("error", () => undefined);

@@ -1,21 +1,21 @@
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
-import { afterAwake } from "../../kernel/awake.ts";
+import { afterActiveTime } from "../../kernel/awake.ts";
 import type { Clock } from "../../kernel/clock.ts";
 
 /** Lookup timeout for a host name that was resolved before. After it, the cached addresses are used. */
-const NEWS_MS = 500;
+const REFRESH_TIMEOUT_MS = 500;
 
 /**
  * Resolves host names with the system resolver, including the hosts file. Runs one lookup at a time per name, because system
  * lookups can be slow, cannot be cancelled, and share a small thread pool.
  */
-export class Lookup {
+export class HostResolver {
   readonly #clock: Clock;
   readonly #timeoutMs: number;
-  readonly #asked = new Map<string, Promise<readonly string[]>>();
+  readonly #pending = new Map<string, Promise<readonly string[]>>();
   /** The last result for each host. A DNS outage must not keep a node from reaching a server that it already knows. */
-  readonly #found = new Map<string, readonly string[]>();
+  readonly #cache = new Map<string, readonly string[]>();
 
   constructor(clock: Clock, timeoutMs: number) {
     this.#clock = clock;
@@ -28,31 +28,35 @@ export class Lookup {
    */
   async find(host: string): Promise<readonly string[]> {
     if (isIP(host) !== 0) return [host];
-    const found = this.#found.get(host);
+    const found = this.#cache.get(host);
     try {
-      return await this.#within(found === undefined ? this.#timeoutMs : NEWS_MS, this.#ask(host), host);
+      return await this.#withTimeout(
+        found === undefined ? this.#timeoutMs : REFRESH_TIMEOUT_MS,
+        this.#lookUp(host),
+        host,
+      );
     } catch (error) {
       if (found === undefined) throw error;
       return found;
     }
   }
 
-  #ask(host: string): Promise<readonly string[]> {
-    const asked = this.#asked.get(host);
+  #lookUp(host: string): Promise<readonly string[]> {
+    const asked = this.#pending.get(host);
     if (asked !== undefined) return asked;
     const asking = addressesOf(host)
       .then((addresses) => {
-        this.#found.set(host, addresses);
+        this.#cache.set(host, addresses);
         return addresses;
       })
-      .finally(() => this.#asked.delete(host));
-    this.#asked.set(host, asking);
+      .finally(() => this.#pending.delete(host));
+    this.#pending.set(host, asking);
     return asking;
   }
 
-  #within<T>(limitMs: number, work: Promise<T>, host: string): Promise<T> {
+  #withTimeout<T>(limitMs: number, work: Promise<T>, host: string): Promise<T> {
     return new Promise((resolve, reject) => {
-      const cancel = afterAwake(this.#clock, limitMs, () =>
+      const cancel = afterActiveTime(this.#clock, limitMs, () =>
         reject(new Error(`the address of ${host} was not found within ${limitMs} ms`)),
       );
       work.then(resolve, reject).finally(cancel);

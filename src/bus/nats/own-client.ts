@@ -15,24 +15,24 @@ import { TlsError } from "../../clients/nats/tls.ts";
 import { type Cancel, type Clock, pause } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
-import { loose } from "../../kernel/unknown-fields.ts";
-import { type Attempt, firstOf } from "./first-of.ts";
+import { looseFields } from "../../kernel/unknown-fields.ts";
+import { type Attempt, firstSuccessful } from "./first-of.ts";
 import { Link } from "./link.ts";
-import { Lookup } from "./lookup.ts";
-import { Refusals } from "./refusals.ts";
+import { HostResolver } from "./lookup.ts";
+import { AuthFailureTracker } from "./refusals.ts";
 import { type KnownServer, ServerList } from "./server-list.ts";
-import { stayAlive } from "./stay-alive.ts";
+import { keepProcessAlive } from "./stay-alive.ts";
 
 /** Reconnect delay: short, and with jitter so that nodes do not all retry at once. Retries never stop. */
 const RECONNECT_MS = 100;
 const RECONNECT_JITTER_MS = 150;
 /** A server that misses two pings is dropped after 10 to 15 s: less than the grace period for a lost bus plus a reconnect. */
 const PING_MS = 5_000;
-const PINGS_MISSED = 2;
+const MAX_MISSED_PINGS = 2;
 /** A server that has sent this many bytes since the last ping is alive. Its pong is just queued behind the data. */
 const BUSY_BYTES = 64 * 1024;
 
-interface ClientPlan {
+interface ClientOptions {
   readonly settings: NatsSettings;
   readonly clientName: string;
   readonly clock: Clock;
@@ -65,25 +65,25 @@ function failureOf(
  * A minimal core NATS client for one node, with only what the bus needs. A wall-clock jump, a DNS outage or a single rejection
  * cannot keep it from reconnecting. It retries forever, and closes only if its credentials are rejected for a long time.
  */
-export class OwnClient implements Omit<NatsClient, "status"> {
-  readonly #plan: ClientPlan;
+export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
+  readonly #options: ClientOptions;
   readonly #servers: ServerList;
-  readonly #lookup: Lookup;
-  readonly #refusals = new Refusals();
+  readonly #resolver: HostResolver;
+  readonly #authFailures = new AuthFailureTracker();
   readonly #subscriptions = new Map<string, Subscription>();
   readonly #ending = new AbortController();
   readonly #closed: Promise<unknown>;
   #resolveClosed: (reason: unknown) => void = () => undefined;
-  #tell: (event: NatsEvent) => void = () => undefined;
+  #emit: (event: NatsEvent) => void = () => undefined;
   #lastSid = 0;
   #link: Link | undefined;
   #cancelPing: Cancel = () => undefined;
 
-  private constructor(plan: ClientPlan) {
+  private constructor(plan: ClientOptions) {
     const { clock, random, settings } = plan;
-    this.#plan = plan;
+    this.#options = plan;
     this.#servers = new ServerList(shuffled(settings.servers, random));
-    this.#lookup = new Lookup(clock, settings.dialTimeoutMs);
+    this.#resolver = new HostResolver(clock, settings.dialTimeoutMs);
     this.#closed = new Promise((resolve) => {
       this.#resolveClosed = resolve;
     });
@@ -93,9 +93,9 @@ export class OwnClient implements Omit<NatsClient, "status"> {
    * Releases all resources on failure.
    * @throws AggregateError with each server's error if none accepts the connection, or the signal's reason if it aborts
    */
-  static async connect(plan: ClientPlan, signal: AbortSignal): Promise<OwnClient> {
-    const client = new OwnClient(plan);
-    client.#begin(await client.#dial(signal));
+  static async connect(plan: ClientOptions, signal: AbortSignal): Promise<BuiltInNatsClient> {
+    const client = new BuiltInNatsClient(plan);
+    client.#useLink(await client.#dial(signal));
     if (signal.aborted) client.#end(undefined);
     signal.throwIfAborted();
     return client;
@@ -132,10 +132,10 @@ export class OwnClient implements Omit<NatsClient, "status"> {
   }
 
   /** Sends connection events to a single listener, until the returned function is called. */
-  follow(take: (event: NatsEvent) => void): () => void {
-    this.#tell = take;
+  follow(listener: (event: NatsEvent) => void): () => void {
+    this.#emit = listener;
     return () => {
-      this.#tell = () => undefined;
+      this.#emit = () => undefined;
     };
   }
 
@@ -150,7 +150,7 @@ export class OwnClient implements Omit<NatsClient, "status"> {
   close(): Promise<void> {
     this.#end(undefined);
     // By the end of the turn, destroyed and still-connecting sockets are gone.
-    return new Promise((resolve) => this.#plan.clock.endOfTurn(resolve));
+    return new Promise((resolve) => this.#options.clock.endOfTurn(resolve));
   }
 
   #end(reason: unknown): void {
@@ -166,19 +166,24 @@ export class OwnClient implements Omit<NatsClient, "status"> {
   async #dial(signal: AbortSignal): Promise<{ link: Link; server: KnownServer }> {
     const servers = this.#servers.inOrder();
     const discard = ({ link }: { link: Link }): void => link.destroy();
-    const options = { clock: this.#plan.clock, signal };
+    const options = { clock: this.#options.clock, signal };
     try {
-      return await firstOf(servers, (server, attempt) => this.#dialServer(server, attempt), discard, options);
+      return await firstSuccessful(
+        servers,
+        (server, attempt) => this.#dialServer(server, attempt),
+        discard,
+        options,
+      );
     } catch (error) {
       if (!(error instanceof AggregateError)) throw error;
-      const named = this.#plan.settings.servers.map(({ text }) => text);
+      const named = this.#options.settings.servers.map(({ text }) => text);
       throw failureOf(servers, error.errors, named);
     }
   }
 
   /** Tries each of the server's addresses. */
   async #dialServer(server: KnownServer, outer: Attempt): Promise<{ link: Link; server: KnownServer }> {
-    const { clientName, clock, settings } = this.#plan;
+    const { clientName, clock, settings } = this.#options;
     const { dialTimeoutMs, tls } = settings;
     const open = (address: string, { signal, onProgress }: Attempt): Promise<Link> =>
       Link.open({
@@ -199,31 +204,31 @@ export class OwnClient implements Omit<NatsClient, "status"> {
         // Warn even if another server accepts the connection, because this one will be unavailable in the next failover.
         if (error instanceof TlsError) {
           const words = `Cannot connect to the NATS server ${server.text}: ${error.message}. ${error.remedy}`;
-          this.#tell({ kind: "troubled", words });
+          this.#emit({ kind: "troubled", words });
         }
         throw error;
       });
-    const addresses = await this.#lookup.find(server.host);
+    const addresses = await this.#resolver.find(server.host);
     const options = { clock, signal: outer.signal };
-    return { link: await firstOf(addresses, open, (link) => link.destroy(), options), server };
+    return { link: await firstSuccessful(addresses, open, (link) => link.destroy(), options), server };
   }
 
-  #begin({ link, server }: { link: Link; server: KnownServer }): void {
+  #useLink({ link, server }: { link: Link; server: KnownServer }): void {
     if (this.isClosed()) {
       link.destroy();
       return;
     }
-    this.#refusals.accepted();
-    const trouble = this.#plan.settings.credentialsTrouble?.();
-    if (trouble !== undefined) this.#tell({ kind: "troubled", words: trouble });
+    this.#authFailures.accepted();
+    const trouble = this.#options.settings.credentialsProblem?.();
+    if (trouble !== undefined) this.#emit({ kind: "troubled", words: trouble });
     this.#link = link;
-    this.#servers.connected(server, loose<"connect_urls">(link.info).connect_urls);
+    this.#servers.connected(server, looseFields<"connect_urls">(link.info).connect_urls);
     link.attach({
       onMessage: (sid, message) => this.#subscriptions.get(sid)?.callback(null, message),
       onInfo: (info) => {
-        const { connect_urls, ldm } = loose<"connect_urls" | "ldm">(info);
+        const { connect_urls, ldm } = looseFields<"connect_urls" | "ldm">(info);
         this.#servers.connected(server, connect_urls);
-        if (ldm === true) this.#tell({ kind: "stopping" });
+        if (ldm === true) this.#emit({ kind: "stopping" });
       },
       onRefusal: (error) => this.#refused(error),
       onEnd: () => void this.#reconnect(),
@@ -232,7 +237,7 @@ export class OwnClient implements Omit<NatsClient, "status"> {
     this.#cancelPing();
     this.#pingLater(link, 0);
     // The link may have ended before the handlers were attached.
-    if (link.isOver) void this.#reconnect();
+    if (link.hasEnded) void this.#reconnect();
   }
 
   #refused(error: ServerRefusal): void {
@@ -241,7 +246,7 @@ export class OwnClient implements Omit<NatsClient, "status"> {
       if (forbidden?.operation === "subscription" && subject === forbidden.subject)
         this.#subscriptions.delete(sid);
     }
-    this.#tell({ kind: "refused", words: error.message });
+    this.#emit({ kind: "refused", words: error.message });
   }
 
   async #reconnect(): Promise<void> {
@@ -249,49 +254,49 @@ export class OwnClient implements Omit<NatsClient, "status"> {
     const { signal } = this.#ending;
     this.#link = undefined;
     this.#cancelPing();
-    this.#tell({ kind: "dropped" });
-    const rest = stayAlive();
+    this.#emit({ kind: "dropped" });
+    const releaseProcess = keepProcessAlive();
     try {
       while (!this.isClosed()) {
-        this.#tell({ kind: "dialing" });
+        this.#emit({ kind: "dialing" });
         try {
-          this.#begin(await this.#dial(signal));
-          this.#tell({ kind: "reconnected" });
+          this.#useLink(await this.#dial(signal));
+          this.#emit({ kind: "reconnected" });
           return;
         } catch (error) {
-          this.#judge(error);
+          this.#onDialFailed(error);
         }
         await this.#pause();
       }
     } finally {
-      rest();
+      releaseProcess();
     }
   }
 
   /** Reports the errors of a failed reconnect, and closes the client if its credentials have been rejected for too long. */
-  #judge(failure: unknown): void {
+  #onDialFailed(failure: unknown): void {
     if (this.isClosed()) return;
     const errors = causesOf(failure);
     for (const error of errors) {
-      if (error instanceof ServerRefusal) this.#tell({ kind: "refused", words: error.message });
-      else if (error instanceof LoginError) this.#tell({ kind: "troubled", words: error.message });
+      if (error instanceof ServerRefusal) this.#emit({ kind: "refused", words: error.message });
+      else if (error instanceof LoginError) this.#emit({ kind: "troubled", words: error.message });
     }
     const refusal = errors.find(isUnauthorized);
-    if (refusal !== undefined && this.#refusals.refused(this.#plan.clock.now().monotonicMs))
+    if (refusal !== undefined && this.#authFailures.refused(this.#options.clock.now().monotonicMs))
       this.#end(refusal);
   }
 
   #pause(): Promise<void> {
-    const { clock, random, redialDelayMs } = this.#plan;
+    const { clock, random, redialDelayMs } = this.#options;
     const delayMs = redialDelayMs?.() ?? RECONNECT_MS + RECONNECT_JITTER_MS * fraction(random);
     return pause(clock, delayMs, this.#ending.signal);
   }
 
   #pingLater(link: Link, missed: number): void {
     const { bytesRead } = link;
-    this.#cancelPing = this.#plan.clock.after(this.#plan.pingMs ?? PING_MS, () => {
+    this.#cancelPing = this.#options.clock.after(this.#options.pingMs ?? PING_MS, () => {
       const unanswered = link.bytesRead - bytesRead >= BUSY_BYTES ? 0 : missed;
-      if (unanswered === PINGS_MISSED) {
+      if (unanswered === MAX_MISSED_PINGS) {
         link.destroy();
         return;
       }

@@ -1,4 +1,4 @@
-import { forgetOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/forget-oldest.ts";
 
 /**
  * Maximum number of remembered probes. A "no responders" reply comes within a round trip, or never if there is a subscriber, so
@@ -15,7 +15,7 @@ export class ProbeTable {
     this.#last += 1;
     const token = this.#last.toString(36);
     this.#subjects.set(token, subject);
-    forgetOldest(this.#subjects, OUTSTANDING_PROBES);
+    evictOldest(this.#subjects, OUTSTANDING_PROBES);
     return token;
   }
 

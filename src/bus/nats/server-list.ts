@@ -13,12 +13,12 @@ export interface KnownServer {
 
 /** The NATS servers that the user configured, and those discovered through them. */
 export class ServerList {
-  readonly #named: readonly KnownServer[];
-  #learnt: readonly KnownServer[] = [];
+  readonly #configured: readonly KnownServer[];
+  #discovered: readonly KnownServer[] = [];
   #last: string | undefined;
 
   constructor(addresses: readonly ServerAddress[]) {
-    this.#named = addresses.map(({ host, port, text }) => ({
+    this.#configured = addresses.map(({ host, port, text }) => ({
       host,
       port,
       text,
@@ -28,7 +28,7 @@ export class ServerList {
 
   /** Returns the servers in the order to try. The previous server comes last, because its connection has just ended. */
   inOrder(): readonly KnownServer[] {
-    const all = [...this.#named, ...this.#learnt];
+    const all = [...this.#configured, ...this.#discovered];
     const last = all.findIndex(({ text }) => text === this.#last);
     return [...all.slice(last + 1), ...all.slice(0, last + 1)];
   }
@@ -37,9 +37,9 @@ export class ServerList {
   connected(server: KnownServer, urls: unknown): void {
     this.#last = server.text;
     if (!Array.isArray(urls)) return;
-    const named = new Set(this.#named.map(({ text }) => text));
+    const named = new Set(this.#configured.map(({ text }) => text));
     const configured = server.certificateNames[1] ?? server.certificateNames[0];
-    this.#learnt = urls.flatMap((url) => {
+    this.#discovered = urls.flatMap((url) => {
       const address = typeof url === "string" ? parseAddress(url) : undefined;
       if (address === undefined || named.has(address.text)) return [];
       const { host, port, text } = address;

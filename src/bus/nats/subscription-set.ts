@@ -3,12 +3,12 @@ import type { NatsCallback, NatsClient, NatsSubscription } from "../../clients/n
 interface Entry {
   readonly callback: NatsCallback;
   /** True if the node cannot work without this subscription. Otherwise it only misses optional messages. */
-  readonly isNeeded: boolean;
+  readonly isRequired: boolean;
   subscription: NatsSubscription | undefined;
   /** `asked`: sent to the server, and not refused so far. `held`: accepted, as a later reply from the server shows. */
   state: "asked" | "held" | "refused";
   /** True if the subscription was accepted once, so the node relies on it. */
-  wasHeld: boolean;
+  wasAccepted: boolean;
 }
 
 /** One connection's subscriptions, and whether the server has accepted each. */
@@ -22,11 +22,11 @@ export class SubscriptionSet {
     this.#client = client;
   }
 
-  add(subject: string, callback: NatsCallback, isNeeded: boolean): void {
+  add(subject: string, callback: NatsCallback, isRequired: boolean): void {
     if (this.#entries.has(subject)) return;
     const subscription = this.#subscribe(subject, callback);
-    this.#entries.set(subject, { callback, isNeeded, subscription, state: "asked", wasHeld: false });
-    if (isNeeded) this.#added.add(subject);
+    this.#entries.set(subject, { callback, isRequired, subscription, state: "asked", wasAccepted: false });
+    if (isRequired) this.#added.add(subject);
   }
 
   remove(subject: string): void {
@@ -48,13 +48,13 @@ export class SubscriptionSet {
   }
 
   /** Records that the server denied permission for this subscription. */
-  forbidden(subject: string): void {
+  onForbidden(subject: string): void {
     const entry = this.#entries.get(subject);
     if (entry !== undefined) entry.state = "refused";
   }
 
   /** Records that the server's subscription limit was hit. It does not say which were refused, so all unconfirmed ones count. */
-  exceeded(): void {
+  onLimitExceeded(): void {
     for (const entry of this.#entries.values()) if (entry.state === "asked") entry.state = "refused";
   }
 
@@ -62,27 +62,27 @@ export class SubscriptionSet {
    * Returns a function to call after the next server round trip. It marks the now pending subscriptions as accepted, unless
    * refused.
    */
-  awaitAnswer(): () => void {
+  prepareConfirmation(): () => void {
     const asked = [...this.#entries.values()].filter(({ state }) => state === "asked");
     return () => {
       for (const entry of asked) {
         if (entry.state !== "asked") continue;
         entry.state = "held";
-        entry.wasHeld = true;
+        entry.wasAccepted = true;
       }
     };
   }
 
   /** True if a required subscription that was accepted before is now refused. */
-  get isDeaf(): boolean {
-    for (const { isNeeded, state, wasHeld } of this.#entries.values()) {
-      if (isNeeded && wasHeld && state === "refused") return true;
+  get lacksRequired(): boolean {
+    for (const { isRequired, state, wasAccepted } of this.#entries.values()) {
+      if (isRequired && wasAccepted && state === "refused") return true;
     }
     return false;
   }
 
   /** Called after a reconnect. The client has resubscribed, except to refused subjects, which it has forgotten. */
-  renew(): void {
+  onReconnect(): void {
     for (const [subject, entry] of this.#entries) {
       entry.state = "asked";
       if (entry.subscription?.isClosed() === false) continue;
@@ -91,7 +91,7 @@ export class SubscriptionSet {
   }
 
   /** Resubscribes to all subjects on the same connection. */
-  askAgain(): void {
+  resubscribeAll(): void {
     for (const [subject, entry] of this.#entries) {
       entry.subscription?.unsubscribe();
       entry.subscription = this.#subscribe(subject, entry.callback);

@@ -1,17 +1,17 @@
-import { LONGEST_MS } from "../../kernel/clock.ts";
+import { MAX_TIMER_MS } from "../../kernel/clock.ts";
 import {
   type AddCommand,
+  addExamples,
   type CommonFlags,
-  examples,
   flagsOf,
-  parseWhole,
-  visit,
+  integerParser,
+  runInCluster,
   withCommonFlags,
 } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { readMessage } from "../message.ts";
 import { OBJECT_FLAG, objectAddress, objectMessage } from "../object-address.ts";
-import { shownValue } from "../shown.ts";
+import { formatValue } from "../shown.ts";
 
 interface Flags extends CommonFlags {
   readonly object?: string;
@@ -29,25 +29,25 @@ export const addCall: AddCommand = (program, done) => {
     .option(
       "--timeout-ms <ms>",
       "how long to wait for the answer (default: 5000)",
-      parseWhole("--timeout-ms", 1, LONGEST_MS),
+      integerParser("--timeout-ms", 1, MAX_TIMER_MS),
     )
     .option("--json", "print the answer as JSON, even if it is text")
-    .action(async (name: string, given?: string) => {
-      const message = await readMessage(given);
+    .action(async (name: string, argument?: string) => {
+      const message = await readMessage(argument);
       const flags = flagsOf<Flags>(command);
       const { object, strict = false, timeoutMs } = flags;
-      const work = visit(flags, { needsLeases: strict }, async ({ json, node, output, signal }) => {
+      const work = runInCluster(flags, { needsLeases: strict }, async ({ json, node, output, signal }) => {
         const ofName = strict ? { strictName: name, scope: flags.scope } : { name, scope: flags.scope };
         const answer = await (object === undefined
           ? node.call(ofName, message, { timeoutMs, signal })
           : node.call(objectAddress(node, object, name), objectMessage(message), { timeoutMs, signal }));
         if (json) output.document(answer ?? null);
-        else if (answer !== undefined) output.line(shownValue(answer));
+        else if (answer !== undefined) output.line(formatValue(answer));
         return EXIT.ok;
       });
       done(await work);
     });
-  examples(command, [
+  addExamples(command, [
     `call counter '{"add":5}'`,
     "call billing status --strict --timeout-ms 1000",
     "call home todos --object list",

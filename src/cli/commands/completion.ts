@@ -1,5 +1,5 @@
 import { Argument, type Command } from "commander";
-import { type AddCommand, examples } from "../command.ts";
+import { type AddCommand, addExamples } from "../command.ts";
 import { type Shell, scriptFor } from "../completion-scripts.ts";
 
 const SHELLS: readonly Shell[] = ["bash", "zsh", "fish"];
@@ -10,16 +10,16 @@ export const addCompletion: AddCommand = (program) => {
     .description("print a completion script for your shell")
     .addArgument(new Argument("<shell>").choices(SHELLS))
     .action((shell: Shell) => {
-      process.stdout.write(scriptFor(shell, program.commands.map(wordsOf)));
+      process.stdout.write(scriptFor(shell, program.commands.map(completionOf)));
     });
-  examples(command, [
+  addExamples(command, [
     "completion bash > ~/.local/share/bash-completion/completions/rollcall",
     `completion zsh > "\${fpath[1]}/_rollcall"`,
     "completion fish > ~/.config/fish/completions/rollcall.fish",
   ]);
 };
 
-function wordsOf(command: Command) {
+function completionOf(command: Command) {
   return {
     name: command.name(),
     description: command.description(),

@@ -1,12 +1,12 @@
-import { type AddCommand, examples, flagsOf, withClusterFlags } from "../command.ts";
+import { type AddCommand, addExamples, flagsOf, withClusterFlags } from "../command.ts";
 
 export const addDoctor: AddCommand = (program, done) => {
   const command = withClusterFlags(program.command("doctor"))
     .description("check the set-up and say how to fix problems (exit code 1 if there are any)")
     .option("--json", "print one JSON document")
     .action(async () => {
-      const { examine } = await import("../doctor/examine.ts");
+      const { runDoctor: examine } = await import("../doctor/examine.ts");
       done(await examine(flagsOf(command)));
     });
-  examples(command, ["doctor", "doctor --json | jq '.[] | select(.level != \"ok\")'"]);
+  addExamples(command, ["doctor", "doctor --json | jq '.[] | select(.level != \"ok\")'"]);
 };

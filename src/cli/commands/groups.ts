@@ -1,7 +1,7 @@
-import { shownHostMeta } from "../../objects/host-meta.ts";
-import { type AddCommand, examples, flagsOf, visit, withCommonFlags } from "../command.ts";
+import { displayHostMeta } from "../../objects/host-meta.ts";
+import { type AddCommand, addExamples, flagsOf, runInCluster, withCommonFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
-import { shownText, shownValue } from "../shown.ts";
+import { escapeText, formatValue } from "../shown.ts";
 
 export const addGroups: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("groups"))
@@ -9,7 +9,7 @@ export const addGroups: AddCommand = (program, done) => {
     .argument("[group]", "list only this group (exit code 3 if it is empty)")
     .option("--json", "print one JSON document")
     .action(async (group?: string) => {
-      const work = visit(flagsOf(command), {}, async ({ json, output, scope: { groups } }) => {
+      const work = runInCluster(flagsOf(command), {}, async ({ json, output, scope: { groups } }) => {
         const names = group === undefined ? [...groups.list()].sort() : [group];
         const found = names.map((name) => ({ group: name, members: groups.members(name) }));
         if (json) output.document(found);
@@ -18,16 +18,16 @@ export const addGroups: AddCommand = (program, done) => {
             ["GROUP", "PID", "META"],
             found.flatMap(({ group: name, members }) =>
               members.map(({ meta, pid }) => [
-                shownText(name),
+                escapeText(name),
                 pid,
-                meta === undefined ? "" : shownValue(shownHostMeta(name, meta) ?? meta),
+                meta === undefined ? "" : formatValue(displayHostMeta(name, meta) ?? meta),
               ]),
             ),
           );
         const isEmpty = group !== undefined && groups.count(group) === 0;
-        return isEmpty ? EXIT.nobody : EXIT.ok;
+        return isEmpty ? EXIT.noTarget : EXIT.ok;
       });
       done(await work);
     });
-  examples(command, ["groups", "groups workers --json"]);
+  addExamples(command, ["groups", "groups workers --json"]);
 };

@@ -1,15 +1,15 @@
 import {
   type AddCommand,
+  addExamples,
   type CommonFlags,
-  examples,
   flagsOf,
+  runInCluster,
   untilAborted,
-  visit,
   withCommonFlags,
 } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { parseMeta } from "../message.ts";
-import { shownValue } from "../shown.ts";
+import { formatValue } from "../shown.ts";
 
 interface Flags extends CommonFlags {
   readonly meta?: string;
@@ -24,17 +24,21 @@ export const addJoin: AddCommand = (program, done) => {
     .action(async (group: string) => {
       const flags = flagsOf<Flags>(command);
       const meta = parseMeta(flags.meta);
-      const work = visit(flags, { mayBeAlone: true }, async ({ json, node, output, scope, signal }) => {
-        const member = node.spawn((message, { from, missed }) => {
-          if (json) output.jsonLine({ group, from: from ?? null, message, missed });
-          else output.line(shownValue(message));
-        });
-        scope.groups.join(group, member, { meta });
-        output.say(`Joined the group ${JSON.stringify(group)} as ${member.pid}. Press Ctrl-C to leave.`);
-        await untilAborted(signal);
-        return EXIT.ok;
-      });
+      const work = runInCluster(
+        flags,
+        { mayBeAlone: true },
+        async ({ json, node, output, scope, signal }) => {
+          const member = node.spawn((message, { from, missed }) => {
+            if (json) output.jsonLine({ group, from: from ?? null, message, missed });
+            else output.line(formatValue(message));
+          });
+          scope.groups.join(group, member, { meta });
+          output.notice(`Joined the group ${JSON.stringify(group)} as ${member.pid}. Press Ctrl-C to leave.`);
+          await untilAborted(signal);
+          return EXIT.ok;
+        },
+      );
       done(await work);
     });
-  examples(command, ["join room", `join workers --meta '{"zone":"a"}' --json | jq .message`]);
+  addExamples(command, ["join room", `join workers --meta '{"zone":"a"}' --json | jq .message`]);
 };

@@ -1,7 +1,7 @@
 import type { Registration } from "../../index.ts";
-import { type AddCommand, examples, flagsOf, visit, withCommonFlags } from "../command.ts";
+import { type AddCommand, addExamples, flagsOf, runInCluster, withCommonFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
-import { shownText, shownValue } from "../shown.ts";
+import { escapeText, formatValue } from "../shown.ts";
 
 export const addNames: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("names"))
@@ -9,21 +9,21 @@ export const addNames: AddCommand = (program, done) => {
     .argument("[prefix]", "list only names that start with this")
     .option("--json", "print one JSON document")
     .action(async (prefix = "") => {
-      const work = visit(flagsOf(command), {}, async ({ environment, json, output, scope }) => {
+      const work = runInCluster(flagsOf(command), {}, async ({ environment, json, output, scope }) => {
         const found = [...scope.names.list()].filter(({ name }) => name.startsWith(prefix)).sort(byName);
         if (found.length === 0)
-          output.say(`Found no names in cluster ${JSON.stringify(environment.cluster)}.`);
+          output.notice(`Found no names in cluster ${JSON.stringify(environment.cluster)}.`);
         if (json) output.document(found);
         else output.table(["NAME", "PID", "META"], found.map(rowOf));
         return EXIT.ok;
       });
       done(await work);
     });
-  examples(command, ["names", "names orders/", "names --scope rooms --json"]);
+  addExamples(command, ["names", "names orders/", "names --scope rooms --json"]);
 };
 
 function rowOf({ meta, name, pid }: Registration): readonly string[] {
-  return [shownText(name), pid, meta === undefined ? "" : shownValue(meta)];
+  return [escapeText(name), pid, meta === undefined ? "" : formatValue(meta)];
 }
 
 function byName(left: Registration, right: Registration): number {

@@ -1,9 +1,9 @@
 import { nameOfNode } from "../../kernel/ids.ts";
 import type { ObjectTypeView } from "../../node/overview.ts";
-import { type AddCommand, examples, flagsOf, visit, withClusterFlags } from "../command.ts";
+import { type AddCommand, addExamples, flagsOf, runInCluster, withClusterFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import type { Output } from "../output.ts";
-import { shownText, shownValue } from "../shown.ts";
+import { escapeText, formatValue } from "../shown.ts";
 
 export const addObjects: AddCommand = (program, done) => {
   const command = withClusterFlags(program.command("objects"))
@@ -11,7 +11,7 @@ export const addObjects: AddCommand = (program, done) => {
     .argument("[type]", "list only this type (exit code 3 if no node hosts it)")
     .option("--json", "print one JSON document")
     .action(async (type?: string) => {
-      const work = visit(flagsOf(command), {}, async ({ json, node, output }) => {
+      const work = runInCluster(flagsOf(command), {}, async ({ json, node, output }) => {
         const { objectTypesOf } = await import("../../node/overview.ts");
         const all = await objectTypesOf(node);
         const types = type === undefined ? all : all.filter((view) => view.type === type);
@@ -19,12 +19,12 @@ export const addObjects: AddCommand = (program, done) => {
         else show(output, types);
         const isMissing = type !== undefined && !types.some(({ hosts }) => hosts.length > 0);
         if (isMissing && !json && types.length === 0)
-          output.say(`No node hosts objects of type ${JSON.stringify(type)}.`);
-        return isMissing ? EXIT.nobody : EXIT.ok;
+          output.notice(`No node hosts objects of type ${JSON.stringify(type)}.`);
+        return isMissing ? EXIT.noTarget : EXIT.ok;
       });
       done(await work);
     });
-  examples(command, ["objects", "objects list --json"]);
+  addExamples(command, ["objects", "objects list --json"]);
 };
 
 function show(output: Output, types: readonly ObjectTypeView[]): void {
@@ -32,7 +32,7 @@ function show(output: Output, types: readonly ObjectTypeView[]): void {
     ["TYPE", "NODE", "OBJECTS", "SHARDS", "DEPLOYMENT", "OWNERS", "STATES"],
     types.flatMap(({ hosts, stored, strict, type }) =>
       hosts.map(({ active, deployment, node, ready, shards }) => [
-        shownText(type),
+        escapeText(type),
         nameOfNode(node),
         active === null ? "no answer" : String(active),
         String(shards) + (ready ? "" : " (takes no more)"),
@@ -44,10 +44,10 @@ function show(output: Output, types: readonly ObjectTypeView[]): void {
   );
   for (const { hosts, missedBy, type } of types) {
     if (hosts.length === 0)
-      output.say(
+      output.notice(
         `No node hosts objects of type ${JSON.stringify(type)}. They were called by ${missedBy.map(nameOfNode).join(", ")}.`,
       );
     for (const { key, reason, times } of hosts.flatMap(({ failing }) => failing))
-      output.say(`${type} ${shownValue(key)} could not start (${times} in a row): ${reason}`);
+      output.notice(`${type} ${formatValue(key)} could not start (${times} in a row): ${reason}`);
   }
 }

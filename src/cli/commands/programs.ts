@@ -14,8 +14,8 @@ export const addPrograms: AddCommand = (program, done) => {
     .passThroughOptions()
     .helpOption(false)
     // Without a larger semi-space, garbage collection takes a third of the simulator's time.
-    .action(async (words: readonly string[]) =>
-      done(await runTool("sim/cli", words, ["--max-semi-space-size=64"])),
+    .action(async (args: readonly string[]) =>
+      done(await runTool("sim/cli", args, ["--max-semi-space-size=64"])),
     );
   program
     .command("demo")
@@ -24,13 +24,13 @@ export const addPrograms: AddCommand = (program, done) => {
     .allowUnknownOption()
     .passThroughOptions()
     .helpOption(false)
-    .action(async (words: readonly string[]) => done(await runTool("demo", words)));
+    .action(async (args: readonly string[]) => done(await runTool("demo", args)));
 };
 
 /** Signals that are forwarded to the child process. */
-const HANDED_ON = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGCONT"] as const;
+const FORWARDED_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGCONT"] as const;
 
-function runTool(folder: string, words: readonly string[], flags: readonly string[] = []): Promise<number> {
+function runTool(folder: string, args: readonly string[], flags: readonly string[] = []): Promise<number> {
   // In the repository, `tools` is next to `src`. In the published package, it is inside `dist`.
   const isSource = extname(import.meta.url) === ".ts";
   const path = isSource ? `../../../tools/${folder}/main.ts` : `../../tools/${folder}/main.js`;
@@ -38,17 +38,17 @@ function runTool(folder: string, words: readonly string[], flags: readonly strin
   // Run the child in its own session, so that it gets Ctrl-C only from this process. A signal to the whole process group cannot
   // be told apart from one to this process alone, and a second signal makes the child exit abruptly. Windows has no such
   // sessions.
-  const isApart = process.platform !== "win32";
-  const child = spawn(process.execPath, [...process.execArgv, ...flags, file, ...words], {
+  const isDetached = process.platform !== "win32";
+  const child = spawn(process.execPath, [...process.execArgv, ...flags, file, ...args], {
     stdio: "inherit",
-    detached: isApart,
+    detached: isDetached,
   });
   // Forward signals instead of exiting: the child exits first, and its exit code is used.
-  for (const signal of HANDED_ON)
+  for (const signal of FORWARDED_SIGNALS)
     process.on(signal, () => {
-      if (isApart || signal !== "SIGINT") child.kill(signal);
+      if (isDetached || signal !== "SIGINT") child.kill(signal);
     });
-  if (isApart) process.on("SIGTSTP", () => stopBoth(child));
+  if (isDetached) process.on("SIGTSTP", () => stopBoth(child));
   return new Promise((resolve, reject) => {
     child.once("error", reject);
     child.once("exit", (code, signal) =>

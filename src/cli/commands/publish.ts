@@ -1,4 +1,4 @@
-import { type AddCommand, examples, flagsOf, visit, withCommonFlags } from "../command.ts";
+import { type AddCommand, addExamples, flagsOf, runInCluster, withCommonFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { readMessage } from "../message.ts";
 
@@ -8,16 +8,16 @@ export const addPublish: AddCommand = (program, done) => {
     .argument("<group>")
     .argument("[message]", "JSON or plain text (default: read from standard input)")
     .option("--json", "print the number of members as JSON")
-    .action(async (group: string, given?: string) => {
-      const message = await readMessage(given);
-      const work = visit(flagsOf(command), {}, async ({ json, node, output, scope, signal }) => {
+    .action(async (group: string, argument?: string) => {
+      const message = await readMessage(argument);
+      const work = runInCluster(flagsOf(command), {}, async ({ json, node, output, scope, signal }) => {
         const members = scope.groups.publish(group, message);
         await node.flushed({ signal });
         if (json) output.document({ group, members });
-        else output.say(`Sent to ${members} ${members === 1 ? "member" : "members"}.`);
-        return members === 0 ? EXIT.nobody : EXIT.ok;
+        else output.notice(`Sent to ${members} ${members === 1 ? "member" : "members"}.`);
+        return members === 0 ? EXIT.noTarget : EXIT.ok;
       });
       done(await work);
     });
-  examples(command, ["publish room 'hello, all'", `publish workers '{"reload":true}'`]);
+  addExamples(command, ["publish room 'hello, all'", `publish workers '{"reload":true}'`]);
 };

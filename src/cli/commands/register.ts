@@ -1,7 +1,7 @@
-import { type AddCommand, examples, flagsOf, parseWhole, withCommonFlags } from "../command.ts";
+import { type AddCommand, addExamples, flagsOf, integerParser, withCommonFlags } from "../command.ts";
 
 const DEFAULT_GRACE_MS = 5_000;
-const LONGEST_GRACE_MS = 3_600_000;
+const MAX_GRACE_MS = 3_600_000;
 
 export const addRegister: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("register"))
@@ -19,14 +19,14 @@ export const addRegister: AddCommand = (program, done) => {
     .option(
       "--grace-ms <ms>",
       "how long the command may take to end after the name is lost",
-      parseWhole("--grace-ms", 0, LONGEST_GRACE_MS),
+      integerParser("--grace-ms", 0, MAX_GRACE_MS),
       DEFAULT_GRACE_MS,
     )
-    .action(async (name: string, words: readonly string[]) => {
-      const { hold } = await import("../singleton/hold.ts");
-      done(await hold(name, words, flagsOf(command)));
+    .action(async (name: string, args: readonly string[]) => {
+      const { runWithName: hold } = await import("../singleton/hold.ts");
+      done(await hold(name, args, flagsOf(command)));
     });
-  examples(command, [
+  addExamples(command, [
     "register reports -- ./make-reports.sh",
     "register billing --strict --again -- node billing.js --all",
     "register nightly --strict --no-wait -- ./nightly.sh || test $? -eq 5",

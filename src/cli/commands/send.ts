@@ -1,4 +1,11 @@
-import { type AddCommand, type CommonFlags, examples, flagsOf, visit, withCommonFlags } from "../command.ts";
+import {
+  type AddCommand,
+  addExamples,
+  type CommonFlags,
+  flagsOf,
+  runInCluster,
+  withCommonFlags,
+} from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { readMessage } from "../message.ts";
 import { OBJECT_FLAG, objectAddress, objectMessage } from "../object-address.ts";
@@ -15,11 +22,11 @@ export const addSend: AddCommand = (program, done) => {
     .argument("[message]", "JSON or plain text (default: read from standard input)")
     .option("--strict", "send it to the holder of a strict name")
     .option(...OBJECT_FLAG)
-    .action(async (name: string, given?: string) => {
-      const message = await readMessage(given);
+    .action(async (name: string, argument?: string) => {
+      const message = await readMessage(argument);
       const flags = flagsOf<Flags>(command);
       const { object, strict = false } = flags;
-      const work = visit(flags, { needsLeases: strict }, async ({ node, output, scope, signal }) => {
+      const work = runInCluster(flags, { needsLeases: strict }, async ({ node, output, scope, signal }) => {
         if (object !== undefined) {
           // Wait for the reply: an object skips calls whose caller is gone, and this node is about to leave.
           await node.call(objectAddress(node, object, name), objectMessage(message), { signal });
@@ -27,8 +34,8 @@ export const addSend: AddCommand = (program, done) => {
         }
         const holder = strict ? await scope.strictNames.lookup(name, { signal }) : scope.names.whereis(name);
         if (holder === undefined) {
-          output.say(`No process holds the name ${JSON.stringify(name)}.`);
-          return EXIT.nobody;
+          output.notice(`No process holds the name ${JSON.stringify(name)}.`);
+          return EXIT.noTarget;
         }
         node.send(strict ? { strictName: name, scope: flags.scope } : holder.pid, message);
         await node.flushed({ signal });
@@ -36,7 +43,7 @@ export const addSend: AddCommand = (program, done) => {
       });
       done(await work);
     });
-  examples(command, [
+  addExamples(command, [
     `send printer '{"print":"hello"}'`,
     `send home '{"call":"add","args":["milk"]}' --object list`,
   ]);

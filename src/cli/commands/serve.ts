@@ -1,10 +1,10 @@
-import { type AddCommand, examples, flagsOf, parseWhole, withClusterFlags } from "../command.ts";
+import { type AddCommand, addExamples, flagsOf, integerParser, withClusterFlags } from "../command.ts";
 
 const PORT = 4_780;
-const LONGEST_MS = 600_000;
+const MAX_SHUTDOWN_MS = 600_000;
 /** Same as the service's default. AWS load balancers and nginx keep idle connections for 60 s. */
 const KEEP_ALIVE_MS = 75_000;
-const LONGEST_IDLE_MS = 86_400_000;
+const MAX_IDLE_MS = 86_400_000;
 /** Time for load balancers to notice that the node is not ready. Some check only every few seconds. */
 const LINGER_MS = 5_000;
 /** Default time limit for shutdown. Service managers kill the process after 30 s. */
@@ -21,7 +21,7 @@ export const addServe: AddCommand = (program, done) => {
     .option(
       "--port <port>",
       "the port to listen on (0: any free port)",
-      parseWhole("--port", 0, 65_535),
+      integerParser("--port", 0, 65_535),
       PORT,
     )
     .option("--allow-host <name...>", "host names that clients may use for the service")
@@ -30,26 +30,26 @@ export const addServe: AddCommand = (program, done) => {
     .option(
       "--keep-alive-ms <ms>",
       "how long a connection may be idle (use more than the idle time of your load balancer)",
-      parseWhole("--keep-alive-ms", 1, LONGEST_IDLE_MS),
+      integerParser("--keep-alive-ms", 1, MAX_IDLE_MS),
       KEEP_ALIVE_MS,
     )
     .option(
       "--linger-ms <ms>",
       "how long to keep serving after SIGTERM",
-      parseWhole("--linger-ms", 0, LONGEST_MS),
+      integerParser("--linger-ms", 0, MAX_SHUTDOWN_MS),
       LINGER_MS,
     )
     .option(
       "--deadline-ms <ms>",
       "how long stopping may take in total",
-      parseWhole("--deadline-ms", 1, LONGEST_MS),
+      integerParser("--deadline-ms", 1, MAX_SHUTDOWN_MS),
       DEADLINE_MS,
     )
     .action(async () => {
       const { serve } = await import("../serve.ts");
       done(await serve(flagsOf(command)));
     });
-  examples(command, [
+  addExamples(command, [
     "serve",
     "serve --port 4781 --node second",
     "serve --nats nats://10.0.0.5:4222 --host 0.0.0.0    # with ROLLCALL_TOKEN set",

@@ -3,17 +3,17 @@ import { pause } from "../../kernel/clock.ts";
 import { realClock } from "../../runtime/real-clock.ts";
 import {
   type AddCommand,
+  addExamples,
   type CommonFlags,
-  examples,
   flagsOf,
-  parseWhole,
+  integerParser,
+  runInCluster,
   type Visit,
-  visit,
   withCommonFlags,
 } from "../command.ts";
-import { wordsOfGroup, wordsOfName, wordsOfNode } from "../event-words.ts";
+import { formatGroupEvent, formatNameEvent, formatNodeEvent } from "../event-words.ts";
 import { EXIT } from "../exit-codes.ts";
-import { type Line, pictureOf, type Rates, type Snapshot } from "../top/picture.ts";
+import { type Line, type Rates, renderSnapshot, type Snapshot } from "../top/picture.ts";
 
 interface Flags extends CommonFlags {
   readonly once?: boolean;
@@ -21,19 +21,19 @@ interface Flags extends CommonFlags {
 }
 
 const INTERVAL_MS = 1_000;
-const LONGEST_MS = 3_600_000;
+const MAX_INTERVAL_MS = 3_600_000;
 /** Only this many events are kept, because no screen shows more. */
-const MOST_EVENTS = 50;
+const MAX_EVENTS = 50;
 /** Fallback size if there is no terminal, or it reports no size. */
-const SIZE = { columns: 160, rows: 60 };
+const FALLBACK_SIZE = { columns: 160, rows: 60 };
 
 /** ANSI codes: move the cursor to the top left; clear to the end of the line; clear to the end of the screen. */
-const HOME = "\u001b[H";
+const CURSOR_HOME = "\u001b[H";
 const CLEAR_LINE = "\u001b[K";
 const CLEAR_REST = "\u001b[J";
 /** ANSI codes to enter and leave the alternate screen with a hidden cursor, so that the terminal's content is restored on exit. */
-const ENTER = "\u001b[?1049h\u001b[?25l";
-const LEAVE = "\u001b[?25h\u001b[?1049l";
+const ENTER_ALT_SCREEN = "\u001b[?1049h\u001b[?25l";
+const LEAVE_ALT_SCREEN = "\u001b[?25h\u001b[?1049l";
 
 export const addTop: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("top"))
@@ -42,37 +42,37 @@ export const addTop: AddCommand = (program, done) => {
     .option(
       "--interval-ms <ms>",
       "how often to refresh",
-      parseWhole("--interval-ms", 100, LONGEST_MS),
+      integerParser("--interval-ms", 100, MAX_INTERVAL_MS),
       INTERVAL_MS,
     )
     .option("--json", "print each view as one line of JSON")
     .action(async () => {
       const flags = flagsOf<Flags>(command);
-      const work = visit(flags, { mayBeAlone: flags.once !== true }, async (visited) => {
-        const camera = new Camera(visited);
-        if (flags.once === true) show(visited, camera.snapshot());
-        else await film(visited, camera, flags.intervalMs);
+      const work = runInCluster(flags, { mayBeAlone: flags.once !== true }, async (context) => {
+        const sampler = new ClusterSampler(context);
+        if (flags.once === true) show(context, sampler.snapshot());
+        else await refreshLoop(context, sampler, flags.intervalMs);
         return EXIT.ok;
       });
       done(await work);
     });
-  examples(command, ["top", "top --once", "top --interval-ms 5000 --json >> top.jsonl"]);
+  addExamples(command, ["top", "top --once", "top --interval-ms 5000 --json >> top.jsonl"]);
 };
 
-async function film(visited: Visit, camera: Camera, intervalMs: number): Promise<void> {
-  const { json, output, signal } = visited;
+async function refreshLoop(context: Visit, sampler: ClusterSampler, intervalMs: number): Promise<void> {
+  const { json, output, signal } = context;
   const isLive = process.stdout.isTTY && !json;
-  const leave = (): void => output.write(LEAVE);
+  const leave = (): void => output.write(LEAVE_ALT_SCREEN);
   if (isLive) {
-    output.write(ENTER);
+    output.write(ENTER_ALT_SCREEN);
     // Restore the terminal even if a second Ctrl-C forces an immediate exit.
     process.once("exit", leave);
   }
   try {
     while (!signal.aborted) {
-      const snapshot = camera.snapshot();
-      if (isLive) redraw(visited, snapshot);
-      else show(visited, snapshot);
+      const snapshot = sampler.snapshot();
+      if (isLive) redraw(context, snapshot);
+      else show(context, snapshot);
       await pause(realClock, intervalMs, signal);
     }
   } finally {
@@ -85,15 +85,17 @@ async function film(visited: Visit, camera: Camera, intervalMs: number): Promise
 
 function show({ json, output }: Visit, snapshot: Snapshot): void {
   if (json) output.jsonLine(snapshot);
-  else output.line(`${pictureOf(snapshot, SIZE).map(colored).join("\n")}\n`);
+  else output.line(`${renderSnapshot(snapshot, FALLBACK_SIZE).map(colored).join("\n")}\n`);
 }
 
 function redraw({ output }: Visit, snapshot: Snapshot): void {
   // Some terminals report a size of 0.
-  const columns = process.stdout.columns || SIZE.columns;
-  const rows = process.stdout.rows || SIZE.rows;
-  const lines = pictureOf(snapshot, { columns, rows: rows - 1 }).map((line) => colored(line) + CLEAR_LINE);
-  output.write(`${HOME}${lines.join("\n")}\n${CLEAR_REST}`);
+  const columns = process.stdout.columns || FALLBACK_SIZE.columns;
+  const rows = process.stdout.rows || FALLBACK_SIZE.rows;
+  const lines = renderSnapshot(snapshot, { columns, rows: rows - 1 }).map(
+    (line) => colored(line) + CLEAR_LINE,
+  );
+  output.write(`${CURSOR_HOME}${lines.join("\n")}\n${CLEAR_REST}`);
 }
 
 const colors = createColors();
@@ -113,22 +115,22 @@ function colored({ style, text }: Line): string {
  * Takes snapshots for `top`, and tracks what the node does not: recent events with their times, and rates since the last
  * snapshot.
  */
-class Camera {
-  readonly #visit: Visit;
+class ClusterSampler {
+  readonly #context: Visit;
   #events: { readonly atMs: number; readonly text: string }[] = [];
   #changes = 0;
-  #before: { atMs: number; changes: number; received: number; sent: number } | undefined;
+  #previous: { atMs: number; changes: number; received: number; sent: number } | undefined;
 
-  constructor(visited: Visit) {
-    this.#visit = visited;
-    const { node, scope, signal } = visited;
-    this.#follow(node.watchNodes({ signal }), wordsOfNode);
-    this.#follow(scope.names.watch(undefined, { signal }), wordsOfName);
-    this.#follow(scope.groups.watch(undefined, { signal }), wordsOfGroup);
+  constructor(context: Visit) {
+    this.#context = context;
+    const { node, scope, signal } = context;
+    this.#follow(node.watchNodes({ signal }), formatNodeEvent);
+    this.#follow(scope.names.watch(undefined, { signal }), formatNameEvent);
+    this.#follow(scope.groups.watch(undefined, { signal }), formatGroupEvent);
   }
 
   snapshot(): Snapshot {
-    const { node, scope } = this.#visit;
+    const { node, scope } = this.#context;
     const groups = scope.groups.list();
     return {
       cluster: node.cluster,
@@ -149,10 +151,10 @@ class Camera {
   }
 
   #rates(): Rates | undefined {
-    const { received, sent } = this.#visit.node.stats().frames;
-    const before = this.#before;
+    const { received, sent } = this.#context.node.stats().frames;
+    const before = this.#previous;
     const atMs = realClock.now().monotonicMs;
-    this.#before = { atMs, changes: this.#changes, received, sent };
+    this.#previous = { atMs, changes: this.#changes, received, sent };
     if (before === undefined) return undefined;
     const seconds = (atMs - before.atMs) / 1_000;
     return {
@@ -164,7 +166,7 @@ class Camera {
 
   #follow<E extends { readonly kind: string }>(
     events: AsyncIterable<E>,
-    wordsOf: (event: E) => readonly string[],
+    format: (event: E) => readonly string[],
   ): void {
     void (async () => {
       for await (const event of events) {
@@ -172,10 +174,10 @@ class Camera {
         if (event.kind === "state" || event.kind === "resync") continue;
         this.#changes += 1;
         const atMs = realClock.now().wallMs;
-        this.#events.push(...wordsOf(event).map((text) => ({ atMs, text })));
-        this.#events = this.#events.slice(-MOST_EVENTS);
+        this.#events.push(...format(event).map((text) => ({ atMs, text })));
+        this.#events = this.#events.slice(-MAX_EVENTS);
       }
-      // A watch fails when the node closes, which `visit` reports.
+      // A watch fails when the node closes, which `runInCluster` reports.
     })().catch(() => undefined);
   }
 }

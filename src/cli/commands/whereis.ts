@@ -1,6 +1,13 @@
-import { type AddCommand, type CommonFlags, examples, flagsOf, visit, withCommonFlags } from "../command.ts";
+import {
+  type AddCommand,
+  addExamples,
+  type CommonFlags,
+  flagsOf,
+  runInCluster,
+  withCommonFlags,
+} from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
-import { shownValue } from "../shown.ts";
+import { formatValue } from "../shown.ts";
 
 interface Flags extends CommonFlags {
   readonly strict?: boolean;
@@ -15,20 +22,20 @@ export const addWhereis: AddCommand = (program, done) => {
     .action(async (name: string) => {
       const flags = flagsOf<Flags>(command);
       const isStrict = flags.strict === true;
-      const work = visit(flags, { needsLeases: isStrict }, async ({ json, output, scope, signal }) => {
+      const work = runInCluster(flags, { needsLeases: isStrict }, async ({ json, output, scope, signal }) => {
         const { names, strictNames } = scope;
         const found = isStrict ? await strictNames.lookup(name, { signal }) : names.whereis(name);
         if (json) output.document(found ?? null);
-        else if (found === undefined) output.say(`No process holds the name ${JSON.stringify(name)}.`);
-        else output.line(wordsOf(found));
-        return found === undefined ? EXIT.nobody : EXIT.ok;
+        else if (found === undefined) output.notice(`No process holds the name ${JSON.stringify(name)}.`);
+        else output.line(formatHolder(found));
+        return found === undefined ? EXIT.noTarget : EXIT.ok;
       });
       done(await work);
     });
-  examples(command, ["whereis billing", "whereis billing --strict --json"]);
+  addExamples(command, ["whereis billing", "whereis billing --strict --json"]);
 };
 
-function wordsOf({ meta, pid, token }: { meta: unknown; pid: string; token?: bigint }): string {
+function formatHolder({ meta, pid, token }: { meta: unknown; pid: string; token?: bigint }): string {
   const parts = [pid, ...(token === undefined ? [] : [`token ${token}`])];
-  return [...parts, ...(meta === undefined ? [] : [shownValue(meta)])].join("  ");
+  return [...parts, ...(meta === undefined ? [] : [formatValue(meta)])].join("  ");
 }

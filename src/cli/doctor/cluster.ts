@@ -3,21 +3,21 @@ import { pause } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { busOf } from "../../node/environment.ts";
 import { objectTypesOf } from "../../node/overview.ts";
-import { type Standing, singletonOfGroup } from "../../node/singleton.ts";
+import { type CandidateStatus, singletonOfGroup } from "../../node/singleton.ts";
 import { realClock } from "../../runtime/real-clock.ts";
 import { anyAborted } from "../any-aborted.ts";
 import type { Environment } from "../environment.ts";
 import { leaseTtlOf, openLeases } from "../leases.ts";
-import { type Finding, fail, inParts, ok, skipped, warn } from "./finding.ts";
-import { judgeObjects } from "./objects.ts";
+import { type Finding, fail, leaseFinding, ok, skipped, warn } from "./finding.ts";
+import { checkObjects } from "./objects.ts";
 
 /** Timeouts for joining the cluster and for reaching the lease servers, and how long to listen to other nodes. */
-const JOIN_MS = 10_000;
-const LEASES_MS = 4_000;
+const JOIN_TIMEOUT_MS = 10_000;
+const LEASES_TIMEOUT_MS = 4_000;
 const LISTEN_MS = 1_500;
-const LOOK_EVERY_MS = 20;
+const POLL_EVERY_MS = 20;
 
-const REPAIR = "Correct this on one of its nodes. They try again within a minute.";
+const SINGLETON_REMEDY = "Correct this on one of its nodes. They try again within a minute.";
 
 /**
  * Joins the cluster as an ordinary node, and turns the library's own diagnostics into findings: missing permissions, problems
@@ -32,13 +32,13 @@ export async function checkCluster(
   interrupted: AbortSignal,
 ): Promise<readonly Finding[]> {
   const findings: Finding[] = [];
-  const hear = (details: object, message: string): void => {
+  const onLog = (details: object, message: string): void => {
     findings.push(findingOf(details as Readonly<Record<string, unknown>>, message));
   };
   const { secrets } = environment;
-  const late = new AbortController();
-  const cancel = realClock.after(JOIN_MS, () =>
-    late.abort(new Error(`The node did not join within ${JOIN_MS / 1_000} s.`)),
+  const timeout = new AbortController();
+  const cancel = realClock.after(JOIN_TIMEOUT_MS, () =>
+    timeout.abort(new Error(`The node did not join within ${JOIN_TIMEOUT_MS / 1_000} s.`)),
   );
   try {
     await using node = await startNode({
@@ -47,26 +47,29 @@ export async function checkCluster(
       bus: busOf(environment),
       leases: withLeases ? await openLeases(environment, true) : undefined,
       secret: secrets.length === 0 ? undefined : secrets,
-      logger: { debug: () => undefined, info: () => undefined, warn: hear, error: hear },
-      signal: anyAborted(late.signal, interrupted),
+      logger: { debug: () => undefined, info: () => undefined, warn: onLog, error: onLog },
+      signal: anyAborted(timeout.signal, interrupted),
     });
     cancel();
     const { leases } = node.stats();
     if (withLeases) {
-      await until(() => node.stats().leases.reached === leases.servers, LEASES_MS);
+      await pollUntil(() => node.stats().leases.reached === leases.servers, LEASES_TIMEOUT_MS);
       // Servers that were idle for a while sit out a guard period of one TTL. That is not a fault, so wait for it.
-      await until(() => node.stats().leases.reached >= leases.needed, leaseTtlOf(environment) + LEASES_MS);
+      await pollUntil(
+        () => node.stats().leases.reached >= leases.needed,
+        leaseTtlOf(environment) + LEASES_TIMEOUT_MS,
+      );
     }
     // Listen for frames from incompatible nodes, such as those with a different secret or version.
-    await until(() => false, LISTEN_MS);
+    await pollUntil(() => false, LISTEN_MS);
     const { cluster, frames, leases: reach } = node.stats();
     const others = node.nodes().filter(({ id }) => id !== node.id);
     findings.push(
-      ...judgeOthers(others, JSON.stringify(environment.cluster)),
-      ...judgeFrames(frames.dropped, cluster["stampsRefused"] ?? 0),
-      ...(withLeases ? [judgeReach(reach)] : []),
-      ...judgeSingletons(node),
-      ...judgeObjects(await objectTypesOf(node), leaseTtlOf(environment)),
+      ...checkPeers(others, JSON.stringify(environment.cluster)),
+      ...checkDroppedFrames(frames.dropped, cluster["stampsRefused"] ?? 0),
+      ...(withLeases ? [checkLeaseQuorum(reach)] : []),
+      ...checkSingletons(node),
+      ...checkObjects(await objectTypesOf(node), leaseTtlOf(environment)),
     );
   } catch (error) {
     findings.push(
@@ -92,7 +95,7 @@ function findingOf(details: Readonly<Record<string, unknown>>, message: string):
   const warning = details["warning"];
   if (typeof warning === "string") {
     const server = typeof details["server"] === "string" ? `${details["server"]}: ` : "";
-    return inParts("warn", server + warning, "See docs/redis.md and docs/jetstream.md.");
+    return leaseFinding("warn", server + warning, "See docs/redis.md and docs/jetstream.md.");
   }
   return warn(
     "cluster",
@@ -102,21 +105,21 @@ function findingOf(details: Readonly<Record<string, unknown>>, message: string):
 }
 
 /** Reports singletons that failed to start on every node. */
-function judgeSingletons({ groups }: ClusterNode): readonly Finding[] {
+function checkSingletons({ groups }: ClusterNode): readonly Finding[] {
   return groups.list().flatMap((group) => {
     const name = singletonOfGroup(group);
     if (name === undefined) return [];
-    const faults = groups.members<Standing | undefined>(group).map(({ meta }) => meta?.failed);
+    const faults = groups.members<CandidateStatus | undefined>(group).map(({ meta }) => meta?.failed);
     if (faults.includes(undefined)) return [];
     return fail(
       "singletons",
       `No node can start the singleton ${JSON.stringify(name)}: ${faults[0]}`,
-      REPAIR,
+      SINGLETON_REMEDY,
     );
   });
 }
 
-function judgeOthers(
+function checkPeers(
   others: readonly { readonly name: string; readonly state: string }[],
   cluster: string,
 ): readonly Finding[] {
@@ -144,7 +147,7 @@ function judgeOthers(
   ];
 }
 
-function judgeFrames(
+function checkDroppedFrames(
   dropped: { readonly mac: number; readonly version: number },
   stampsRefused: number,
 ): readonly Finding[] {
@@ -180,7 +183,7 @@ function judgeFrames(
   ];
 }
 
-function judgeReach({
+function checkLeaseQuorum({
   needed,
   reached,
   servers,
@@ -198,9 +201,9 @@ function judgeReach({
   );
 }
 
-async function until(holds: () => boolean, withinMs: number): Promise<void> {
+async function pollUntil(holds: () => boolean, withinMs: number): Promise<void> {
   const endMs = realClock.now().monotonicMs + withinMs;
   while (!holds() && realClock.now().monotonicMs < endMs) {
-    await pause(realClock, LOOK_EVERY_MS);
+    await pause(realClock, POLL_EVERY_MS);
   }
 }

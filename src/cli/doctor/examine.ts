@@ -4,10 +4,10 @@ import { readEnvironment } from "../environment.ts";
 import { EXIT } from "../exit-codes.ts";
 import { Interrupts } from "../interrupts.ts";
 import { Output } from "../output.ts";
-import { shownText } from "../shown.ts";
+import { escapeText } from "../shown.ts";
 import { checkCluster } from "./cluster.ts";
 import type { Finding, Level } from "./finding.ts";
-import { judgeNodeVersion, judgeRedisEncryption } from "./machine.ts";
+import { checkNodeVersion, checkRedisEncryption } from "./machine.ts";
 import { checkBus, checkJetstream } from "./nats.ts";
 import { checkRedis } from "./redis-servers.ts";
 
@@ -16,7 +16,7 @@ import { checkRedis } from "./redis-servers.ts";
  *
  * @returns the exit code
  */
-export async function examine(flags: CommonFlags): Promise<number> {
+export async function runDoctor(flags: CommonFlags): Promise<number> {
   const environment = readEnvironment(process.env, flags);
   const output = new Output();
   const interrupts = new Interrupts();
@@ -33,9 +33,9 @@ export async function examine(flags: CommonFlags): Promise<number> {
   );
   if (interrupts.exitCode !== undefined) return interrupts.exitCode;
   const findings = [
-    judgeNodeVersion(process.version),
+    checkNodeVersion(process.version),
     ...bus,
-    ...judgeRedisEncryption(environment),
+    ...checkRedisEncryption(environment),
     ...redis.findings,
     ...jetstream.findings,
     ...cluster,
@@ -46,7 +46,7 @@ export async function examine(flags: CommonFlags): Promise<number> {
 }
 
 const colors = createColors();
-const MARKS: Readonly<Record<Level, string>> = {
+const LEVEL_LABELS: Readonly<Record<Level, string>> = {
   ok: colors.green("ok     "),
   warn: colors.yellow("warn   "),
   fail: colors.red("FAIL   "),
@@ -54,6 +54,6 @@ const MARKS: Readonly<Record<Level, string>> = {
 };
 
 function linesOf({ check, level, remedy, what }: Finding): readonly string[] {
-  const first = `${MARKS[level]}  ${check}: ${shownText(what)}`;
-  return remedy === undefined ? [first] : [first, `         -> ${shownText(remedy)}`];
+  const first = `${LEVEL_LABELS[level]}  ${check}: ${escapeText(what)}`;
+  return remedy === undefined ? [first] : [first, `         -> ${escapeText(remedy)}`];
 }

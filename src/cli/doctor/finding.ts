@@ -31,7 +31,7 @@ export function skipped(check: string, what: string): Finding {
  *
  * @param remedy used if the message has only one sentence
  */
-export function inParts(level: "warn" | "fail", message: string, remedy: string): Finding {
+export function leaseFinding(level: "warn" | "fail", message: string, remedy: string): Finding {
   const end = message.search(/\. (?=[A-Z])/) + 1;
   if (end === 0) return { check: "leases", level, what: message, remedy };
   return { check: "leases", level, what: message.slice(0, end), remedy: message.slice(end + 1) };

@@ -2,17 +2,17 @@ import { parseRedisAddress } from "../../clients/redis/address.ts";
 import type { Environment } from "../environment.ts";
 import { type Finding, fail, ok, warn } from "./finding.ts";
 
-const OLDEST_NODE = 20;
+const MIN_NODEJS_MAJOR = 20;
 
-export function judgeNodeVersion(version: string): Finding {
+export function checkNodeVersion(version: string): Finding {
   const [major = 0] = version.replace(/^v/, "").split(".").map(Number);
-  return major >= OLDEST_NODE
+  return major >= MIN_NODEJS_MAJOR
     ? ok("node", `Node.js ${version}`)
-    : fail("node", `Node.js ${version}`, `Use version ${OLDEST_NODE} or later.`);
+    : fail("node", `Node.js ${version}`, `Use version ${MIN_NODEJS_MAJOR} or later.`);
 }
 
 /** Warns if names, metadata and passwords go to Redis unencrypted. NATS is checked separately, using its servers' greetings. */
-export function judgeRedisEncryption({ redis }: Pick<Environment, "redis">): readonly Finding[] {
+export function checkRedisEncryption({ redis }: Pick<Environment, "redis">): readonly Finding[] {
   const plain = (redis ?? [])
     .map(parseRedisAddress)
     .filter((address) => address !== undefined && !address.tls && !isLoopback(address.host))

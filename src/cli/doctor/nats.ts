@@ -3,19 +3,19 @@ import type { ServerAddress } from "../../clients/nats/address.ts";
 import { connectTo } from "../../clients/nats/connect.ts";
 import { checkNatsOptions } from "../../clients/nats/options.ts";
 import { negotiateTls } from "../../clients/nats/tls.ts";
-import { within } from "../../kernel/clock.ts";
+import { waitAtMost } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
-import { judgeVersion, planFor, planOf, warnOfVersion } from "../../lease/jetstream/stream.ts";
+import { checkVersion, planFor, planOf, warnOfVersion } from "../../lease/jetstream/stream.ts";
 import { realClock } from "../../runtime/real-clock.ts";
 import type { Environment } from "../environment.ts";
 import { leaseKindOf } from "../leases.ts";
-import { ANSWER_MS, greet, natsAddresses } from "../nats-servers.ts";
-import { type Finding, fail, inParts, ok, skipped, warn } from "./finding.ts";
+import { fetchServerInfo, natsAddresses, REPLY_TIMEOUT_MS } from "../nats-servers.ts";
+import { type Finding, fail, leaseFinding, ok, skipped, warn } from "./finding.ts";
 import { isLoopback } from "./machine.ts";
 
 /** The default of `limits.messageBytes`, and the framing overhead that a message needs on top of it. */
 const MESSAGE_BYTES = 512 * 1_024;
-const AROUND_BYTES = 4_096;
+const OVERHEAD_BYTES = 4_096;
 const EMBEDDED_PORT = 4_229;
 
 /** Checks the bus by connecting to each server in `NATS_URL` separately. */
@@ -27,26 +27,26 @@ export async function checkBus(environment: Environment): Promise<readonly Findi
   }
   const addresses = natsAddresses(environment);
   const greetings = await Promise.all(
-    addresses.map(async (address) => ({ address, info: await greet(address) })),
+    addresses.map(async (address) => ({ address, info: await fetchServerInfo(address) })),
   );
-  const isSomeoneThere = greetings.some(({ info }) => typeof info !== "string");
+  const isAnyReachable = greetings.some(({ info }) => typeof info !== "string");
   return greetings.flatMap(({ address, info }) => {
-    if (typeof info !== "string") return judgeServer(address, info);
+    if (typeof info !== "string") return checkNatsServer(address, info);
     const what = `Cannot connect to the NATS server ${address.text}: ${info}`;
     const remedy = "Start the server, or correct NATS_URL, or check the network.";
-    return [isSomeoneThere ? warn("bus", what, remedy) : fail("bus", what, remedy)];
+    return [isAnyReachable ? warn("bus", what, remedy) : fail("bus", what, remedy)];
   });
 }
 
 /** Checks a server by its INFO greeting. If it offers TLS, the connection is encrypted even with a nats:// URL. */
-export function judgeServer(
+export function checkNatsServer(
   { host, text: address, tls }: Pick<ServerAddress, "host" | "text" | "tls">,
   info: Readonly<Record<string, unknown>>,
 ): readonly Finding[] {
   const version = typeof info["version"] === "string" ? info["version"] : "";
-  const old = judgeVersion(version);
+  const old = checkVersion(version);
   const payload = Number(info["max_payload"]);
-  const needed = MESSAGE_BYTES + AROUND_BYTES;
+  const needed = MESSAGE_BYTES + OVERHEAD_BYTES;
   return [
     old === undefined
       ? ok("bus", `The NATS server ${address} has version ${version}.`)
@@ -88,7 +88,7 @@ export async function checkJetstream(
     };
   }
   try {
-    const manager = await connection.jetstreamManager({ timeout: ANSWER_MS, checkAPI: false });
+    const manager = await connection.jetstreamManager({ timeout: REPLY_TIMEOUT_MS, checkAPI: false });
     await manager.getAccountInfo();
     const stream = `rollcall-lease-${environment.leaseNamespace ?? "default"}`;
     const isUsed = await manager.streams.info(stream).then(
@@ -96,13 +96,15 @@ export async function checkJetstream(
       () => false,
     );
     const { replicas } = planFor(planOf("", environment.leaseReplicas), connection.info?.cluster);
-    const doubt = warnOfVersion(connection.info?.version ?? "", replicas);
+    const versionWarning = warnOfVersion(connection.info?.version ?? "", replicas);
     const findings = [
       ok(
         "leases",
         `JetStream is enabled for this account${isUsed ? `, and the stream ${stream} exists` : ""}.`,
       ),
-      ...(doubt === undefined ? [] : [inParts("warn", doubt, "See docs/jetstream.md.")]),
+      ...(versionWarning === undefined
+        ? []
+        : [leaseFinding("warn", versionWarning, "See docs/jetstream.md.")]),
       ...(isUsed
         ? []
         : [skipped("leases", `The stream ${stream} does not exist yet. The first node will create it.`)]),
@@ -125,14 +127,14 @@ export async function checkJetstream(
     };
   } finally {
     // Limit the wait, because a hung server does not respond to closing either.
-    await within(realClock, ANSWER_MS, connection.close());
+    await waitAtMost(realClock, REPLY_TIMEOUT_MS, connection.close());
   }
 }
 
 /** Connects to the first server that accepts its login. */
 async function dial({ nats, natsCredentials }: Environment): Promise<NatsConnection> {
   const settings = checkNatsOptions({ servers: nats, credentialsFile: natsCredentials });
-  const greetings = settings.servers.map((address) => ({ address, greeting: greet(address) }));
+  const greetings = settings.servers.map((address) => ({ address, greeting: fetchServerInfo(address) }));
   const failures: string[] = [];
   for (const { address, greeting } of greetings) {
     const info = await greeting;

@@ -3,7 +3,7 @@ import type { ObjectTypeView } from "../../node/overview.ts";
 import { type Finding, fail, warn } from "./finding.ts";
 
 /** After this many consecutive failed starts, an object is not expected to recover by itself. */
-const TOO_OFTEN = 3;
+const MAX_FAILED_STARTS = 3;
 /** Time allowed for a shard handover, in addition to the time for a killed node's lease to expire. */
 const HAND_OVER_MS = 5_000;
 
@@ -12,7 +12,7 @@ const HAND_OVER_MS = 5_000;
  *
  * @param ttlMs the TTL of leases
  */
-export function judgeObjects(types: readonly ObjectTypeView[], ttlMs: number): readonly Finding[] {
+export function checkObjects(types: readonly ObjectTypeView[], ttlMs: number): readonly Finding[] {
   return types.flatMap((view) => {
     const { hosts, missedBy, strict } = view;
     const type = JSON.stringify(view.type);
@@ -42,7 +42,7 @@ export function judgeObjects(types: readonly ObjectTypeView[], ttlMs: number): r
             ),
           ]),
       ...failing
-        .filter(({ times }) => times >= TOO_OFTEN)
+        .filter(({ times }) => times >= MAX_FAILED_STARTS)
         .map(({ key, reason, times }) =>
           fail(
             "objects",

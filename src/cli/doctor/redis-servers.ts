@@ -5,16 +5,16 @@ import { majorityOf } from "../../lease/settings.ts";
 import { realClock } from "../../runtime/real-clock.ts";
 import type { Environment } from "../environment.ts";
 import { leaseKindOf } from "../leases.ts";
-import { type Finding, fail, inParts, ok, skipped, warn } from "./finding.ts";
+import { type Finding, fail, leaseFinding, ok, skipped, warn } from "./finding.ts";
 
 /** How long a server may take to answer. */
-const ANSWER_MS = 3_000;
+const REPLY_TIMEOUT_MS = 3_000;
 /** Wall-clock skew that causes a warning, and skew that is a failure because nodes reject timestamps that far ahead. */
 const CLOCK_WARN_MS = 1_000;
 const CLOCK_FAIL_MS = 60_000;
 
 /** The result of probing one Redis server. */
-export interface RedisSeen {
+export interface RedisProbe {
   readonly address: string;
   /** The server's INFO output. Undefined if it did not respond; `error` then gives the reason. */
   readonly info: string | undefined;
@@ -41,21 +41,23 @@ export async function checkRedis(environment: Environment): Promise<RedisReport>
     return { findings: [], isUsed: false };
   const addresses = environment.redis.map(parseRedisAddress).filter((address) => address !== undefined);
   const namespace = environment.leaseNamespace ?? "default";
-  const seen = await Promise.all(addresses.map((address) => look(address, `rollcall:{${namespace}}:state`)));
-  return judgeRedis(seen);
+  const probes = await Promise.all(
+    addresses.map((address) => probeServer(address, `rollcall:{${namespace}}:state`)),
+  );
+  return evaluateProbes(probes);
 }
 
-export function judgeRedis(seen: readonly RedisSeen[]): RedisReport {
-  const needed = majorityOf(seen.length);
-  const answering = seen.filter(({ info }) => info !== undefined);
-  const kept = seen.filter(({ state }) => state === "kept").length;
+export function evaluateProbes(probes: readonly RedisProbe[]): RedisReport {
+  const needed = majorityOf(probes.length);
+  const answering = probes.filter(({ info }) => info !== undefined);
+  const kept = probes.filter(({ state }) => state === "kept").length;
   return {
     findings: [
-      ...seen.flatMap((server) => judgeOne(server, answering.length >= needed)),
-      ...sameProcesses(answering),
-      ...judgeStates(seen, needed),
-      ...judgeClocks(answering),
-      ...(seen.length === 1
+      ...probes.flatMap((server) => checkServer(server, answering.length >= needed)),
+      ...checkDuplicates(answering),
+      ...checkLeaseData(probes, needed),
+      ...checkClocks(answering),
+      ...(probes.length === 1
         ? [
             warn(
               "leases",
@@ -69,8 +71,8 @@ export function judgeRedis(seen: readonly RedisSeen[]): RedisReport {
   };
 }
 
-function judgeOne(
-  { address, error, info, refusal, warnings = [] }: RedisSeen,
+function checkServer(
+  { address, error, info, refusal, warnings = [] }: RedisProbe,
   isMajorityThere: boolean,
 ): readonly Finding[] {
   if (info === undefined) {
@@ -80,13 +82,13 @@ function judgeOne(
     return [isMajorityThere ? warn("leases", what, remedy) : fail("leases", what, remedy)];
   }
   const remedy = "See docs/redis.md.";
-  if (refusal !== undefined) return [inParts("fail", `Redis ${address}: ${refusal}`, remedy)];
+  if (refusal !== undefined) return [leaseFinding("fail", `Redis ${address}: ${refusal}`, remedy)];
   const replicas = Number(fieldOf(info, "connected_slaves") ?? 0);
   const isSavingBroken =
     fieldOf(info, "rdb_last_bgsave_status") === "err" || fieldOf(info, "aof_last_write_status") === "err";
   return [
     ok("leases", `Redis ${address} has version ${fieldOf(info, "redis_version")}.`),
-    ...warnings.map((warning) => inParts("warn", `Redis ${address}: ${warning}`, remedy)),
+    ...warnings.map((warning) => leaseFinding("warn", `Redis ${address}: ${warning}`, remedy)),
     ...(replicas > 0
       ? [
           warn(
@@ -108,7 +110,7 @@ function judgeOne(
   ];
 }
 
-function sameProcesses(answering: readonly RedisSeen[]): readonly Finding[] {
+function checkDuplicates(answering: readonly RedisProbe[]): readonly Finding[] {
   const first = new Map<string, string>();
   return answering.flatMap(({ address, info }) => {
     const run = fieldOf(info, "run_id") ?? "";
@@ -126,8 +128,8 @@ function sameProcesses(answering: readonly RedisSeen[]): readonly Finding[] {
 }
 
 /** A server that lost its token history can recover it from the others, as long as enough of them still have it. */
-function judgeStates(seen: readonly RedisSeen[], needed: number): readonly Finding[] {
-  const answering = seen.filter(({ info }) => info !== undefined);
+function checkLeaseData(probes: readonly RedisProbe[], needed: number): readonly Finding[] {
+  const answering = probes.filter(({ info }) => info !== undefined);
   const kept = answering.filter(({ state }) => state === "kept");
   const without = answering.filter(({ state }) => state !== "kept").map(({ address }) => address);
   if (answering.length === 0) return [];
@@ -135,7 +137,7 @@ function judgeStates(seen: readonly RedisSeen[], needed: number): readonly Findi
     return [skipped("leases", "The lease servers were not tested, because no node has used them yet.")];
   if (without.length === 0) return [];
   const what = `These Redis servers lost their leases, or are new: ${without.join(", ")}.`;
-  if (kept.length > 0 && without.length > seen.length - needed) {
+  if (kept.length > 0 && without.length > probes.length - needed) {
     return [
       fail(
         "leases",
@@ -153,7 +155,7 @@ function judgeStates(seen: readonly RedisSeen[], needed: number): readonly Findi
   ];
 }
 
-function judgeClocks(answering: readonly RedisSeen[]): readonly Finding[] {
+function checkClocks(answering: readonly RedisProbe[]): readonly Finding[] {
   return answering.flatMap(({ address, clock }) => {
     if (clock === undefined) return [];
     const { aheadMs, withinMs } = clock;
@@ -169,35 +171,35 @@ function fieldOf(info: string | undefined, field: string): string | undefined {
   return parseInfo(info ?? "").get(field);
 }
 
-async function look(address: RedisAddress, stateKey: string): Promise<RedisSeen> {
+async function probeServer(address: RedisAddress, stateKey: string): Promise<RedisProbe> {
   // Imported lazily, because only Redis users have installed its package.
   const { RedisConnection } = await import("../../clients/redis/connection.ts");
   const greeting = await import("../../lease/redis/greeting.ts");
-  return new Promise<RedisSeen>((resolve) => {
-    const settings = { address, tls: undefined, silentMs: ANSWER_MS };
+  return new Promise<RedisProbe>((resolve) => {
+    const settings = { address, tls: undefined, silentMs: REPLY_TIMEOUT_MS };
     const connection = new RedisConnection(
       settings,
       () => {
-        ask(connection, address, stateKey, () => greeting.look(connection))
-          .then(resolve, (error: unknown) => resolve(silent(address, messageOf(error))))
+        queryServer(connection, address, stateKey, () => greeting.look(connection))
+          .then(resolve, (error: unknown) => resolve(failedProbe(address, messageOf(error))))
           .finally(() => void connection.close());
       },
-      (reason) => resolve(silent(address, reason)),
+      (reason) => resolve(failedProbe(address, reason)),
     );
   });
 }
 
-type Asked = { command(name: string, ...args: readonly (string | number)[]): Promise<unknown> };
-type Judged =
+type RedisCommands = { command(name: string, ...args: readonly (string | number)[]): Promise<unknown> };
+type Suitability =
   | { readonly kind: "ready"; readonly warnings: readonly string[] }
   | { readonly kind: "refused"; readonly message: string };
 
-async function ask(
-  connection: Asked,
+async function queryServer(
+  connection: RedisCommands,
   address: RedisAddress,
   stateKey: string,
-  judge: () => Promise<Judged>,
-): Promise<RedisSeen> {
+  judge: () => Promise<Suitability>,
+): Promise<RedisProbe> {
   const { database, password, text, user } = address;
   if (password !== undefined)
     await connection.command("AUTH", ...(user === undefined ? [] : [user]), password);
@@ -214,14 +216,14 @@ async function ask(
   const judged = await judge();
   const tookMs = after.monotonicMs - before.monotonicMs;
   // The server has restarted since a node last used it, so its data may be stale.
-  const isOfBefore = run !== undefined && !run.startsWith(`${fieldOf(info, "run_id")}/`);
+  const hasRestarted = run !== undefined && !run.startsWith(`${fieldOf(info, "run_id")}/`);
   return {
     address: text,
     info,
     refusal: judged.kind === "refused" ? judged.message : undefined,
     warnings: judged.kind === "ready" ? judged.warnings : undefined,
     clock: { aheadMs: msOf(time) - (after.wallMs - tookMs / 2), withinMs: tookMs / 2 },
-    state: needsFloor === "1" || isOfBefore ? "lost" : configuration === undefined ? "none" : "kept",
+    state: needsFloor === "1" || hasRestarted ? "lost" : configuration === undefined ? "none" : "kept",
   };
 }
 
@@ -231,6 +233,6 @@ function msOf(time: unknown): number {
   return Number(String(seconds)) * 1_000 + Number(String(micros)) / 1_000;
 }
 
-function silent(address: RedisAddress, error: string): RedisSeen {
+function failedProbe(address: RedisAddress, error: string): RedisProbe {
   return { address: address.text, info: undefined, error, state: "none" };
 }

@@ -1,6 +1,6 @@
 import type { Now } from "../../kernel/clock.ts";
 import type { CommandEnd, GuardTimes } from "./protocol.ts";
-import { leftUntil } from "./system-clock.ts";
+import { msUntil } from "./system-clock.ts";
 
 export type GuardInput =
   | { readonly kind: "go" }
@@ -21,7 +21,7 @@ export type GuardEffect =
   | { readonly kind: "report"; readonly end: CommandEnd };
 
 /** Maximum interval between clock checks. Only the wall clock reveals that the machine was suspended; timers do not. */
-const LOOK_EVERY_MS = 250;
+const CHECK_EVERY_MS = 250;
 
 /**
  * The watchdog's state machine. It decides when to signal the command, so that the command never outlives the name that it holds.
@@ -37,12 +37,12 @@ export class Guard {
   readonly #times: GuardTimes;
   #deadline: Now;
   /** True once the runner has sent `go`. Until then, only the waiting wrapper shell is running. */
-  #isBegun = false;
-  #isAsked = false;
+  #isStarted = false;
+  #isTermSent = false;
   /** When to send SIGKILL, once SIGTERM has been sent. */
   #killAtMs = Number.POSITIVE_INFINITY;
   #isKilled = false;
-  #isOver = false;
+  #isFinished = false;
 
   constructor(times: GuardTimes, deadline: Now) {
     this.#times = times;
@@ -50,12 +50,12 @@ export class Guard {
   }
 
   step(input: GuardInput, now: Now): readonly GuardEffect[] {
-    if (this.#isOver) return [];
+    if (this.#isFinished) return [];
     const effects: GuardEffect[] = [];
     switch (input.kind) {
       case "go":
-        this.#isBegun = true;
-        if (!this.#isAsked && leftUntil(this.#deadline, now) > this.#times.warnMs)
+        this.#isStarted = true;
+        if (!this.#isTermSent && msUntil(this.#deadline, now) > this.#times.warnMs)
           effects.push({ kind: "open" });
         break;
       case "deadline":
@@ -63,7 +63,7 @@ export class Guard {
         this.#deadline = input.deadline;
         break;
       case "lost":
-        this.#ask(now, effects);
+        this.#terminate(now, effects);
         break;
       case "pass":
         effects.push({ kind: "signal", signal: input.signal });
@@ -74,38 +74,38 @@ export class Guard {
       case "ended":
         return this.#end(input);
       case "tick":
-        this.#look(now, effects);
+        this.#checkDeadline(now, effects);
     }
     return effects;
   }
 
   /** Milliseconds until the next tick is due. The caller must feed any pending messages from the runner before the tick. */
-  nextLookMs(now: Now): number {
+  nextTickMs(now: Now): number {
     const { marginMs, warnMs } = this.#times;
-    const leftMs = leftUntil(this.#deadline, now);
+    const leftMs = msUntil(this.#deadline, now);
     const due = [
-      LOOK_EVERY_MS,
+      CHECK_EVERY_MS,
       leftMs - marginMs,
-      this.#isAsked ? this.#killAtMs - now.monotonicMs : leftMs - warnMs,
+      this.#isTermSent ? this.#killAtMs - now.monotonicMs : leftMs - warnMs,
     ];
     return Math.max(0, Math.min(...due));
   }
 
-  get isOver(): boolean {
-    return this.#isOver;
+  get isFinished(): boolean {
+    return this.#isFinished;
   }
 
-  #look(now: Now, effects: GuardEffect[]): void {
+  #checkDeadline(now: Now, effects: GuardEffect[]): void {
     const { marginMs, warnMs } = this.#times;
-    const leftMs = leftUntil(this.#deadline, now);
-    if (!this.#isBegun && !this.#isAsked) return;
-    if (leftMs <= warnMs) this.#ask(now, effects);
+    const leftMs = msUntil(this.#deadline, now);
+    if (!this.#isStarted && !this.#isTermSent) return;
+    if (leftMs <= warnMs) this.#terminate(now, effects);
     if (leftMs <= marginMs || now.monotonicMs >= this.#killAtMs) this.#kill(effects);
   }
 
-  #ask(now: Now, effects: GuardEffect[]): void {
-    if (this.#isAsked) return;
-    this.#isAsked = true;
+  #terminate(now: Now, effects: GuardEffect[]): void {
+    if (this.#isTermSent) return;
+    this.#isTermSent = true;
     this.#killAtMs = now.monotonicMs + this.#times.graceMs;
     effects.push({ kind: "signal", signal: "SIGTERM" });
   }
@@ -117,8 +117,8 @@ export class Guard {
   }
 
   #end({ code, signal }: Omit<CommandEnd, "isLost">): readonly GuardEffect[] {
-    this.#isOver = true;
-    const isLost = this.#isAsked || this.#isKilled;
+    this.#isFinished = true;
+    const isLost = this.#isTermSent || this.#isKilled;
     return [
       { kind: "signal", signal: "SIGKILL" },
       { kind: "report", end: { code, signal, isLost } },

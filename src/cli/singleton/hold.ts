@@ -6,7 +6,7 @@ import { leaseTtlOf } from "../leases.ts";
 import { parseMeta } from "../message.ts";
 import { openNode } from "../open-node.ts";
 import { Output } from "../output.ts";
-import { AvailableLine, StrictLine } from "./lines.ts";
+import { AvailableAcquirer, StrictAcquirer } from "./lines.ts";
 import type { GuardTimes } from "./protocol.ts";
 import { Singleton } from "./singleton.ts";
 
@@ -29,10 +29,14 @@ const MARGIN_MS = 100;
  *
  * @returns the exit code
  */
-export async function hold(name: string, command: readonly string[], flags: HoldFlags): Promise<number> {
+export async function runWithName(
+  name: string,
+  command: readonly string[],
+  flags: HoldFlags,
+): Promise<number> {
   if (process.platform === "win32") {
     throw new CommandError(
-      EXIT.misused,
+      EXIT.usage,
       "`rollcall register` does not work on Windows. It needs process groups.",
     );
   }
@@ -48,14 +52,14 @@ export async function hold(name: string, command: readonly string[], flags: Hold
     await using node = await openNode(own, { needsLeases: isStrict });
     signal.throwIfAborted();
     const scope = flags.scope === undefined ? node : await node.scope(flags.scope, { signal });
-    const say = (text: string): void => output.say(`rollcall: ${text}`);
+    const say = (text: string): void => output.notice(`rollcall: ${text}`);
     const options = { node, scope, name, meta, waits: flags.wait, say };
-    const line = isStrict ? new StrictLine(options) : new AvailableLine(options);
+    const acquirer = isStrict ? new StrictAcquirer(options) : new AvailableAcquirer(options);
     // From here on, signals are forwarded to the command.
-    interrupts.handOver();
+    interrupts.removeHandlers();
     const timing = timingOf(environment, flags);
-    const goesBack = flags.again === true;
-    const end = await new Singleton({ node, line, name, command, ...timing, goesBack, say }).run();
+    const reacquires = flags.again === true;
+    const end = await new Singleton({ node, acquirer, name, command, ...timing, reacquires, say }).run();
     if (end.isAbrupt) process.exit(end.exitCode);
     return end.exitCode;
   } catch (error) {

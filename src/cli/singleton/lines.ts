@@ -1,9 +1,9 @@
 import { type ClusterNode, NameTakenError, type Process, type Scope, TimeoutError } from "../../index.ts";
-import { LONGEST_MS } from "../../kernel/clock.ts";
+import { MAX_TIMER_MS } from "../../kernel/clock.ts";
 import { realClock } from "../../runtime/real-clock.ts";
 
 /** A name that the runner currently holds. */
-export interface Holding {
+export interface HeldName {
   /** The fencing token, if the name is strict. */
   readonly token: bigint | undefined;
   /** Aborts when the name is no longer held, for any reason. */
@@ -14,12 +14,12 @@ export interface Holding {
 }
 
 /** A strategy for acquiring the runner's name, either strict or available. */
-export interface Line {
+export interface NameAcquirer {
   /** Acquires the name. Rejects if that fails or the signal aborts. */
-  stand(process: Process, signal: AbortSignal): Promise<Holding>;
+  acquire(process: Process, signal: AbortSignal): Promise<HeldName>;
 }
 
-interface LineOptions {
+interface AcquirerOptions {
   readonly node: ClusterNode;
   readonly scope: Pick<Scope, "names" | "strictNames">;
   readonly name: string;
@@ -30,25 +30,25 @@ interface LineOptions {
 }
 
 /** How often a waiting runner checks what it is waiting for. */
-const LOOK_EVERY_MS = 3_000;
+const CHECK_EVERY_MS = 3_000;
 /**
  * Other nodes declare a node dead and free its names 8 s after its last heartbeat, which it sends every second. So the command of
  * a hung runner must be stopped sooner than that.
  */
-const ALIVE_MS = 6_000;
+const MAX_HANG_MS = 6_000;
 
-export class StrictLine implements Line {
-  readonly #options: LineOptions;
+export class StrictAcquirer implements NameAcquirer {
+  readonly #options: AcquirerOptions;
 
-  constructor(options: LineOptions) {
+  constructor(options: AcquirerOptions) {
     this.#options = options;
   }
 
-  async stand(process: Process, signal: AbortSignal): Promise<Holding> {
+  async acquire(process: Process, signal: AbortSignal): Promise<HeldName> {
     const { meta, name, scope, waits } = this.#options;
     // Wait without a timeout, until the signal aborts.
-    const wait = waits ? { wait: true, timeoutMs: LONGEST_MS } : {};
-    const stopTelling = waits ? this.#tellWhy() : () => undefined;
+    const wait = waits ? { wait: true, timeoutMs: MAX_TIMER_MS } : {};
+    const stopReporting = waits ? this.#reportWaitReason() : () => undefined;
     try {
       const lease = await scope.strictNames.register(name, process, { meta, signal, ...wait });
       return {
@@ -58,47 +58,47 @@ export class StrictLine implements Line {
         release: () => lease.release(),
       };
     } finally {
-      stopTelling();
+      stopReporting();
     }
   }
 
   /** Periodically prints why the runner is waiting. Otherwise it could wait forever for unavailable servers with no explanation. */
-  #tellWhy(): () => void {
+  #reportWaitReason(): () => void {
     const { name, node, say, scope } = this.#options;
-    let told = "";
+    let lastReason = "";
     let cancel = (): void => undefined;
-    const look = (): void => {
+    const report = (): void => {
       const { needed, reached, servers } = node.stats().leases;
       const holder = scope.strictNames.whereis(name);
       const why =
         reached < needed
           ? `${reached} of ${servers} lease servers are available (${needed} needed).`
           : `It is held by ${holder?.pid ?? "another process"}.`;
-      if (why !== told) say(`Waiting for the name ${JSON.stringify(name)}. ${why}`);
-      told = why;
-      cancel = realClock.after(LOOK_EVERY_MS, look);
+      if (why !== lastReason) say(`Waiting for the name ${JSON.stringify(name)}. ${why}`);
+      lastReason = why;
+      cancel = realClock.after(CHECK_EVERY_MS, report);
     };
-    cancel = realClock.after(LOOK_EVERY_MS / 3, look);
+    cancel = realClock.after(CHECK_EVERY_MS / 3, report);
     return () => cancel();
   }
 }
 
-export class AvailableLine implements Line {
-  readonly #options: LineOptions;
+export class AvailableAcquirer implements NameAcquirer {
+  readonly #options: AcquirerOptions;
 
-  constructor(options: LineOptions) {
+  constructor(options: AcquirerOptions) {
     this.#options = options;
   }
 
-  async stand(process: Process, signal: AbortSignal): Promise<Holding> {
+  async acquire(process: Process, signal: AbortSignal): Promise<HeldName> {
     const { meta, name, scope, waits } = this.#options;
     for (;;) {
       try {
         await scope.names.register(name, process, { meta, signal });
         return this.#hold(process);
       } catch (error) {
-        const isForNow = error instanceof NameTakenError || error instanceof TimeoutError;
-        if (!waits || !isForNow || signal.aborted) throw error;
+        const isRetryable = error instanceof NameTakenError || error instanceof TimeoutError;
+        if (!waits || !isRetryable || signal.aborted) throw error;
         if (error instanceof NameTakenError) await this.#untilFree(error, signal);
       }
     }
@@ -108,13 +108,13 @@ export class AvailableLine implements Line {
     const { name, say, scope } = this.#options;
     say(`Waiting for the name ${JSON.stringify(name)}. It is held by ${holder}.`);
     // This node may not have received the conflicting registration yet, so wait for it before watching for its removal.
-    await scope.names.waitFor(name, { timeoutMs: LOOK_EVERY_MS, signal }).catch(() => undefined);
+    await scope.names.waitFor(name, { timeoutMs: CHECK_EVERY_MS, signal }).catch(() => undefined);
     for await (const _ of scope.names.watch(name, { signal })) {
       if (scope.names.whereis(name) === undefined) return;
     }
   }
 
-  #hold(process: Process): Holding {
+  #hold(process: Process): HeldName {
     const { name, scope } = this.#options;
     const lost = new AbortController();
     const watching = new AbortController();
@@ -129,7 +129,7 @@ export class AvailableLine implements Line {
       token: undefined,
       lost: lost.signal,
       // Constant even after the name is lost: `lost` signals that separately, and the command keeps its grace period.
-      remainingMs: () => ALIVE_MS,
+      remainingMs: () => MAX_HANG_MS,
       release: async () => {
         watching.abort();
         await scope.names.unregister(name, { pid: process }).catch(() => undefined);

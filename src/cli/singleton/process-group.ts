@@ -10,21 +10,21 @@ export function signalGroup(group: number, signal: NodeJS.Signals): void {
 }
 
 /** True if any process in the group is still running. */
-export function groupRuns(group: number): boolean {
+export function isGroupRunning(group: number): boolean {
   try {
     process.kill(-group, 0);
   } catch (error) {
     // EPERM means that a process exists, but this process may not signal it.
     return (error as NodeJS.ErrnoException).code === "EPERM";
   }
-  return !isAllEnded(group);
+  return !hasOnlyZombies(group);
 }
 
 /**
  * True if the group has only zombies. A zombie keeps its pid until it is reaped, which many containers never do for orphans. Only
  * Linux's /proc reveals zombies; elsewhere, any process that can be signalled counts as running.
  */
-function isAllEnded(group: number): boolean {
+function hasOnlyZombies(group: number): boolean {
   try {
     const members = readdirSync("/proc")
       .filter((name) => /^\d+$/.test(name))

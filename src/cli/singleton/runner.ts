@@ -1,7 +1,7 @@
 import type { Now } from "../../kernel/clock.ts";
 import { EXIT, exitCodeOfSignal } from "../exit-codes.ts";
 import type { CommandEnd, GuardTimes, ToWatchdog } from "./protocol.ts";
-import { leftUntil } from "./system-clock.ts";
+import { msUntil } from "./system-clock.ts";
 
 export type RunnerInput =
   /** The name was acquired. It is held until the deadline, unless that is extended. */
@@ -60,21 +60,21 @@ const AFTER_WATCHDOG_MS = 500;
  */
 export class Runner {
   readonly #times: GuardTimes;
-  readonly #goesBack: boolean;
+  readonly #reacquires: boolean;
   #phase: Phase = { kind: "waiting" };
   #deadline: Now | undefined;
   #group: number | undefined;
   #isLost = false;
   /** True once the runner has received a termination signal. */
-  #isAsked = false;
+  #isStopRequested = false;
   /** When to kill the process group if it is still running. After that, when to kill the watchdog if it has not reported. */
   #killAtMs = Number.POSITIVE_INFINITY;
   #isKilled = false;
 
-  /** @param goesBack whether to wait for the name again after losing it */
-  constructor(times: GuardTimes, goesBack: boolean) {
+  /** @param reacquires whether to wait for the name again after losing it */
+  constructor(times: GuardTimes, reacquires: boolean) {
     this.#times = times;
-    this.#goesBack = goesBack;
+    this.#reacquires = reacquires;
   }
 
   begin(): readonly RunnerEffect[] {
@@ -88,8 +88,8 @@ export class Runner {
   }
 
   /** Milliseconds until the next tick is due. The tick may be late if no command has started. */
-  nextLookMs(now: Now): number {
-    return Math.max(0, this.#lookInMs(now));
+  nextTickMs(now: Now): number {
+    return Math.max(0, this.#msUntilCheck(now));
   }
 
   step(input: RunnerInput, now: Now): readonly RunnerEffect[] {
@@ -138,19 +138,19 @@ export class Runner {
     switch (input.kind) {
       case "deadline":
         this.#deadline = input.deadline;
-        return [this.#tellDeadline(input.deadline)];
+        return [this.#deadlineEffect(input.deadline)];
       case "lost":
         if (this.#isLost) return [];
         this.#isLost = true;
         this.#killAtMs = now.monotonicMs + this.#times.graceMs + AFTER_WATCHDOG_MS;
         return [{ kind: "sayLost" }, { kind: "tell", message: { kind: "lost" } }];
       case "signal":
-        this.#isAsked = true;
+        this.#isStopRequested = true;
         return [{ kind: "tell", message: { kind: "pass", signal: input.signal } }];
       case "started":
         this.#group = input.group;
         return [
-          ...(this.#deadline === undefined ? [] : [this.#tellDeadline(this.#deadline)]),
+          ...(this.#deadline === undefined ? [] : [this.#deadlineEffect(this.#deadline)]),
           { kind: "tell", message: { kind: "go" } },
         ];
       case "ended":
@@ -164,7 +164,7 @@ export class Runner {
     }
   }
 
-  #tellDeadline(deadline: Now): RunnerEffect {
+  #deadlineEffect(deadline: Now): RunnerEffect {
     return { kind: "tell", message: { kind: "deadline", deadline } };
   }
 
@@ -174,7 +174,7 @@ export class Runner {
     this.#phase = {
       kind: "releasing",
       exitCode: wasLost ? EXIT.nameLost : own,
-      again: wasLost && this.#goesBack && !this.#isAsked,
+      again: wasLost && this.#reacquires && !this.#isStopRequested,
     };
     return [...(isLost && !this.#isLost ? [{ kind: "sayLost" } as const] : []), { kind: "release" }];
   }
@@ -195,32 +195,32 @@ export class Runner {
 
   #overdue(now: Now): readonly RunnerEffect[] {
     const group = this.#group;
-    if (group === undefined || this.#lookInMs(now) > 0) return [];
+    if (group === undefined || this.#msUntilCheck(now) > 0) return [];
     // Killing the watchdog closes its pipe, and `watchdogGone` continues from there.
     if (this.#isKilled) return [{ kind: "killWatchdog" }];
-    const isNews = !this.#isLost;
+    const isNewlyLost = !this.#isLost;
     this.#isKilled = true;
     this.#isLost = true;
     this.#killAtMs = now.monotonicMs + AFTER_WATCHDOG_MS;
-    return [{ kind: "killGroup", group }, ...(isNews ? [{ kind: "sayLost" } as const] : [])];
+    return [{ kind: "killGroup", group }, ...(isNewlyLost ? [{ kind: "sayLost" } as const] : [])];
   }
 
-  #lookInMs(now: Now): number {
+  #msUntilCheck(now: Now): number {
     const untilKillMs = this.#killAtMs - now.monotonicMs;
     if (this.#deadline === undefined || this.#isKilled) return untilKillMs;
     // Check after the watchdog should have acted, but before the deadline.
-    return Math.min(leftUntil(this.#deadline, now) - this.#times.marginMs / 2, untilKillMs);
+    return Math.min(msUntil(this.#deadline, now) - this.#times.marginMs / 2, untilKillMs);
   }
 
   #orphaned(input: RunnerInput): readonly RunnerEffect[] {
-    if (input.kind === "signal") this.#isAsked = true;
+    if (input.kind === "signal") this.#isStopRequested = true;
     if (input.kind !== "groupLookedFor") return [];
     const exitCode = this.#isLost ? EXIT.nameLost : exitCodeOfSignal("SIGKILL");
     if (!input.isGone) {
       this.#phase = { kind: "over" };
       return [{ kind: "exit", exitCode, isAbrupt: true }];
     }
-    const again = this.#isLost && this.#goesBack && !this.#isAsked;
+    const again = this.#isLost && this.#reacquires && !this.#isStopRequested;
     this.#phase = { kind: "releasing", exitCode, again };
     return [{ kind: "release" }];
   }
@@ -230,7 +230,7 @@ export class Runner {
     { again, exitCode }: Extract<Phase, { kind: "releasing" }>,
   ): readonly RunnerEffect[] {
     if (input.kind === "signal") {
-      this.#isAsked = true;
+      this.#isStopRequested = true;
       this.#phase = { kind: "releasing", exitCode, again: false };
     }
     if (input.kind !== "released") return [];

@@ -7,21 +7,21 @@ import type { Now } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { realClock } from "../../runtime/real-clock.ts";
 import { exitCodeOf } from "../exit-codes.ts";
-import type { Holding, Line } from "./lines.ts";
-import { groupRuns, signalGroup } from "./process-group.ts";
+import type { HeldName, NameAcquirer } from "./lines.ts";
+import { isGroupRunning, signalGroup } from "./process-group.ts";
 import { type FromWatchdog, type GuardTimes, readLines, type ToWatchdog, writeLine } from "./protocol.ts";
 import { Runner, type RunnerEffect, type RunnerInput } from "./runner.ts";
-import { later, systemNow } from "./system-clock.ts";
+import { addMs, systemNow } from "./system-clock.ts";
 
 interface SingletonOptions {
   readonly node: ClusterNode;
-  readonly line: Line;
+  readonly acquirer: NameAcquirer;
   readonly name: string;
   readonly command: readonly string[];
   readonly times: GuardTimes;
   /** How often the current deadline is sent to the watchdog. */
   readonly beatMs: number;
-  readonly goesBack: boolean;
+  readonly reacquires: boolean;
   say(text: string): void;
 }
 
@@ -33,56 +33,56 @@ interface SingletonEnd {
 
 const WATCHDOG = fileURLToPath(new URL(`../watchdog${extname(import.meta.url)}`, import.meta.url));
 /** The pipe's file descriptor in the watchdog process. */
-const PIPE = 3;
+const PIPE_FD = 3;
 /** How long to wait for a killed process group to disappear, and how often to check. */
-const GONE_MS = 1_000;
-const LOOK_EVERY_MS = 10;
-const PASSED_ON = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"] as const;
+const KILL_TIMEOUT_MS = 1_000;
+const POLL_EVERY_MS = 10;
+const FORWARDED_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"] as const;
 
 /** Executes the effects of the `Runner` state machine. */
 export class Singleton {
   readonly #options: SingletonOptions;
   readonly #runner: Runner;
   #process: Process | undefined;
-  #holding: Holding | undefined;
-  #standing = new AbortController();
+  #holding: HeldName | undefined;
+  #acquiring = new AbortController();
   #watchdog: ChildProcess | undefined;
   #cancelBeat = (): void => undefined;
   #finish = (_: SingletonEnd): void => undefined;
 
   constructor(options: SingletonOptions) {
     this.#options = options;
-    this.#runner = new Runner(options.times, options.goesBack);
+    this.#runner = new Runner(options.times, options.reacquires);
   }
 
   /** Resolves when the command has exited, or the name is permanently lost. */
   run(): Promise<SingletonEnd> {
     const onSignal = (signal: NodeJS.Signals): void => this.#feed({ kind: "signal", signal });
-    for (const signal of PASSED_ON) process.on(signal, onSignal);
+    for (const signal of FORWARDED_SIGNALS) process.on(signal, onSignal);
     return new Promise<SingletonEnd>((resolve) => {
       this.#finish = resolve;
-      for (const effect of this.#runner.begin()) this.#carryOut(effect);
+      for (const effect of this.#runner.begin()) this.#execute(effect);
     }).finally(() => this.#cancelBeat());
   }
 
   #feed(input: RunnerInput): void {
-    for (const effect of this.#runner.step(input, systemNow())) this.#carryOut(effect);
+    for (const effect of this.#runner.step(input, systemNow())) this.#execute(effect);
   }
 
-  #carryOut(effect: RunnerEffect): void {
+  #execute(effect: RunnerEffect): void {
     switch (effect.kind) {
       case "stand":
-        void this.#stand();
+        void this.#acquire();
         return;
       case "withdraw":
-        this.#standing.abort();
+        this.#acquiring.abort();
         return;
       case "launch":
         this.#launch(effect.deadline);
-        this.#beat();
+        this.#heartbeat();
         return;
       case "tell":
-        this.#tell(effect.message);
+        this.#sendToWatchdog(effect.message);
         return;
       case "sayLost":
         this.#options.say(
@@ -96,7 +96,7 @@ export class Singleton {
         this.#watchdog?.kill("SIGKILL");
         return;
       case "lookForGroup":
-        this.#lookForGroup(effect.group, systemNow().monotonicMs + GONE_MS);
+        this.#awaitGroupExit(effect.group, systemNow().monotonicMs + KILL_TIMEOUT_MS);
         return;
       case "release":
         void this.#release();
@@ -106,14 +106,14 @@ export class Singleton {
     }
   }
 
-  async #stand(): Promise<void> {
-    const { line, node, say } = this.#options;
-    this.#standing = new AbortController();
-    const { signal } = this.#standing;
+  async #acquire(): Promise<void> {
+    const { acquirer: line, node, say } = this.#options;
+    this.#acquiring = new AbortController();
+    const { signal } = this.#acquiring;
     try {
       const holder = node.spawn();
       this.#process = holder;
-      const holding = await line.stand(holder, signal);
+      const holding = await line.acquire(holder, signal);
       this.#holding = holding;
       this.#feed({ kind: "granted", deadline: deadlineOf(holding) });
       // Listen only now, so that `lost` is never fed before `granted`.
@@ -122,17 +122,17 @@ export class Singleton {
     } catch (error) {
       this.#process?.exit();
       if (signal.aborted) return this.#feed({ kind: "withdrawn" });
-      say(wordsOf(error, this.#options.name));
+      say(describeError(error, this.#options.name));
       this.#feed({ kind: "refused", exitCode: exitCodeOf(error) });
     }
   }
 
-  #lost(holding: Holding): void {
+  #lost(holding: HeldName): void {
     // The runner released the name itself.
     if (this.#holding !== holding) return;
     this.#feed({ kind: "deadline", deadline: deadlineOf(holding) });
     this.#feed({ kind: "lost" });
-    this.#beat();
+    this.#heartbeat();
   }
 
   #launch(deadline: Now): void {
@@ -143,16 +143,16 @@ export class Singleton {
       this.#watchdog = watchdog;
       // Ignore earlier watchdogs: with `--again`, an old pipe may close while the next command runs, which would release its
       // name.
-      const hear = (input: RunnerInput): void => {
+      const onInput = (input: RunnerInput): void => {
         if (this.#watchdog === watchdog) this.#feed(input);
       };
       watchdog.once("error", (error) => say(`Cannot start the watchdog: ${error.message}`));
-      const pipe = watchdog.stdio[PIPE] as Socket;
+      const pipe = watchdog.stdio[PIPE_FD] as Socket;
       // Detect the exit by the pipe closing, not by the process's `exit` event, so that all earlier messages are read first.
       readLines<FromWatchdog>(
         pipe,
-        (message) => hear(message),
-        () => hear({ kind: "watchdogGone" }),
+        (message) => onInput(message),
+        () => onInput({ kind: "watchdogGone" }),
       );
       writeLine(pipe, { kind: "setup", command, deadline, times });
     } catch (error) {
@@ -178,26 +178,26 @@ export class Singleton {
     });
   }
 
-  #tell(message: ToWatchdog): void {
-    const pipe = this.#watchdog?.stdio[PIPE];
+  #sendToWatchdog(message: ToWatchdog): void {
+    const pipe = this.#watchdog?.stdio[PIPE_FD];
     if (pipe != null) writeLine(pipe as Socket, message);
   }
 
   /** Periodically sends the current deadline to the watchdog, and checks that the watchdog acted in time. */
-  #beat(): void {
+  #heartbeat(): void {
     if (this.#holding !== undefined) this.#feed({ kind: "deadline", deadline: deadlineOf(this.#holding) });
     // After a stall, this timer fires before pending input is read. That input may say that the command exited long ago, and its
     // group id may have been reused since. So defer the tick until all input has been read.
     realClock.endOfTurn(() => realClock.endOfTurn(() => this.#feed({ kind: "tick" })));
-    const waitMs = Math.min(this.#options.beatMs, Math.max(1, this.#runner.nextLookMs(systemNow())));
+    const waitMs = Math.min(this.#options.beatMs, Math.max(1, this.#runner.nextTickMs(systemNow())));
     this.#cancelBeat();
-    this.#cancelBeat = realClock.after(waitMs, () => this.#beat());
+    this.#cancelBeat = realClock.after(waitMs, () => this.#heartbeat());
   }
 
-  #lookForGroup(group: number, untilMs: number): void {
-    if (!groupRuns(group)) this.#feed({ kind: "groupLookedFor", isGone: true });
+  #awaitGroupExit(group: number, untilMs: number): void {
+    if (!isGroupRunning(group)) this.#feed({ kind: "groupLookedFor", isGone: true });
     else if (systemNow().monotonicMs >= untilMs) this.#feed({ kind: "groupLookedFor", isGone: false });
-    else realClock.after(LOOK_EVERY_MS, () => this.#lookForGroup(group, untilMs));
+    else realClock.after(POLL_EVERY_MS, () => this.#awaitGroupExit(group, untilMs));
   }
 
   async #release(): Promise<void> {
@@ -210,13 +210,13 @@ export class Singleton {
   }
 }
 
-function wordsOf(error: unknown, name: string): string {
+function describeError(error: unknown, name: string): string {
   if (error instanceof NameTakenError) return `The name ${JSON.stringify(name)} is held by ${error.holder}.`;
   return messageOf(error);
 }
 
 /** Reads the clocks before the remaining time, so that any delay in between makes the deadline earlier, which is safe. */
-function deadlineOf(holding: Holding): Now {
+function deadlineOf(holding: HeldName): Now {
   const now = systemNow();
-  return later(now, holding.remainingMs());
+  return addMs(now, holding.remainingMs());
 }

@@ -12,7 +12,7 @@ export function systemNow(): Now {
 }
 
 /** Adds `ms` milliseconds to both clock readings. */
-export function later(now: Now, ms: number): Now {
+export function addMs(now: Now, ms: number): Now {
   return { monotonicMs: now.monotonicMs + ms, wallMs: now.wallMs + ms };
 }
 
@@ -20,6 +20,6 @@ export function later(now: Now, ms: number): Now {
  * Returns the milliseconds until the deadline. The monotonic clock stops while the machine is suspended, and the wall clock can
  * be changed, so the smaller remainder is used, as for leases.
  */
-export function leftUntil(deadline: Now, now: Now): number {
+export function msUntil(deadline: Now, now: Now): number {
   return Math.min(deadline.monotonicMs - now.monotonicMs, deadline.wallMs - now.wallMs);
 }

@@ -37,7 +37,7 @@ const EVENT_ROWS = 10;
 const OTHER_ROWS = 6;
 
 /** Renders a snapshot as lines that fit the terminal's width and height. */
-export function pictureOf(snapshot: Snapshot, size: { columns: number; rows: number }): readonly Line[] {
+export function renderSnapshot(snapshot: Snapshot, size: { columns: number; rows: number }): readonly Line[] {
   const events = snapshot.events.slice(-Math.max(1, Math.min(EVENT_ROWS, size.rows - OTHER_ROWS - 3)));
   const nodeRows = Math.max(1, size.rows - OTHER_ROWS - events.length);
   const lines: Line[] = [
@@ -50,7 +50,7 @@ export function pictureOf(snapshot: Snapshot, size: { columns: number; rows: num
     lines.push({ text: "", style: "plain" }, { text: "LAST EVENTS", style: "heading" });
     for (const { atMs, text } of events) lines.push({ text: `${timeOf(atMs)}  ${text}`, style: "plain" });
   }
-  return lines.slice(0, size.rows).map(({ style, text }) => ({ style, text: cut(text, size.columns) }));
+  return lines.slice(0, size.rows).map(({ style, text }) => ({ style, text: truncate(text, size.columns) }));
 }
 
 function titleOf({ atMs, cluster, nodes }: Snapshot): string {
@@ -98,7 +98,7 @@ function timeOf(wallMs: number): string {
   return new Date(wallMs).toISOString().slice("2000-01-01T".length, "2000-01-01T00:00:00".length);
 }
 
-function cut(text: string, columns: number): string {
+function truncate(text: string, columns: number): string {
   const characters = [...text];
   return characters.length <= columns ? text : `${characters.slice(0, Math.max(0, columns - 1)).join("")}…`;
 }

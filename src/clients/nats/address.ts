@@ -13,21 +13,21 @@ export interface ServerAddress {
 }
 
 /** An invalid address. The message describes the expected form. */
-export class AddressFault extends Error {}
+export class InvalidAddressError extends Error {}
 
 const DEFAULT_PORT = 4222;
 const SCHEME = /^([a-z][a-z0-9+.-]*):\/\//i;
 const SCHEMES: ReadonlySet<string> = new Set(["nats", "tls", "tcp"]);
 const NAME = /^[a-z0-9_](?:[a-z0-9._-]*[a-z0-9_])?\.?$/i;
 /** Matches `host[:port]`. An IPv6 address with a port must be in brackets. */
-const PLACE = /^(\[[^\]]*\]|[^:]*)(?::(\d*))?$/;
+const HOST_PORT = /^(\[[^\]]*\]|[^:]*)(?::(\d*))?$/;
 
 /** Parses a server address. Returns undefined if it is invalid. */
 export function parseAddress(text: string): ServerAddress | undefined {
   try {
     return readAddress(text);
   } catch (error) {
-    if (error instanceof AddressFault) return undefined;
+    if (error instanceof InvalidAddressError) return undefined;
     throw error;
   }
 }
@@ -55,13 +55,13 @@ function readAddress(text: string): ServerAddress {
   const trimmed = text.trim();
   const scheme = SCHEME.exec(trimmed)?.[1]?.toLowerCase();
   if (scheme !== undefined && !SCHEMES.has(scheme))
-    throw new AddressFault("a URL that starts with nats:// or tls://");
+    throw new InvalidAddressError("a URL that starts with nats:// or tls://");
   const rest = scheme === undefined ? trimmed : trimmed.slice(scheme.length + "://".length);
   const at = rest.lastIndexOf("@");
   const credentials = at <= 0 ? undefined : readCredentials(rest.slice(0, at));
   // Ignore a trailing path. It has no meaning, but is often left in server URLs.
-  const [place = ""] = rest.slice(at + 1).split(/[/?#]/, 1);
-  const { host, port } = readPlace(place);
+  const [hostPort = ""] = rest.slice(at + 1).split(/[/?#]/, 1);
+  const { host, port } = readHostPort(hostPort);
   return {
     host,
     port,
@@ -72,25 +72,25 @@ function readAddress(text: string): ServerAddress {
   };
 }
 
-function readPlace(place: string): { readonly host: string; readonly port: number } {
-  if (isIPv6(place)) return { host: place, port: DEFAULT_PORT };
-  const [, name, digits] = PLACE.exec(place) ?? [];
-  if (name === undefined) throw new AddressFault("host:port, with brackets around an IPv6 address");
+function readHostPort(hostPort: string): { readonly host: string; readonly port: number } {
+  if (isIPv6(hostPort)) return { host: hostPort, port: DEFAULT_PORT };
+  const [, name, digits] = HOST_PORT.exec(hostPort) ?? [];
+  if (name === undefined) throw new InvalidAddressError("host:port, with brackets around an IPv6 address");
   const port = digits === undefined || digits === "" ? DEFAULT_PORT : Number(digits);
-  if (port < 1 || port > 65_535) throw new AddressFault("a server with a port from 1 to 65535");
+  if (port < 1 || port > 65_535) throw new InvalidAddressError("a server with a port from 1 to 65535");
   if (name.startsWith("[")) {
     const host = decoded(name.slice(1, -1), "the host");
-    if (!isIPv6(host)) throw new AddressFault("a server with a valid IPv6 address in brackets");
+    if (!isIPv6(host)) throw new InvalidAddressError("a server with a valid IPv6 address in brackets");
     return { host, port };
   }
   const host = NAME.test(name) ? name : domainToASCII(decoded(name, "the host"));
-  if (!NAME.test(host)) throw new AddressFault("a server with a valid host name or IP address");
+  if (!NAME.test(host)) throw new InvalidAddressError("a server with a valid host name or IP address");
   return { host, port };
 }
 
 function readCredentials(text: string): { readonly user: string; readonly pass: string | undefined } {
   if (/[\s/]/.test(text))
-    throw new AddressFault("a URL with %2F for a slash and %20 for a space in the user or password");
+    throw new InvalidAddressError("a URL with %2F for a slash and %20 for a space in the user or password");
   const colon = text.indexOf(":");
   const what = "the user or password";
   if (colon < 0) return { user: decoded(text, what), pass: undefined };
@@ -101,6 +101,6 @@ function decoded(text: string, what: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
-    throw new AddressFault(`a URL with %25 for a percent sign in ${what}`);
+    throw new InvalidAddressError(`a URL with %25 for a percent sign in ${what}`);
   }
 }

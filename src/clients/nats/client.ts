@@ -1,4 +1,4 @@
-import { hasMethod, loose } from "../../kernel/unknown-fields.ts";
+import { hasMethod, looseFields } from "../../kernel/unknown-fields.ts";
 
 /**
  * The subset of a NATS connection that Rollcall uses. Package `nats` (version 2) and `@nats-io/transport-node` (version 3) both
@@ -53,25 +53,25 @@ export type NatsEvent =
   | { readonly kind: "troubled"; readonly words: string };
 
 /** Forwards the `status()` events of a user's client to a callback. Returns a function that stops forwarding. */
-export function followStatuses(client: NatsClient, take: (event: NatsEvent) => void): () => void {
+export function followStatuses(client: NatsClient, onEvent: (event: NatsEvent) => void): () => void {
   const statuses = client.status();
-  let isOver = false;
+  let isStopped = false;
   void (async () => {
     for await (const status of statuses) {
-      if (isOver) return;
+      if (isStopped) return;
       const event = readStatus(status, client);
-      if (event !== undefined) take(event);
+      if (event !== undefined) onEvent(event);
     }
   })();
   return () => {
-    isOver = true;
+    isStopped = true;
     // `return()` would wait for the next event, so use the underlying queue's `stop()`.
     if (hasMethod(statuses, "stop")) statuses.stop();
   };
 }
 
 function readStatus(status: unknown, client: NatsClient): NatsEvent | undefined {
-  switch (loose<"type">(status).type) {
+  switch (looseFields<"type">(status).type) {
     case "disconnect":
     case "forceReconnect":
     case "client initiated reconnect":
@@ -84,7 +84,7 @@ function readStatus(status: unknown, client: NatsClient): NatsEvent | undefined 
     case "ldm":
       return { kind: "stopping" };
     case "error":
-      return { kind: "refused", words: readWords(status, client) };
+      return { kind: "refused", words: readErrorText(status, client) };
     default:
       return undefined;
   }
@@ -94,16 +94,16 @@ function readStatus(status: unknown, client: NatsClient): NatsEvent | undefined 
  * Extracts the server's error message. Client version 3 gives an Error. Version 2 gives only a code, except for permission
  * errors.
  */
-function readWords(status: unknown, client: NatsClient): string {
-  const { error, permissionContext, data } = loose<"error" | "permissionContext" | "data">(status);
+function readErrorText(status: unknown, client: NatsClient): string {
+  const { error, permissionContext, data } = looseFields<"error" | "permissionContext" | "data">(status);
   if (error instanceof Error) return error.message;
-  const { operation, subject } = loose<"operation" | "subject">(permissionContext);
+  const { operation, subject } = looseFields<"operation" | "subject">(permissionContext);
   if (typeof operation === "string") {
     const verb = `${operation.slice(0, 1).toUpperCase()}${operation.slice(1)}`;
     return `Permissions Violation for ${verb} to "${String(subject)}"`;
   }
-  const { protocol } = loose<"protocol">(client);
-  const { message } = loose<"message">(loose<"lastError">(protocol).lastError);
+  const { protocol } = looseFields<"protocol">(client);
+  const { message } = looseFields<"message">(looseFields<"lastError">(protocol).lastError);
   return typeof message === "string" ? message.replace(/^'|'$/g, "") : String(data);
 }
 
@@ -148,11 +148,11 @@ export class LoginError extends Error {
 export function isUnauthorized(error: unknown): boolean {
   if (error instanceof ServerRefusal) return /authori[sz]ation|authentication/i.test(error.message);
   if (error instanceof LoginError) return true;
-  const { code, name } = loose<"code" | "name">(error);
+  const { code, name } = looseFields<"code" | "name">(error);
   return UNAUTHORIZED_CODES.has(code) || UNAUTHORIZED_CLASSES.has(name);
 }
 
 /** True if both INFOs belong to the same connection, so that there was no reconnect. A server gives each connection its own id. */
-export function isSameLink(left: NatsServerInfo, right: NatsServerInfo): boolean {
+export function isSameConnection(left: NatsServerInfo, right: NatsServerInfo): boolean {
   return left === right || (left.client_id === right.client_id && left.server_id === right.server_id);
 }

@@ -1,5 +1,5 @@
 import { type ConnectionOptions, connect, type NatsConnection } from "nats";
-import { loose } from "../../kernel/unknown-fields.ts";
+import { looseFields } from "../../kernel/unknown-fields.ts";
 import { certificateNameOf, type ServerAddress } from "./address.ts";
 import { authenticatorFor, type NatsSettings } from "./options.ts";
 import { explainTls, isHandshakeFirst, negotiateTls, tlsOptionsFor } from "./tls.ts";
@@ -40,7 +40,7 @@ export async function connectTo(
       ...(authenticator === undefined ? {} : { authenticator }),
     });
   } catch (error) {
-    const { code, chainedError } = loose<"code" | "chainedError">(error);
+    const { code, chainedError } = looseFields<"code" | "chainedError">(error);
     throw explainTls(code === "TLS" ? (chainedError ?? error) : error);
   }
 }

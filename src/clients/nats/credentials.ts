@@ -19,28 +19,28 @@ export function credentialsOf(content: string | Uint8Array): Authenticator {
 interface CredentialsFile {
   readonly authenticator: Authenticator;
   /** Returns why the file could not be read at the last login, or undefined if it could. */
-  trouble(): string | undefined;
+  problem(): string | undefined;
 }
 
 /**
  * Reads the file at each login, so that renewed credentials are picked up. If the file is unreadable or half written, it is
  * assumed to be in the middle of an update, and the last good content is used.
  */
-export function credentialsIn(file: string): CredentialsFile {
+export function credentialsFromFile(file: string): CredentialsFile {
   let last: Authenticator | undefined;
-  let trouble: string | undefined;
+  let problem: string | undefined;
   return {
-    trouble: () => trouble,
+    problem: () => problem,
     authenticator(nonce) {
       try {
-        const present = credentialsOf(readFileSync(file));
-        const answer = present(nonce);
-        last = present;
-        trouble = undefined;
+        const current = credentialsOf(readFileSync(file));
+        const answer = current(nonce);
+        last = current;
+        problem = undefined;
         return answer;
       } catch (error) {
         if (last === undefined) throw error;
-        trouble = `Cannot read ${file} (${String(error)}). The node uses its previous content.`;
+        problem = `Cannot read ${file} (${String(error)}). The node uses its previous content.`;
         return last(nonce);
       }
     },

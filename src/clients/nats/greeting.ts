@@ -1,5 +1,5 @@
 import { createConnection } from "node:net";
-import { afterAwake } from "../../kernel/awake.ts";
+import { afterActiveTime } from "../../kernel/awake.ts";
 import type { Clock } from "../../kernel/clock.ts";
 import { isRecord } from "../../kernel/unknown-fields.ts";
 import { NOT_NATS, ServerReader, type ServerSink } from "./server-reader.ts";
@@ -41,20 +41,20 @@ export function readGreeting(request: GreetingRequest): Promise<Greeting> {
       resolve(greeting);
     };
     const onAbort = (): void => settle({ kind: "refused", error: new Error("aborted") });
-    const cancel = afterAwake(request.clock, request.timeoutMs, () => {
+    const cancel = afterActiveTime(request.clock, request.timeoutMs, () => {
       settle({ kind: "silent", error: new Error(`no answer within ${request.timeoutMs} ms`) });
     });
     signal.addEventListener("abort", onAbort, { once: true });
     if (signal.aborted) return onAbort();
     // A host name with several addresses gives one aggregate error, which has a code but no message.
     socket.on("error", (error: NodeJS.ErrnoException) => {
-      const worded = error.message === "" ? new Error(error.code ?? "no answer", { cause: error }) : error;
-      settle({ kind: "refused", error: worded });
+      const described = error.message === "" ? new Error(error.code ?? "no answer", { cause: error }) : error;
+      settle({ kind: "refused", error: described });
     });
     socket.on("close", () =>
       settle({ kind: "refused", error: new Error("the connection was closed before an answer") }),
     );
-    const words = new FirstWords();
+    const words = new GreetingCollector();
     const reader = new ServerReader(words);
     socket.on("data", (chunk) => {
       try {
@@ -69,7 +69,7 @@ export function readGreeting(request: GreetingRequest): Promise<Greeting> {
 }
 
 /** Collects a server's first lines. A server at its connection limit sends INFO before its error. */
-class FirstWords implements ServerSink {
+class GreetingCollector implements ServerSink {
   greeting: Greeting | undefined;
 
   onInfo(json: string): void {

@@ -1,12 +1,12 @@
 import { type Authenticator, nkeyAuthenticator, type TlsOptions } from "nats";
 import { z } from "zod";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { withoutFileMarks } from "../../kernel/file-marks.ts";
-import { isRecord, loose } from "../../kernel/unknown-fields.ts";
+import { stripBomAndNewline } from "../../kernel/file-marks.ts";
+import { isRecord, looseFields } from "../../kernel/unknown-fields.ts";
 import { checkBusOptions } from "../options.ts";
-import { AddressFault, readAddresses, type ServerAddress } from "./address.ts";
+import { InvalidAddressError, readAddresses, type ServerAddress } from "./address.ts";
 import type { NatsClient } from "./client.ts";
-import { credentialsIn, credentialsOf } from "./credentials.ts";
+import { credentialsFromFile, credentialsOf } from "./credentials.ts";
 import type { TlsSetting } from "./tls.ts";
 
 export interface NatsBusOptions {
@@ -60,7 +60,7 @@ export interface NatsSettings {
   /** Logins taken from server URLs, by `host:port`. */
   readonly logins: ReadonlyMap<string, Authenticator>;
   /** Returns why the last login could not use the current credentials file, if it could not. */
-  readonly credentialsTrouble: (() => string | undefined) | undefined;
+  readonly credentialsProblem: (() => string | undefined) | undefined;
   readonly tls: TlsSetting;
   readonly connection: NatsClient | undefined;
   readonly advisories: string | undefined;
@@ -68,14 +68,14 @@ export interface NatsSettings {
   readonly dialTimeoutMs: number;
 }
 
-const OWNER = "natsBus";
+const FUNCTION_NAME = "natsBus";
 const DEFAULT_SERVER = "127.0.0.1:4222";
 const DEFAULT_INBOX_PREFIX = "_INBOX_rc";
 const DEFAULT_DIAL_TIMEOUT_MS = 3_000;
 const CLIENT_METHODS = ["publish", "subscribe", "flush", "status", "closed", "close", "isClosed"];
 const SUBJECT = /^[^\s.*>]+(?:\.[^\s.*>]+)*$/;
 
-export const TAKES = {
+export const EXPECTED = {
   servers: 'a server such as "nats://127.0.0.1:4222", or a non-empty array of them',
   credentials: "the content of a .creds file, as a string or bytes",
   credentialsFile: "the path of a readable .creds file",
@@ -92,9 +92,16 @@ export const TAKES = {
 };
 const MALFORMED_FILE =
   "the path of a .creds file with a user JWT and an NKey seed, each between a BEGIN and an END line";
-export const SECRET: ReadonlySet<string> = new Set(["credentials", "nkeySeed", "token", "pass"]);
+export const SECRET_OPTIONS: ReadonlySet<string> = new Set(["credentials", "nkeySeed", "token", "pass"]);
 /** The authentication options. They are mutually exclusive. */
-const IDENTITIES = ["credentials", "credentialsFile", "nkeySeed", "token", "user", "authenticator"] as const;
+const AUTH_OPTIONS = [
+  "credentials",
+  "credentialsFile",
+  "nkeySeed",
+  "token",
+  "user",
+  "authenticator",
+] as const;
 
 const subject = z
   .string()
@@ -130,19 +137,21 @@ const schema: z.ZodType<NatsBusOptions> = z.strictObject({
  * @param owner the function name to use in error messages
  * @throws InvalidArgumentError for the first option that is invalid or contradicts another
  */
-export function checkNatsOptions(input: unknown, owner = OWNER): NatsSettings {
-  const options = checkBusOptions(owner, schema, input, TAKES, SECRET);
-  checkTogether(options, owner);
+export function checkNatsOptions(input: unknown, owner = FUNCTION_NAME): NatsSettings {
+  const options = checkBusOptions(owner, schema, input, EXPECTED, SECRET_OPTIONS);
+  checkConflicts(options, owner);
   const servers = readServers(options.servers ?? DEFAULT_SERVER, owner);
-  const file = options.credentialsFile === undefined ? undefined : credentialsIn(options.credentialsFile);
+  const file =
+    options.credentialsFile === undefined ? undefined : credentialsFromFile(options.credentialsFile);
   const authenticator = file?.authenticator ?? chooseAuthenticator(options, owner);
-  if (file !== undefined) tryOut(owner, "credentialsFile", options.credentialsFile, file.authenticator);
+  if (file !== undefined)
+    testAuthenticator(owner, "credentialsFile", options.credentialsFile, file.authenticator);
   const logins = authenticator === undefined ? loginsOf(servers) : new Map<string, Authenticator>();
   return {
     servers,
     authenticator: authenticator ?? [...logins.values()][0],
     logins,
-    credentialsTrouble: file?.trouble,
+    credentialsProblem: file?.problem,
     tls: chooseTls(options, servers, owner),
     connection: options.connection,
     advisories: options.advisories,
@@ -170,7 +179,7 @@ function readServers(given: string | readonly string[], owner: string): readonly
     try {
       return readAddresses(text);
     } catch (error) {
-      if (!(error instanceof AddressFault)) throw error;
+      if (!(error instanceof InvalidAddressError)) throw error;
       const path = typeof given === "string" ? "servers" : `servers[${index}]`;
       // Hide a URL with credentials, because the invalid part may be in the password.
       throw new InvalidArgumentError(
@@ -180,21 +189,21 @@ function readServers(given: string | readonly string[], owner: string): readonly
       );
     }
   });
-  if (servers.length === 0) throw new InvalidArgumentError(`${owner}.servers`, given, TAKES.servers);
+  if (servers.length === 0) throw new InvalidArgumentError(`${owner}.servers`, given, EXPECTED.servers);
   return servers;
 }
 
-function checkTogether(options: NatsBusOptions, owner: string): void {
-  const identities = IDENTITIES.filter((name) => options[name] !== undefined);
+function checkConflicts(options: NatsBusOptions, owner: string): void {
+  const identities = AUTH_OPTIONS.filter((name) => options[name] !== undefined);
   if (identities.length > 1) {
     const message = `Pass only one of these options to ${owner}(): ${identities.join(", ")}.`;
-    throw new InvalidArgumentError(owner, identities, `one of ${IDENTITIES.join(", ")}`, message);
+    throw new InvalidArgumentError(owner, identities, `one of ${AUTH_OPTIONS.join(", ")}`, message);
   }
   if (options.pass !== undefined && options.user === undefined) {
-    throw new InvalidArgumentError(`${owner}.pass`, "(hidden)", TAKES.pass);
+    throw new InvalidArgumentError(`${owner}.pass`, "(hidden)", EXPECTED.pass);
   }
   if (options.connection === undefined) return;
-  const beside = [...IDENTITIES, "servers", "tls"] as const;
+  const beside = [...AUTH_OPTIONS, "servers", "tls"] as const;
   const unused = beside.find((name) => options[name] !== undefined);
   if (unused !== undefined) {
     const path = `${owner}.${unused}`;
@@ -206,11 +215,12 @@ function checkTogether(options: NatsBusOptions, owner: string): void {
 function chooseAuthenticator(options: NatsBusOptions, owner: string): Authenticator | undefined {
   const { authenticator, credentials, nkeySeed, token, user, pass = "" } = options;
   if (authenticator !== undefined) return authenticator;
-  if (credentials !== undefined) return tryOut(owner, "credentials", "(hidden)", credentialsOf(credentials));
+  if (credentials !== undefined)
+    return testAuthenticator(owner, "credentials", "(hidden)", credentialsOf(credentials));
   if (nkeySeed !== undefined)
-    return tryOut(owner, "nkeySeed", "(hidden)", nkeyAuthenticator(Buffer.from(nkeySeed)));
-  if (token !== undefined) return asUser(withoutFileMarks(token), undefined);
-  return user === undefined ? undefined : asUser(withoutFileMarks(user), withoutFileMarks(pass));
+    return testAuthenticator(owner, "nkeySeed", "(hidden)", nkeyAuthenticator(Buffer.from(nkeySeed)));
+  if (token !== undefined) return asUser(stripBomAndNewline(token), undefined);
+  return user === undefined ? undefined : asUser(stripBomAndNewline(user), stripBomAndNewline(pass));
 }
 
 /** Returns the logins found in server URLs, by `host:port`. */
@@ -226,17 +236,18 @@ function asUser(user: string, pass: string | undefined): Authenticator {
 }
 
 /** Runs the authenticator once, so that bad credentials are reported now and not at the first login. */
-function tryOut(
+function testAuthenticator(
   owner: string,
-  option: keyof typeof TAKES,
+  option: keyof typeof EXPECTED,
   shown: unknown,
   authenticator: Authenticator,
 ): Authenticator {
   try {
     authenticator("");
   } catch (cause) {
-    const isMalformedFile = option === "credentialsFile" && loose<"syscall">(cause).syscall === undefined;
-    const expected = isMalformedFile ? MALFORMED_FILE : TAKES[option];
+    const isMalformedFile =
+      option === "credentialsFile" && looseFields<"syscall">(cause).syscall === undefined;
+    const expected = isMalformedFile ? MALFORMED_FILE : EXPECTED[option];
     const error = new InvalidArgumentError(`${owner}.${option}`, shown, expected);
     error.cause = cause;
     throw error;

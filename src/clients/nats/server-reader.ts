@@ -5,10 +5,10 @@ export interface ServerSink {
   onMessage(subject: string, sid: string, headerBytes: number, body: Buffer): void;
   onPing(): void;
   onPong(): void;
-  onError(words: string): void;
+  onError(message: string): void;
 }
 
-interface Announced {
+interface MessageLine {
   readonly subject: string;
   readonly sid: string;
   readonly headerBytes: number;
@@ -16,10 +16,10 @@ interface Announced {
 }
 
 /** Each message body is followed by CRLF. */
-const TAIL_BYTES = 2;
+const CRLF_BYTES = 2;
 const LF = 10;
 /** Maximum length of a protocol line. The longest is INFO, which lists all servers of a cluster. */
-const LONGEST_LINE = 1_048_576;
+const MAX_LINE_BYTES = 1_048_576;
 /** `MSG subject sid [reply] bytes`, and `HMSG subject sid [reply] headerBytes bytes`. */
 const MESSAGE_LINE = /^MSG ([^ ]+) ([^ ]+) (?:[^ ]* )?()(\d+)$/;
 const HEADERS_LINE = /^HMSG ([^ ]+) ([^ ]+) (?:[^ ]* )?(\d+) (\d+)$/;
@@ -33,7 +33,7 @@ export class ServerReader {
   /** An incomplete line, kept as latin1 because a chunk may end inside a UTF-8 character. */
   #line = "";
   /** The parsed MSG or HMSG line whose body comes next. */
-  #announced: Announced | undefined;
+  #pending: MessageLine | undefined;
   /** Buffer for a body that spans several chunks. */
   #body: Buffer | undefined;
   #filled = 0;
@@ -52,65 +52,62 @@ export class ServerReader {
   push(chunk: Buffer): void {
     let at = 0;
     while (at < chunk.length && !this.#isClosed) {
-      at =
-        this.#announced === undefined
-          ? this.#readLine(chunk, at)
-          : this.#readBody(chunk, at, this.#announced);
+      at = this.#pending === undefined ? this.#readLine(chunk, at) : this.#readBody(chunk, at, this.#pending);
     }
   }
 
   #readLine(chunk: Buffer, from: number): number {
     const end = chunk.indexOf(LF, from);
     const to = end < 0 ? chunk.length : end;
-    if (this.#line.length + to - from > LONGEST_LINE) throw new Error(NOT_NATS);
+    if (this.#line.length + to - from > MAX_LINE_BYTES) throw new Error(NOT_NATS);
     if (end < 0 || this.#line !== "") this.#line += chunk.toString("latin1", from, to);
     if (end < 0) return to;
     const line =
       this.#line === "" ? chunk.toString(undefined, from, to) : Buffer.from(this.#line, "latin1").toString();
     this.#line = "";
-    this.#take(line.endsWith("\r") ? line.slice(0, -1) : line);
+    this.#handleLine(line.endsWith("\r") ? line.slice(0, -1) : line);
     return end + 1;
   }
 
-  #take(line: string): void {
+  #handleLine(line: string): void {
     if (line.startsWith("MSG ") || line.startsWith("HMSG ")) {
-      this.#announced = readAnnouncement(line);
+      this.#pending = parseMessageLine(line);
     } else if (line === "PING") this.#sink.onPing();
     else if (line === "PONG") this.#sink.onPong();
     else if (line === "" || line === "+OK") return;
-    else this.#takeRare(line);
+    else this.#handleInfoOrError(line);
   }
 
-  #takeRare(line: string): void {
-    const words = ERROR_LINE.exec(line)?.[1];
+  #handleInfoOrError(line: string): void {
+    const message = ERROR_LINE.exec(line)?.[1];
     const json = INFO_LINE.exec(line)?.[1];
-    if (words !== undefined) this.#sink.onError(words);
+    if (message !== undefined) this.#sink.onError(message);
     else if (json !== undefined) this.#sink.onInfo(json);
     else throw new Error(NOT_NATS);
   }
 
-  #readBody(chunk: Buffer, from: number, announced: Announced): number {
-    const needed = announced.bytes + TAIL_BYTES;
+  #readBody(chunk: Buffer, from: number, pending: MessageLine): number {
+    const needed = pending.bytes + CRLF_BYTES;
     if (this.#body === undefined && chunk.length - from >= needed) {
-      this.#deliver(announced, chunk.subarray(from, from + announced.bytes));
+      this.#deliver(pending, chunk.subarray(from, from + pending.bytes));
       return from + needed;
     }
     this.#body ??= Buffer.allocUnsafe(needed);
     const copied = chunk.copy(this.#body, this.#filled, from);
     this.#filled += copied;
-    if (this.#filled === needed) this.#deliver(announced, this.#body.subarray(0, announced.bytes));
+    if (this.#filled === needed) this.#deliver(pending, this.#body.subarray(0, pending.bytes));
     return from + copied;
   }
 
-  #deliver({ subject, sid, headerBytes }: Announced, body: Buffer): void {
-    this.#announced = undefined;
+  #deliver({ subject, sid, headerBytes }: MessageLine, body: Buffer): void {
+    this.#pending = undefined;
     this.#body = undefined;
     this.#filled = 0;
     this.#sink.onMessage(subject, sid, headerBytes, body);
   }
 }
 
-function readAnnouncement(line: string): Announced {
+function parseMessageLine(line: string): MessageLine {
   const [, subject = "", sid = "", headers, all] = MESSAGE_LINE.exec(line) ?? HEADERS_LINE.exec(line) ?? [];
   const bytes = Number(all);
   const headerBytes = Number(headers);

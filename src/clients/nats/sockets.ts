@@ -1,4 +1,4 @@
-import { hasMethod, loose } from "../../kernel/unknown-fields.ts";
+import { hasMethod, looseFields } from "../../kernel/unknown-fields.ts";
 
 /**
  * Destroys the socket that a closed client of package `nats` 2.29.3, its final release, leaves open. A socket whose peer has
@@ -27,11 +27,11 @@ export class SocketSweeper {
   }
 
   #sweep(): void {
-    const { socket } = loose<"socket">(this.#protocol().transport);
+    const { socket } = looseFields<"socket">(this.#protocol().transport);
     if (hasMethod(socket, "destroy")) socket.destroy();
   }
 
   #protocol() {
-    return loose<"transport" | "connectPromise">(loose<"protocol">(this.#client).protocol);
+    return looseFields<"transport" | "connectPromise">(looseFields<"protocol">(this.#client).protocol);
   }
 }

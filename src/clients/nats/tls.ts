@@ -4,7 +4,7 @@ import { type ConnectionOptions, checkServerIdentity } from "node:tls";
 import type { TlsOptions } from "nats";
 import { decodeSettingsFile } from "../../kernel/decode-text.ts";
 import { messageOf } from "../../kernel/errors.ts";
-import { loose } from "../../kernel/unknown-fields.ts";
+import { looseFields } from "../../kernel/unknown-fields.ts";
 
 /** An options object requires TLS, `false` declines it, and undefined uses it if the server offers it. */
 export type TlsSetting = TlsOptions | false | undefined;
@@ -33,7 +33,7 @@ export function isHandshakeFirst(tls: TlsSetting): boolean {
  * @throws TlsError if one side requires TLS and the other rules it out
  */
 export function negotiateTls(tls: TlsSetting, info: unknown): boolean {
-  const { tls_required, tls_available } = loose<"tls_required" | "tls_available">(info);
+  const { tls_required, tls_available } = looseFields<"tls_required" | "tls_available">(info);
   if (tls === false) {
     if (tls_required !== true) return false;
     throw new TlsError("the server requires TLS, but the option tls declines it", "Remove the option tls.");
@@ -114,7 +114,7 @@ const FAILURES = [
 
 /** A `TlsError` if the error is about a certificate; otherwise the error itself. */
 export function explainTls(error: unknown): unknown {
-  const { code, reason } = loose<"code" | "reason">(error);
+  const { code, reason } = looseFields<"code" | "reason">(error);
   const failure = FAILURES.find((each) => typeof code === "string" && each.code.test(code));
   if (failure === undefined) return error;
   // The message of an OpenSSL error has addresses and source lines, and differs with each attempt.

@@ -16,7 +16,7 @@ export interface RedisAddress {
 const DEFAULT_PORT = 6379;
 /** Patterns for the parts of a URL: its scheme, its `host:port/database`, and a valid host. */
 const SCHEME = /^(?:([a-z][a-z0-9+.-]*):)?\/\//i;
-const PLACE = /^(\[[^\]]*\]|[^:/]*)(?::([^/]*))?(?:\/(.*))?$/;
+const HOST_PORT_DB = /^(\[[^\]]*\]|[^:/]*)(?::([^/]*))?(?:\/(.*))?$/;
 const HOST = /^(?:\[[0-9a-f:.]+\]|(?!\d+$)[a-z0-9_](?:[a-z0-9._-]*[a-z0-9_])?\.?)$/i;
 
 /** Parses a Redis address. Returns undefined if it is invalid. */
@@ -39,15 +39,16 @@ export function readRedisAddress(text: string): RedisAddress | { readonly wrong:
   const at = rest.lastIndexOf("@");
   const credentials = readCredentials(rest.slice(0, Math.max(0, at)));
   if ("wrong" in credentials) return credentials;
-  const [place = "", query = ""] = rest.slice(at + 1).split(/\?(.*)/);
+  const [hostPort = "", query = ""] = rest.slice(at + 1).split(/\?(.*)/);
   const options = new URLSearchParams(query);
   const family = options.get("family") ?? "0";
   if (family !== "0" && family !== "4" && family !== "6")
     return { wrong: "The option family must be 0, 4 or 6." };
   const other = [...options.keys()].find((key) => key !== "family" && key !== "db");
   if (other !== undefined) return { wrong: `Unknown option "${other}". Known options: family, db.` };
-  const [, host = "", port = `${DEFAULT_PORT}`, path = ""] = PLACE.exec(place) ?? [];
-  if (/^[^[\]/]*:[^/]*:/.test(place)) return { wrong: "Put an IPv6 address in brackets, as in [::1]:6379." };
+  const [, host = "", port = `${DEFAULT_PORT}`, path = ""] = HOST_PORT_DB.exec(hostPort) ?? [];
+  if (/^[^[\]/]*:[^/]*:/.test(hostPort))
+    return { wrong: "Put an IPv6 address in brackets, as in [::1]:6379." };
   if (!HOST.test(host))
     return { wrong: host === "" ? "The host is missing." : "The host must be a name or an IP address." };
   if (!/^\d{1,5}$/.test(port) || Number(port) < 1 || Number(port) > 65_535)

@@ -27,7 +27,7 @@ export class RedisConnection {
   readonly #client: Redis;
   readonly #ended: Promise<void>;
   #lastError: string | undefined;
-  #isGathering = false;
+  #isBatching = false;
 
   /** @param onOpen called when the server has accepted the connection, before anything is sent */
   constructor(settings: ConnectionSettings, onOpen: () => void, onEnd: (reason: string) => void) {
@@ -84,19 +84,19 @@ export class RedisConnection {
    * Batches all commands of this tick into one socket write. For many small commands, separate writes would cost more than
    * everything else.
    */
-  gather(): void {
-    if (this.#isGathering) return;
-    this.#isGathering = true;
+  batchWrites(): void {
+    if (this.#isBatching) return;
+    this.#isBatching = true;
     const { stream } = this.#client;
     stream.cork();
     process.nextTick(() => {
-      this.#isGathering = false;
+      this.#isBatching = false;
       stream.uncork();
     });
   }
 
   /** Sets whether the connection keeps the OS process alive. Initially it does. */
-  hold(isNeeded: boolean): void {
+  keepProcessAlive(isNeeded: boolean): void {
     if (isNeeded) this.#client.stream.ref();
     else this.#client.stream.unref();
   }
@@ -108,7 +108,7 @@ export class RedisConnection {
   }
 }
 
-interface Outcome {
+interface CommandResult {
   readonly answer?: unknown;
   readonly error?: string;
   /** True if the error is a reply from the server. Otherwise the connection has ended, or is about to. */
@@ -119,10 +119,10 @@ interface Outcome {
  * Converts a command's promise to a result, and never rejects. Keeps only an error's message, because `ioredis` attaches the
  * command, including any password.
  */
-export function outcome(answer: Promise<unknown>): Promise<Outcome> {
+export function toResult(answer: Promise<unknown>): Promise<CommandResult> {
   return answer.then(
-    (value): Outcome => ({ answer: value }),
-    (error: unknown): Outcome => ({
+    (value): CommandResult => ({ answer: value }),
+    (error: unknown): CommandResult => ({
       error: messageOf(error),
       isAnswer: error instanceof Error && error.name === "ReplyError",
     }),

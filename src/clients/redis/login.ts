@@ -1,8 +1,8 @@
 import type { RedisAddress } from "./address.ts";
-import { outcome, type RedisConnection } from "./connection.ts";
+import { type RedisConnection, toResult } from "./connection.ts";
 
 /** The problems found during a login, each with advice for the operator. */
-export interface Login {
+export interface LoginResult {
   readonly userError: string | undefined;
   readonly databaseError: string | undefined;
   readonly warning: string | undefined;
@@ -12,12 +12,12 @@ export interface Login {
 export async function logIn(
   connection: RedisConnection,
   { database, password, user }: RedisAddress,
-): Promise<Login> {
+): Promise<LoginResult> {
   const login =
     password === undefined
       ? undefined
-      : outcome(connection.command("AUTH", ...(user === undefined ? [] : [user]), password));
-  const selected = database === 0 ? undefined : outcome(connection.command("SELECT", database));
+      : toResult(connection.command("AUTH", ...(user === undefined ? [] : [user]), password));
+  const selected = database === 0 ? undefined : toResult(connection.command("SELECT", database));
   const [loginError, selectError] = [(await login)?.error, (await selected)?.error];
   const needsNone =
     loginError !== undefined && /without any password configured|no password is set/i.test(loginError);

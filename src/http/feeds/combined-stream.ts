@@ -1,8 +1,8 @@
 import { createHash } from "node:crypto";
 import { type EventStream, sseEvent } from "./event-stream.ts";
-import type { Feed, Place } from "./feed.ts";
+import type { Feed, FeedPosition } from "./feed.ts";
 import { FeedReader } from "./feed-reader.ts";
-import type { Stepper } from "./turns.ts";
+import type { ChunkWriter } from "./turns.ts";
 
 const DIGEST_CHARS = 12;
 const ID = new RegExp(`^(\\d{1,15}(?:\\.\\d{1,15}){0,15})\\.([\\w-]{${DIGEST_CHARS}})$`);
@@ -23,7 +23,7 @@ interface CombinedStreamOptions {
  * Each event's data is `{ table, data }`. A snapshot is sent completely before any event of another table, so that every change
  * can carry an id with the client's position in all feeds.
  */
-export class CombinedStream implements Stepper {
+export class CombinedStream implements ChunkWriter {
   readonly #feeds: readonly Feed[];
   readonly #stream: EventStream;
   readonly #readers: readonly FeedReader[];
@@ -32,15 +32,16 @@ export class CombinedStream implements Stepper {
   constructor({ feeds, hello, lastEventId, stream, timeline }: CombinedStreamOptions) {
     this.#feeds = [...feeds.values()];
     this.#stream = stream;
-    const places = this.#parse(lastEventId);
+    const positions = this.#parse(lastEventId);
     this.#readers = Array.from(feeds, ([table, feed], index) => {
-      const place = places?.[index] ?? (table === timeline.table ? feed.latest(timeline.latest) : undefined);
+      const place =
+        positions?.[index] ?? (table === timeline.table ? feed.latest(timeline.latest) : undefined);
       return new FeedReader({
         feed,
-        place,
-        isBack: lastEventId !== undefined,
+        position: place,
+        isReconnect: lastEventId !== undefined,
         isWanted: undefined,
-        show: (event, text) => sseEvent(event, `{"table":"${table}","data":${text}}`, this.#id()),
+        format: (event, text) => sseEvent(event, `{"table":"${table}","data":${text}}`, this.#id()),
       });
     });
     stream.write(sseEvent("hello", hello));
@@ -48,21 +49,21 @@ export class CombinedStream implements Stepper {
 
   /** Schedules this stream to write as much as the client can accept. Streams take turns. */
   pump(): void {
-    this.#feeds[0]?.turns.ask(this);
+    this.#feeds[0]?.scheduler.schedule(this);
   }
 
   step(): number {
     if (!this.#stream.isWritable) return 0;
-    const text = this.#take();
+    const text = this.#nextChunk();
     if (text !== "") this.#stream.write(text);
     return text.length;
   }
 
-  #take(): string {
-    const untold = this.#readers.find(({ place }) => place === undefined);
-    if (untold !== undefined) return untold.take();
+  #nextChunk(): string {
+    const needsSnapshot = this.#readers.find(({ position: place }) => place === undefined);
+    if (needsSnapshot !== undefined) return needsSnapshot.nextChunk();
     for (const reader of this.#readers) {
-      const text = reader.take();
+      const text = reader.nextChunk();
       if (text !== "") return text;
     }
     return "";
@@ -70,16 +71,16 @@ export class CombinedStream implements Stepper {
 
   /** Returns the event id: the position in each feed, then one digest of the epochs, which rarely change. */
   #id(): string | undefined {
-    const places: Place[] = [];
+    const positions: FeedPosition[] = [];
     // Called by the readers. There is no id while any reader has yet to finish its snapshot.
-    for (const { place } of this.#readers) {
+    for (const { position: place } of this.#readers) {
       if (place === undefined) return undefined;
-      places.push(place);
+      positions.push(place);
     }
-    return `${places.map(({ number }) => number).join(".")}.${this.#digestOf(places)}`;
+    return `${positions.map(({ number }) => number).join(".")}.${this.#digestOf(positions)}`;
   }
 
-  #parse(id: string | undefined): readonly Place[] | undefined {
+  #parse(id: string | undefined): readonly FeedPosition[] | undefined {
     const [, numbers, digest] = ID.exec(id ?? "") ?? [];
     const heads = this.#feeds.map(({ head }) => head);
     const given = numbers?.split(".").map(Number) ?? [];
@@ -87,8 +88,8 @@ export class CombinedStream implements Stepper {
     return heads.map(({ epoch }, index) => ({ epoch, number: given[index] ?? 0 }));
   }
 
-  #digestOf(places: readonly Place[]): string {
-    const of = places.map(({ epoch }) => epoch).join(" ");
+  #digestOf(positions: readonly FeedPosition[]): string {
+    const of = positions.map(({ epoch }) => epoch).join(" ");
     if (this.#digest?.of !== of) {
       const text = createHash("sha256").update(of).digest("base64url").slice(0, DIGEST_CHARS);
       this.#digest = { of, text };

@@ -21,8 +21,8 @@ const KEEP_ALIVE_AFTER_MS = 5_000;
 /** A server-sent event stream to one client, with backpressure: it is not writable until the client has read the buffered data. */
 export class EventStream {
   readonly #options: EventStreamOptions;
-  #withdrawPing: Cancel | undefined;
-  #withdrawStall: Cancel | undefined;
+  #cancelPing: Cancel | undefined;
+  #cancelStallTimer: Cancel | undefined;
   #isWritable = true;
   #isClosed = false;
 
@@ -55,13 +55,13 @@ export class EventStream {
     if (this.#isClosed || this.#options.response.write(text)) return;
     if (!this.#isWritable) return;
     this.#isWritable = false;
-    this.#withdrawStall = this.#options.clock.after(this.#options.stallMs, () => this.destroy());
+    this.#cancelStallTimer = this.#options.clock.after(this.#options.stallMs, () => this.destroy());
   }
 
-  end(lastWords = ""): void {
+  end(finalText = ""): void {
     if (this.#isClosed) return;
     const { clock, response, stallMs } = this.#options;
-    response.end(lastWords);
+    response.end(finalText);
     this.#closed();
     // A client that does not read would otherwise keep the connection and its buffered data alive forever.
     response.once(
@@ -76,13 +76,13 @@ export class EventStream {
   }
 
   #drained(): void {
-    this.#withdrawStall?.();
+    this.#cancelStallTimer?.();
     this.#isWritable = true;
     if (!this.#isClosed) this.#options.onWritable();
   }
 
   #schedulePing(): void {
-    this.#withdrawPing = this.#options.clock.after(PING_EVERY_MS, () => {
+    this.#cancelPing = this.#options.clock.after(PING_EVERY_MS, () => {
       if (this.isWritable) this.write(": still here\n\n");
       this.#schedulePing();
     });
@@ -91,8 +91,8 @@ export class EventStream {
   #closed(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#withdrawPing?.();
-    this.#withdrawStall?.();
+    this.#cancelPing?.();
+    this.#cancelStallTimer?.();
     this.#options.onClose();
   }
 }

@@ -1,20 +1,20 @@
-import type { Feed, Place } from "./feed.ts";
+import type { Feed, FeedPosition } from "./feed.ts";
 import { CHUNK_CHARS, type Snapshot } from "./snapshot.ts";
 
-type Beginning = "state" | "resync";
+type SnapshotEventName = "state" | "resync";
 
-/** Formats an event. `place` is the feed position after the event, or undefined in the middle of a snapshot. */
-type Show = (event: string, text: string, place: Place | undefined) => string;
+/** Formats an event. `position` is the feed position after the event, or undefined in the middle of a snapshot. */
+type FormatEvent = (event: string, text: string, position: FeedPosition | undefined) => string;
 
 interface FeedReaderOptions {
   readonly feed: Feed;
   /** Filter by key. Undefined selects all rows, which lets readers share one snapshot. */
   readonly isWanted: ((key: string) => boolean) | undefined;
   /** The position to resume from, if the feed still has the changes after it. */
-  readonly place: Place | undefined;
+  readonly position: FeedPosition | undefined;
   /** True if the client is reconnecting. A snapshot is then sent as `resync` instead of `state`. */
-  readonly isBack: boolean;
-  readonly show: Show;
+  readonly isReconnect: boolean;
+  readonly format: FormatEvent;
 }
 
 /**
@@ -24,58 +24,58 @@ interface FeedReaderOptions {
  */
 export class FeedReader {
   readonly #options: FeedReaderOptions;
-  #place: Place | undefined;
+  #position: FeedPosition | undefined;
   /** The event name for the current or next snapshot. */
-  #beginning: Beginning;
+  #snapshotEvent: SnapshotEventName;
   /** The snapshot being sent, and the index of its next row. */
   #snapshot: Snapshot | undefined;
-  #next = 0;
+  #nextRow = 0;
 
   constructor(options: FeedReaderOptions) {
     this.#options = options;
-    const { feed, isBack, place } = options;
-    this.#beginning = isBack ? "resync" : "state";
-    if (place !== undefined && feed.isKept(place)) this.#place = place;
+    const { feed, isReconnect, position } = options;
+    this.#snapshotEvent = isReconnect ? "resync" : "state";
+    if (position !== undefined && feed.isRetained(position)) this.#position = position;
   }
 
   /** The position in the feed. Undefined until the snapshot has been sent completely. */
-  get place(): Place | undefined {
-    return this.#place;
+  get position(): FeedPosition | undefined {
+    return this.#position;
   }
 
   /** Returns about one chunk of formatted events, or "" if there are none. */
-  take(): string {
-    if (this.#place === undefined) return this.#rows();
-    if (this.#options.feed.isKept(this.#place)) return this.#changes(this.#place);
-    this.#place = undefined;
-    this.#beginning = "resync";
+  nextChunk(): string {
+    if (this.#position === undefined) return this.#rows();
+    if (this.#options.feed.isRetained(this.#position)) return this.#changes(this.#position);
+    this.#position = undefined;
+    this.#snapshotEvent = "resync";
     return this.#rows();
   }
 
   #rows(): string {
-    const { feed, isWanted, show } = this.#options;
+    const { feed, isWanted, format } = this.#options;
     // Take the snapshot lazily, so that clients waiting for their turn do not each hold one in memory.
     this.#snapshot ??= feed.snapshot(isWanted);
-    const { place } = this.#snapshot;
-    const { next, text } = this.#snapshot.part(this.#next);
-    this.#next = next ?? 0;
+    const { position } = this.#snapshot;
+    const { next, text } = this.#snapshot.part(this.#nextRow);
+    this.#nextRow = next ?? 0;
     if (next === undefined) {
       this.#snapshot = undefined;
-      this.#place = place;
+      this.#position = position;
     }
-    return show(this.#beginning, text, this.#place);
+    return format(this.#snapshotEvent, text, this.#position);
   }
 
-  #changes(from: Place): string {
-    const { feed, isWanted, show } = this.#options;
+  #changes(from: FeedPosition): string {
+    const { feed, isWanted, format } = this.#options;
     let text = "";
-    let place = from;
+    let position = from;
     while (text.length < CHUNK_CHARS) {
-      const change = feed.next(place);
+      const change = feed.next(position);
       if (change === undefined) break;
-      place = { epoch: place.epoch, number: change.number };
-      this.#place = place;
-      if (isWanted?.(change.key) ?? true) text += show(change.event, change.text, place);
+      position = { epoch: position.epoch, number: change.number };
+      this.#position = position;
+      if (isWanted?.(change.key) ?? true) text += format(change.event, change.text, position);
     }
     return text;
   }

@@ -1,7 +1,7 @@
 import { sseEvent } from "./event-stream.ts";
-import type { Feed, Place } from "./feed.ts";
+import type { Feed, FeedPosition } from "./feed.ts";
 import { FeedReader } from "./feed-reader.ts";
-import type { Stepper } from "./turns.ts";
+import type { ChunkWriter } from "./turns.ts";
 
 /** The destination that a watcher's events are written to. */
 export interface FeedSink {
@@ -10,7 +10,7 @@ export interface FeedSink {
 }
 
 /** Sends one feed to one client as server-sent events, as fast as the client reads them. */
-export class FeedStream implements Stepper {
+export class FeedStream implements ChunkWriter {
   readonly #feed: Feed;
   readonly #stream: FeedSink;
   readonly #reader: FeedReader;
@@ -26,30 +26,30 @@ export class FeedStream implements Stepper {
     this.#reader = new FeedReader({
       feed,
       isWanted,
-      place: parsePlace(lastEventId),
-      isBack: lastEventId !== undefined,
-      show: (event, text, place) => sseEvent(event, text, place && showPlace(place)),
+      position: parsePosition(lastEventId),
+      isReconnect: lastEventId !== undefined,
+      format: (event, text, place) => sseEvent(event, text, place && formatPosition(place)),
     });
   }
 
   /** Schedules this stream to write as much as the client can accept. Streams take turns. */
   pump(): void {
-    this.#feed.turns.ask(this);
+    this.#feed.scheduler.schedule(this);
   }
 
   step(): number {
     if (!this.#stream.isWritable) return 0;
-    const text = this.#reader.take();
+    const text = this.#reader.nextChunk();
     if (text !== "") this.#stream.write(text);
     return text.length;
   }
 }
 
-function showPlace({ epoch, number }: Place): string {
+function formatPosition({ epoch, number }: FeedPosition): string {
   return `${epoch}.${number}`;
 }
 
-function parsePlace(text: string | undefined): Place | undefined {
+function parsePosition(text: string | undefined): FeedPosition | undefined {
   const [, epoch, number] = /^([\w-]{1,64})\.(\d{1,15})$/.exec(text ?? "") ?? [];
   return epoch === undefined || number === undefined ? undefined : { epoch, number: Number(number) };
 }

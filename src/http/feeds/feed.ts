@@ -1,11 +1,11 @@
 import type { Clock } from "../../kernel/clock.ts";
 import type { Evictable, EvictingBudget } from "../../kernel/evicting-budget.ts";
 import { Snapshot } from "./snapshot.ts";
-import type { Turns } from "./turns.ts";
+import type { WriteScheduler } from "./turns.ts";
 
-/** A snapshot of at least `LARGE_ROWS` rows is reused for new readers while it is at most `BEHIND` changes old. */
+/** A snapshot of at least `LARGE_ROWS` rows is reused for new readers while it is at most `MAX_STALE_CHANGES` changes old. */
 const LARGE_ROWS = 2_000;
-const BEHIND = 1_000;
+const MAX_STALE_CHANGES = 1_000;
 
 /** A change to a table, or an entry in the timeline. */
 interface Change {
@@ -16,7 +16,7 @@ interface Change {
   readonly text: string;
 }
 
-interface Logged extends Change {
+interface NumberedChange extends Change {
   readonly number: number;
 }
 
@@ -28,7 +28,7 @@ export interface Row {
 }
 
 /** Returns the table's current rows, for taking a snapshot. */
-export type Rows = () => Iterable<Row>;
+export type RowSource = () => Iterable<Row>;
 
 interface Watcher {
   readonly wake: () => void;
@@ -36,7 +36,7 @@ interface Watcher {
 }
 
 /** A stream's position in a feed. */
-export interface Place {
+export interface FeedPosition {
   readonly epoch: string;
   readonly number: number;
 }
@@ -49,28 +49,28 @@ export class Feed implements Evictable {
   /** The memory used by the retained changes. */
   bytes = 0;
   /** The scheduler through which this feed's streams write. */
-  readonly turns: Turns;
-  readonly #rows: Rows;
+  readonly scheduler: WriteScheduler;
+  readonly #rows: RowSource;
   readonly #clock: Clock;
   readonly #capacity: number;
   readonly #newEpoch: () => string;
   readonly #watchers = new Set<Watcher>();
   /** Ring buffer: change number `n` is at index `n % capacity`. */
-  readonly #log: (Logged | undefined)[] = [];
+  readonly #log: (NumberedChange | undefined)[] = [];
   readonly #budget: EvictingBudget;
   #last = 0;
   /** Changes up to this number are unavailable: they were evicted, or belong to an earlier epoch. */
   #floor = 0;
   #epoch: string;
-  #isWaking = false;
-  #isOver = false;
+  #isWakeScheduled = false;
+  #isEnded = false;
   /** The most recent snapshot, cached for as long as a reader uses it. */
-  #shared: WeakRef<Snapshot> | undefined;
+  #cachedSnapshot: WeakRef<Snapshot> | undefined;
 
   constructor(options: {
-    readonly rows: Rows;
+    readonly rows: RowSource;
     readonly clock: Clock;
-    readonly turns: Turns;
+    readonly scheduler: WriteScheduler;
     readonly capacity: number;
     readonly budget: EvictingBudget;
     readonly newEpoch: () => string;
@@ -79,13 +79,13 @@ export class Feed implements Evictable {
     this.#budget.users.add(this);
     this.#rows = options.rows;
     this.#clock = options.clock;
-    this.turns = options.turns;
+    this.scheduler = options.scheduler;
     this.#capacity = options.capacity;
     this.#newEpoch = options.newEpoch;
     this.#epoch = options.newEpoch();
   }
 
-  get head(): Place {
+  get head(): FeedPosition {
     return { epoch: this.#epoch, number: this.#last };
   }
 
@@ -113,7 +113,7 @@ export class Feed implements Evictable {
   }
 
   /** True if all changes after this position are still retained. */
-  isKept({ epoch, number }: Place): boolean {
+  isRetained({ epoch, number }: FeedPosition): boolean {
     return (
       epoch === this.#epoch &&
       number <= this.#last &&
@@ -122,13 +122,13 @@ export class Feed implements Evictable {
   }
 
   /** Returns the position before the last `changes` changes, or the oldest retained position if there are fewer. */
-  latest(changes: number): Place {
+  latest(changes: number): FeedPosition {
     const number = Math.max(this.#floor, this.#last - Math.min(changes, this.#capacity));
     return { epoch: this.#epoch, number };
   }
 
   /** Returns the next change after a retained position, or undefined if there is none yet. */
-  next({ number }: Place): Logged | undefined {
+  next({ number }: FeedPosition): NumberedChange | undefined {
     return number < this.#last ? this.#log[(number + 1) % this.#capacity] : undefined;
   }
 
@@ -143,21 +143,21 @@ export class Feed implements Evictable {
       const rows: Row[] = [];
       for (const row of this.#rows()) if (isWanted(row.key)) rows.push(row);
       const snapshot = new Snapshot(this.head, rows);
-      snapshot.retire();
+      snapshot.stopCaching();
       return snapshot;
     }
-    const shared = this.#shared?.deref();
+    const shared = this.#cachedSnapshot?.deref();
     if (shared !== undefined && this.#isFresh(shared)) return shared;
-    shared?.retire();
+    shared?.stopCaching();
     const snapshot = new Snapshot(this.head, [...this.#rows()]);
-    this.#shared = new WeakRef(snapshot);
+    this.#cachedSnapshot = new WeakRef(snapshot);
     return snapshot;
   }
 
-  #isFresh({ place, size }: Snapshot): boolean {
+  #isFresh({ position: place, size }: Snapshot): boolean {
     const behind = this.#last - place.number;
-    const most = size < LARGE_ROWS ? 0 : Math.min(BEHIND, Math.floor(this.#capacity / 10));
-    return this.isKept(place) && behind <= most;
+    const maxBehind = size < LARGE_ROWS ? 0 : Math.min(MAX_STALE_CHANGES, Math.floor(this.#capacity / 10));
+    return this.isRetained(place) && behind <= maxBehind;
   }
 
   /**
@@ -173,16 +173,16 @@ export class Feed implements Evictable {
   }
 
   /** True if the feed has ended. Its table is no longer updated. */
-  get isOver(): boolean {
-    return this.#isOver;
+  get isEnded(): boolean {
+    return this.#isEnded;
   }
 
   end(): void {
-    this.#isOver = true;
+    this.#isEnded = true;
     for (const watcher of [...this.#watchers]) watcher.end();
   }
 
-  #put(number: number, change: Logged | undefined): void {
+  #put(number: number, change: NumberedChange | undefined): void {
     const slot = number % this.#capacity;
     const growth = (change?.text.length ?? 0) - (this.#log[slot]?.text.length ?? 0);
     this.#log[slot] = change;
@@ -191,10 +191,10 @@ export class Feed implements Evictable {
   }
 
   #wake(): void {
-    if (this.#isWaking || this.#watchers.size === 0) return;
-    this.#isWaking = true;
+    if (this.#isWakeScheduled || this.#watchers.size === 0) return;
+    this.#isWakeScheduled = true;
     this.#clock.endOfTurn(() => {
-      this.#isWaking = false;
+      this.#isWakeScheduled = false;
       for (const watcher of [...this.#watchers]) watcher.wake();
     });
   }

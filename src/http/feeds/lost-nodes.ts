@@ -1,6 +1,6 @@
-import { forgetOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/forget-oldest.ts";
 import type { Feed, Row } from "./feed.ts";
-import type { NodesTable, Story } from "./tables.ts";
+import type { NodesTable, TimelineEvent } from "./tables.ts";
 
 /** A node that went down, the entries that this node purged as a result, and when the node came back. */
 interface LostNode {
@@ -17,13 +17,13 @@ interface LostNode {
   readonly backAt?: string;
 }
 
-interface Purged {
+interface PurgeCounts {
   names: number;
   members: number;
 }
 
 /** Only this many recent nodes are kept, so that a rolling restart of a large cluster is not replayed in full to every new page. */
-const MOST = 100;
+const MAX_LOST_NODES = 100;
 
 /**
  * The nodes that went down recently. The cluster's tables forget them, so without this table a new viewer could not see a
@@ -33,15 +33,15 @@ const MOST = 100;
 export class LostNodesTable {
   readonly #rows = new Map<string, LostNode>();
   /** Purge counts for nodes whose down event has not arrived yet. */
-  readonly #purged = new Map<string, Purged>();
-  readonly #touched = new Set<string>();
-  readonly #later: (run: () => void) => void;
+  readonly #purged = new Map<string, PurgeCounts>();
+  readonly #dirty = new Set<string>();
+  readonly #defer: (run: () => void) => void;
   readonly #nodes: Pick<NodesTable, "has" | "hasName">;
   #feed: Pick<Feed, "append"> | undefined;
 
   /** @param later runs a function at the end of this event loop turn, so that a purge of many names is emitted as one change */
   constructor(later: (run: () => void) => void, nodes: Pick<NodesTable, "has" | "hasName">) {
-    this.#later = later;
+    this.#defer = later;
     this.#nodes = nodes;
   }
 
@@ -49,18 +49,18 @@ export class LostNodesTable {
     for (const [key, row] of this.#rows) yield { key, text: () => JSON.stringify(row) };
   }
 
-  tellTo(feed: Pick<Feed, "append">): void {
+  setFeed(feed: Pick<Feed, "append">): void {
     this.#feed = feed;
   }
 
-  see(table: string, { event, told }: Story, at: string): void {
+  apply(table: string, { event, data: told }: TimelineEvent, at: string): void {
     if (table === "nodes" && event === "down") this.#down(told, at);
     else if (table === "nodes" && event === "up") this.#up(String(told["name"]), at);
     else if (table === "names" && event === "unregistered") this.#purge(told["reason"], "names");
     else if (table === "groups" && event === "left") this.#purge(told["reason"], "members");
   }
 
-  #down({ id, name, reason }: Story["told"], at: string): void {
+  #down({ id, name, reason }: TimelineEvent["data"], at: string): void {
     const key = String(id);
     const purged = this.#purged.get(key) ?? { names: 0, members: 0 };
     this.#purged.delete(key);
@@ -69,19 +69,19 @@ export class LostNodesTable {
     // Delete first, so that the row moves to the end of the insertion order.
     this.#rows.delete(key);
     this.#rows.set(key, { id: key, name: String(name), reason, at, ...purged, ...back });
-    forgetOldest(this.#rows, MOST);
-    this.#touch(key);
+    evictOldest(this.#rows, MAX_LOST_NODES);
+    this.#markDirty(key);
   }
 
   #up(name: string, at: string): void {
     for (const [id, row] of this.#rows) {
       if (row.name !== name || row.backAt !== undefined) continue;
       this.#rows.set(id, { ...row, backAt: at });
-      this.#touch(id);
+      this.#markDirty(id);
     }
   }
 
-  #purge(reason: unknown, what: keyof Purged): void {
+  #purge(reason: unknown, what: keyof PurgeCounts): void {
     const { kind, node } = (reason ?? {}) as { readonly kind?: unknown; readonly node?: unknown };
     if (kind !== "nodeDown") return;
     const id = String(node);
@@ -89,25 +89,25 @@ export class LostNodesTable {
     // If the node is still listed as live, its down event is yet to come, and an existing row is from an earlier outage.
     if (row !== undefined && !this.#nodes.has(id)) {
       this.#rows.set(id, { ...row, [what]: row[what] + 1 });
-      this.#touch(id);
+      this.#markDirty(id);
       return;
     }
     const purged = this.#purged.get(id) ?? { names: 0, members: 0 };
     purged[what] += 1;
     this.#purged.set(id, purged);
-    forgetOldest(this.#purged, MOST);
+    evictOldest(this.#purged, MAX_LOST_NODES);
   }
 
-  #touch(id: string): void {
-    if (this.#touched.size === 0) this.#later(() => this.#tell());
-    this.#touched.add(id);
+  #markDirty(id: string): void {
+    if (this.#dirty.size === 0) this.#defer(() => this.#emitChanges());
+    this.#dirty.add(id);
   }
 
-  #tell(): void {
-    for (const id of this.#touched) {
+  #emitChanges(): void {
+    for (const id of this.#dirty) {
       const row = this.#rows.get(id);
       if (row !== undefined) this.#feed?.append({ key: id, event: "lost", text: JSON.stringify(row) });
     }
-    this.#touched.clear();
+    this.#dirty.clear();
   }
 }

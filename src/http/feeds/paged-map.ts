@@ -12,9 +12,9 @@ export interface PageQuery {
 }
 
 /** Reading a page scans the keys added since the last sort. After this many changes, the keys are sorted again. */
-const MOST_CHANGES = 10_000;
+const MAX_UNSORTED_CHANGES = 10_000;
 
-interface Order {
+interface SortedIndex {
   /** The keys at the time of the last sort. Some may have been deleted since. */
   readonly sorted: readonly string[];
   readonly added: Set<string>;
@@ -23,7 +23,7 @@ interface Order {
 
 /** A Map that can be read in sorted pages without scanning all keys for each page. The sorted index is built on the first read. */
 export class PagedMap<V> extends Map<string, V> {
-  #order: Order | undefined;
+  #order: SortedIndex | undefined;
 
   /** Takes no initial entries, because `Map` would call `set` before `#order` is initialized. */
   constructor() {
@@ -31,12 +31,12 @@ export class PagedMap<V> extends Map<string, V> {
   }
 
   override set(key: string, value: V): this {
-    if (this.#order !== undefined && !this.has(key)) this.#changed()?.added.add(key);
+    if (this.#order !== undefined && !this.has(key)) this.#countChange()?.added.add(key);
     return super.set(key, value);
   }
 
   override delete(key: string): boolean {
-    this.#changed()?.added.delete(key);
+    this.#countChange()?.added.delete(key);
     return super.delete(key);
   }
 
@@ -49,9 +49,9 @@ export class PagedMap<V> extends Map<string, V> {
     const { after, limit, prefix } = query;
     const { sorted, added } = this.#sort();
     const keys = new Set<string>();
-    const first = placeOf(sorted, (key) => key < prefix || (after !== undefined && key <= after));
-    for (let place = first; keys.size <= limit; place += 1) {
-      const key = sorted[place];
+    const first = lowerBound(sorted, (key) => key < prefix || (after !== undefined && key <= after));
+    for (let index = first; keys.size <= limit; index += 1) {
+      const key = sorted[index];
       if (key === undefined) break;
       if (this.has(key)) keys.add(key);
     }
@@ -60,8 +60,8 @@ export class PagedMap<V> extends Map<string, V> {
     return { items: items.map((key) => [key, this.get(key) as V]), ...rest };
   }
 
-  #sort(): Order {
-    if (this.#order !== undefined && this.#order.changes <= MOST_CHANGES) return this.#order;
+  #sort(): SortedIndex {
+    if (this.#order !== undefined && this.#order.changes <= MAX_UNSORTED_CHANGES) return this.#order;
     const { sorted, added } = this.#order ?? { sorted: [], added: this };
     // Most keys are already in order, which makes this sort cheap.
     const keys = [...sorted.filter((key) => this.has(key) && !added.has(key)), ...added.keys()];
@@ -72,7 +72,7 @@ export class PagedMap<V> extends Map<string, V> {
   /**
    * Counts a change. Drops the sorted index once it has as many changes as keys: it then saves nothing, and retains deleted keys.
    */
-  #changed(): Order | undefined {
+  #countChange(): SortedIndex | undefined {
     if (this.#order === undefined) return undefined;
     this.#order.changes += 1;
     if (this.#order.changes >= this.#order.sorted.length) this.#order = undefined;
@@ -90,7 +90,7 @@ export function pageOf<T>(rows: Iterable<T>, keyOf: (row: T) => string, query: P
     const last = kept[limit];
     if (last !== undefined && key >= last.key) continue;
     kept.splice(
-      placeOf(kept, (each) => each.key <= key),
+      lowerBound(kept, (each) => each.key <= key),
       0,
       { key, row },
     );
@@ -103,7 +103,7 @@ export function pageOf<T>(rows: Iterable<T>, keyOf: (row: T) => string, query: P
 }
 
 /** Binary search: returns the index of the first item for which `isBefore` is false. */
-function placeOf<T>(sorted: readonly T[], isBefore: (item: T) => boolean): number {
+function lowerBound<T>(sorted: readonly T[], isBefore: (item: T) => boolean): number {
   let low = 0;
   let high = sorted.length;
   while (low < high) {

@@ -1,7 +1,7 @@
-import type { Place, Row } from "./feed.ts";
+import type { FeedPosition, Row } from "./feed.ts";
 
 /** Maximum rows per snapshot event, and the approximate number of characters per write. */
-const ROWS = 500;
+const ROWS_PER_PART = 500;
 export const CHUNK_CHARS = 64 * 1024;
 
 /** The part of a snapshot that is sent in one event. */
@@ -14,12 +14,12 @@ interface Part {
 
 /** A table's rows at one feed position. They are serialized lazily in parts, which are cached for other readers. */
 export class Snapshot {
-  readonly place: Place;
+  readonly position: FeedPosition;
   readonly #rows: readonly Row[];
   #parts: Map<number, Part> | undefined = new Map();
 
-  constructor(place: Place, rows: readonly Row[]) {
-    this.place = place;
+  constructor(position: FeedPosition, rows: readonly Row[]) {
+    this.position = position;
     this.#rows = rows;
   }
 
@@ -29,22 +29,22 @@ export class Snapshot {
 
   /** Returns the part that starts at row `from`. */
   part(from: number): Part {
-    const kept = this.#parts?.get(from);
-    if (kept !== undefined) return kept;
+    const cached = this.#parts?.get(from);
+    if (cached !== undefined) return cached;
     const part = this.#make(from);
     this.#parts?.set(from, part);
     return part;
   }
 
   /** Stops caching parts, to free memory once no new reader will use this snapshot. Current readers serialize their own parts. */
-  retire(): void {
+  stopCaching(): void {
     this.#parts = undefined;
   }
 
   #make(from: number): Part {
     const items: string[] = [];
     let chars = 0;
-    while (items.length < ROWS && chars < CHUNK_CHARS) {
+    while (items.length < ROWS_PER_PART && chars < CHUNK_CHARS) {
       const text = this.#rows[from + items.length]?.text();
       if (text === undefined) break;
       items.push(text);

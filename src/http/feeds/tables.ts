@@ -13,45 +13,50 @@ import { type Page, PagedMap, type PageQuery } from "./paged-map.ts";
  */
 
 /** One event of the timeline. */
-export interface Story {
+export interface TimelineEvent {
   readonly event: string;
   readonly key: string;
-  readonly told: Readonly<Record<string, unknown>>;
+  readonly data: Readonly<Record<string, unknown>>;
 }
 
 /** Created once per change and shared by all snapshots, because thousands of clients may reconnect at once after a restart. */
 class TableRow<T> implements Row {
   readonly key: string;
   readonly value: T;
-  readonly #show: Shown<T>;
+  readonly #format: RowFormatter<T>;
 
-  constructor(key: string, value: T, show: Shown<T>) {
+  constructor(key: string, value: T, format: RowFormatter<T>) {
     this.key = key;
     this.value = value;
-    this.#show = show;
+    this.#format = format;
   }
 
   text(): string {
-    return JSON.stringify(this.#show(this.key, this.value));
+    return JSON.stringify(this.#format(this.key, this.value));
   }
 }
 
-type Shown<T> = (key: string, value: T) => unknown;
+type RowFormatter<T> = (key: string, value: T) => unknown;
 
-type Tell = (story: Story) => void;
+type EmitToTimeline = (timelineName: TimelineEvent) => void;
 
 /** Emits a change to the table's feed and to the timeline, where the event may have a different name. */
-function tellAll(feed: Feed, tell: Tell, { event, key, told }: Story, story = event): void {
-  feed.append({ key, event, text: JSON.stringify(told) });
-  tell({ event: story, key, told });
+function emitChange(
+  feed: Feed,
+  emit: EmitToTimeline,
+  { event, key, data }: TimelineEvent,
+  timelineName = event,
+): void {
+  feed.append({ key, event, text: JSON.stringify(data) });
+  emit({ event: timelineName, key, data });
 }
 
 class Table<T> {
   protected readonly byKey = new PagedMap<TableRow<T>>();
-  readonly #show: Shown<T>;
+  readonly #format: RowFormatter<T>;
 
-  constructor(show: Shown<T>) {
-    this.#show = show;
+  constructor(format: RowFormatter<T>) {
+    this.#format = format;
   }
 
   get size(): number {
@@ -67,7 +72,7 @@ class Table<T> {
   }
 
   protected put(key: string, value: T): void {
-    this.byKey.set(key, new TableRow(key, value, this.#show));
+    this.byKey.set(key, new TableRow(key, value, this.#format));
   }
 
   protected replace(values: Iterable<readonly [key: string, value: T]>, feed: Feed): void {
@@ -77,28 +82,28 @@ class Table<T> {
   }
 }
 
-export function shownRegistration({ meta, name, node, pid }: Registration) {
+export function registrationJson({ meta, name, node, pid }: Registration) {
   return { name, pid, node, meta: toJson(meta) };
 }
 
-export function shownMember(group: string, { joins, meta, node, pid }: Member) {
+export function memberJson(group: string, { joins, meta, node, pid }: Member) {
   return { group, pid, node, meta: toJson(meta), joins };
 }
 
-export function shownHolder(name: string, { meta, node, pid, token }: StrictHolder) {
+export function holderJson(name: string, { meta, node, pid, token }: StrictHolder) {
   return { name, pid, node, token: token.toString(), meta: toJson(meta) };
 }
 
-export function shownNode({ id, name, scopes, state }: NodeView) {
+export function nodeJson({ id, name, scopes, state }: NodeView) {
   return { id, name, state, scopes: [...scopes] };
 }
 
 export class NamesTable extends Table<Registration> {
   constructor() {
-    super((_name, registration) => shownRegistration(registration));
+    super((_name, registration) => registrationJson(registration));
   }
 
-  apply(event: NameEvent, feed: Feed, tell: Tell): void {
+  apply(event: NameEvent, feed: Feed, emit: EmitToTimeline): void {
     switch (event.kind) {
       case "state":
       case "resync": {
@@ -114,24 +119,24 @@ export class NamesTable extends Table<Registration> {
         const { kind, registration } = event;
         const { name } = registration;
         this.put(name, registration);
-        tellAll(feed, tell, { event: kind, key: name, told: shownRegistration(registration) });
+        emitChange(feed, emit, { event: kind, key: name, data: registrationJson(registration) });
         return;
       }
       case "unregistered": {
         const { name, node, pid } = event.registration;
         this.byKey.delete(name);
-        const told = { name, pid, node, reason: toJson(event.reason) };
-        tellAll(feed, tell, { event: "unregistered", key: name, told });
+        const data = { name, pid, node, reason: toJson(event.reason) };
+        emitChange(feed, emit, { event: "unregistered", key: name, data });
         return;
       }
       case "clash": {
         const { contenders, name, verdict } = event;
-        const told = {
+        const data = {
           name,
           contenders: contenders.map(({ meta, node, pid }) => ({ pid, node, meta: toJson(meta) })),
           verdict: toJson(verdict),
         };
-        tellAll(feed, tell, { event: "clash", key: name, told });
+        emitChange(feed, emit, { event: "clash", key: name, data });
       }
     }
   }
@@ -161,7 +166,7 @@ export class GroupsTable {
     return this.#rows.get(group)?.page(query) ?? { items: [] };
   }
 
-  apply(event: GroupEvent, feed: Feed, tell: Tell): void {
+  apply(event: GroupEvent, feed: Feed, emit: EmitToTimeline): void {
     if ("groups" in event) {
       this.#rows.clear();
       this.#members = 0;
@@ -182,24 +187,24 @@ export class GroupsTable {
     this.#members += members.size;
     if (members.size === 0) this.#rows.delete(group);
     else this.#rows.set(group, members);
-    const told =
+    const data =
       event.kind === "left"
         ? { group, pid: member.pid, node: member.node, reason: toJson(event.reason) }
-        : shownMember(group, member);
-    tellAll(feed, tell, { event: event.kind, key: group, told });
+        : memberJson(group, member);
+    emitChange(feed, emit, { event: event.kind, key: group, data });
   }
 }
 
 function rowOf(group: string, member: Member): TableRow<Member> {
-  return new TableRow(group, member, shownMember);
+  return new TableRow(group, member, memberJson);
 }
 
 export class StrictNamesTable extends Table<StrictHolder> {
   constructor() {
-    super(shownHolder);
+    super(holderJson);
   }
 
-  apply(event: StrictNameEvent, feed: Feed, tell: Tell): void {
+  apply(event: StrictNameEvent, feed: Feed, emit: EmitToTimeline): void {
     if ("holders" in event) {
       this.replace(event.holders, feed);
       return;
@@ -207,14 +212,14 @@ export class StrictNamesTable extends Table<StrictHolder> {
     const { holder, kind, name } = event;
     if (kind === "registered") this.put(name, holder);
     else if (this.byKey.get(name)?.value.token === holder.token) this.byKey.delete(name);
-    const story = kind === "registered" ? "granted" : "ended";
-    tellAll(feed, tell, { event: kind, key: name, told: shownHolder(name, holder) }, story);
+    const timelineName = kind === "registered" ? "granted" : "ended";
+    emitChange(feed, emit, { event: kind, key: name, data: holderJson(name, holder) }, timelineName);
   }
 }
 
 export class NodesTable extends Table<NodeView> {
   constructor() {
-    super((_id, node) => shownNode(node));
+    super((_id, node) => nodeJson(node));
   }
 
   has(id: string): boolean {
@@ -232,7 +237,7 @@ export class NodesTable extends Table<NodeView> {
     return count;
   }
 
-  apply(event: NodeEvent, feed: Feed, tell: Tell): void {
+  apply(event: NodeEvent, feed: Feed, emit: EmitToTimeline): void {
     if ("nodes" in event) {
       this.replace(
         event.nodes.map((node) => [node.id, node]),
@@ -243,8 +248,8 @@ export class NodesTable extends Table<NodeView> {
     const { kind, node } = event;
     if (kind === "down") this.byKey.delete(node.id);
     else this.put(node.id, node);
-    const told =
-      kind === "down" ? { ...shownNode(node), state: "down", reason: toJson(event.reason) } : shownNode(node);
-    tellAll(feed, tell, { event: kind, key: node.id, told });
+    const data =
+      kind === "down" ? { ...nodeJson(node), state: "down", reason: toJson(event.reason) } : nodeJson(node);
+    emitChange(feed, emit, { event: kind, key: node.id, data });
   }
 }

@@ -8,7 +8,7 @@ const TURN_CHARS = 1024 * 1024;
 const STEP_CHARS = 1024;
 
 /** A stream that writes one chunk at a time. */
-export interface Stepper {
+export interface ChunkWriter {
   /** Writes about one chunk. Returns the number of characters written, or 0 if there is no data or the client is not ready. */
   step(): number;
 }
@@ -17,10 +17,10 @@ export interface Stepper {
  * Schedules stream writes round-robin, one chunk at a time, within a budget per turn of the event loop. After a server restart,
  * thousands of clients may request a table of many megabytes at once.
  */
-export class Turns {
+export class WriteScheduler {
   readonly #clock: Clock;
   /** Streams waiting to write, in round-robin order. */
-  readonly #waiting = new Set<Stepper>();
+  readonly #waiting = new Set<ChunkWriter>();
   #chars = 0;
   #startMs: number | undefined;
   #isRunning = false;
@@ -30,29 +30,29 @@ export class Turns {
   }
 
   /** Queues the stream until it has nothing more to write. Writing starts immediately if this turn has budget left. */
-  ask(stepper: Stepper): void {
-    this.#waiting.add(stepper);
+  schedule(writer: ChunkWriter): void {
+    this.#waiting.add(writer);
     if (!this.#isRunning) this.#run();
   }
 
   #run(): void {
-    this.#begin();
+    this.#beginTurn();
     this.#isRunning = true;
     try {
       // A stream that is added again moves to the end of the queue.
-      for (const stepper of this.#waiting) {
-        if (this.#isSpent()) return;
-        this.#waiting.delete(stepper);
-        const chars = stepper.step();
+      for (const writer of this.#waiting) {
+        if (this.#isBudgetSpent()) return;
+        this.#waiting.delete(writer);
+        const chars = writer.step();
         this.#chars += chars + STEP_CHARS;
-        if (chars > 0) this.#waiting.add(stepper);
+        if (chars > 0) this.#waiting.add(writer);
       }
     } finally {
       this.#isRunning = false;
     }
   }
 
-  #begin(): void {
+  #beginTurn(): void {
     if (this.#startMs !== undefined) return;
     this.#startMs = this.#clock.now().monotonicMs;
     this.#chars = 0;
@@ -62,7 +62,7 @@ export class Turns {
     });
   }
 
-  #isSpent(): boolean {
+  #isBudgetSpent(): boolean {
     if (this.#chars >= TURN_CHARS) return true;
     return this.#startMs !== undefined && this.#clock.now().monotonicMs - this.#startMs >= TURN_MS;
   }

@@ -11,10 +11,10 @@ import type { WatchIterator } from "../../runtime/types.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";
-import { Feed, type Rows } from "./feed.ts";
+import { Feed, type RowSource } from "./feed.ts";
 import { LostNodesTable } from "./lost-nodes.ts";
-import { GroupsTable, NamesTable, NodesTable, type Story, StrictNamesTable } from "./tables.ts";
-import { Turns } from "./turns.ts";
+import { GroupsTable, NamesTable, NodesTable, StrictNamesTable, type TimelineEvent } from "./tables.ts";
+import { WriteScheduler } from "./turns.ts";
 
 const SCOPED_KINDS = ["names", "strict-names", "groups"] as const;
 /** In the order in which the combined stream sends them: nodes, then their names and groups, then the timeline. */
@@ -24,7 +24,7 @@ type WatchKind = (typeof WATCH_KINDS)[number];
 /** Bytes charged to the node's `limits.tableBytes` for the service's copy of each name, member or group. */
 const ROW_BYTES = 320;
 
-interface WatchingOptions {
+interface TableFeedsOptions {
   readonly node: ClusterNode;
   /** The scopes that clients may use. */
   readonly scopes: readonly Scope[];
@@ -33,7 +33,7 @@ interface WatchingOptions {
   readonly limits: ServiceLimits;
   readonly logger: Logger;
   /** Whether the node has lease servers. */
-  readonly isStrict: boolean;
+  readonly hasLeaseServers: boolean;
   /** Called when a name was released, whether by its holder or by another caller. */
   readonly onFreed: (pid: Pid, scope: string, name: string) => void;
 }
@@ -48,12 +48,12 @@ interface ScopeFeeds {
 }
 
 /** Watches each of the node's tables once, and provides a feed per table and a timeline of all changes. */
-export class Watching {
+export class TableFeeds {
   readonly nodes = new NodesTable();
-  readonly #options: WatchingOptions;
+  readonly #options: TableFeedsOptions;
   readonly #abort = new AbortController();
   /** The write scheduler, shared by all streams of all feeds. */
-  readonly #turns: Turns;
+  readonly #scheduler: WriteScheduler;
   readonly #budget: EvictingBudget;
   readonly #scopes = new Map<string, ScopeFeeds>();
   readonly #nodesFeed: Feed;
@@ -62,24 +62,24 @@ export class Watching {
   readonly #timeline: Feed;
   readonly #counts = new Map<string, number>();
   /** Number of timeline events so far, and number of open streams. */
-  #told = 0;
+  #timelineCount = 0;
   #streams = 0;
   /** Bytes currently charged to the node's table budget for the copied tables. */
   #rowBytes = 0;
 
-  constructor(options: WatchingOptions) {
+  constructor(options: TableFeedsOptions) {
     this.#options = options;
     this.#budget = new EvictingBudget("watchLogBytes", options.limits.watchLogBytes);
-    this.#turns = new Turns(options.clock);
+    this.#scheduler = new WriteScheduler(options.clock);
     this.#timeline = this.#feed(() => []);
     this.#nodesFeed = this.#feed(() => this.nodes.rows());
     const { clock, node, scopes } = options;
     this.#lostNodes = new LostNodesTable((run) => clock.endOfTurn(run), this.nodes);
     this.#lostFeed = this.#feed(() => this.#lostNodes.rows());
-    this.#lostNodes.tellTo(this.#lostFeed);
+    this.#lostNodes.setFeed(this.#lostFeed);
     const nodeFeeds = [this.#nodesFeed, this.#lostFeed];
     this.#follow(node.watchNodes({ signal: this.#abort.signal }), nodeFeeds, (event) =>
-      this.nodes.apply(event, this.#nodesFeed, (story) => this.#tell("nodes", undefined, story)),
+      this.nodes.apply(event, this.#nodesFeed, (entry) => this.#addToTimeline("nodes", undefined, entry)),
     );
     for (const scope of scopes) this.#scopes.set(scope.scope, this.#watchScope(scope));
   }
@@ -91,7 +91,7 @@ export class Watching {
    */
   feed(kind: WatchKind, scope: string): Feed | undefined {
     const feed = this.#find(kind, scope);
-    if (feed?.isOver === true)
+    if (feed?.isEnded === true)
       throw new ServiceError("DRAINING", "The node has stopped. Use another server.");
     return feed;
   }
@@ -124,10 +124,10 @@ export class Watching {
   watch(feeds: Iterable<Feed>, wake: () => void, end: () => void): () => void {
     const unwatch = Array.from(feeds, (feed) => feed.watch(wake, end));
     this.#streams += 1;
-    let isOver = false;
+    let isUnwatched = false;
     return () => {
-      if (isOver) return;
-      isOver = true;
+      if (isUnwatched) return;
+      isUnwatched = true;
       this.#streams -= 1;
       for (const each of unwatch) each();
     };
@@ -179,28 +179,30 @@ export class Watching {
       strictNames: this.#feed(() => strictTable.rows()),
     };
     // Without lease servers there is no watch of strict names, so that feed ends together with the names feed.
-    const namesFeeds = this.#options.isStrict ? [feeds.names] : [feeds.names, feeds.strictNames];
+    const namesFeeds = this.#options.hasLeaseServers ? [feeds.names] : [feeds.names, feeds.strictNames];
     this.#follow(names.watch(undefined, { signal }), namesFeeds, (event) => {
-      namesTable.apply(event, feeds.names, (story) => this.#tell("names", scope, story));
+      namesTable.apply(event, feeds.names, (entry) => this.#addToTimeline("names", scope, entry));
       if (event.kind === "unregistered" && event.reason.kind === "released")
         this.#options.onFreed(event.registration.pid, scope, event.registration.name);
     });
     this.#follow(groups.watch(undefined, { signal }), [feeds.groups], (event) =>
-      groupsTable.apply(event, feeds.groups, (story) => this.#tell("groups", scope, story)),
+      groupsTable.apply(event, feeds.groups, (entry) => this.#addToTimeline("groups", scope, entry)),
     );
-    if (this.#options.isStrict)
+    if (this.#options.hasLeaseServers)
       this.#follow(strictNames.watch(undefined, { signal }), [feeds.strictNames], (event) =>
-        strictTable.apply(event, feeds.strictNames, (story) => this.#tell("strict-names", scope, story)),
+        strictTable.apply(event, feeds.strictNames, (entry) =>
+          this.#addToTimeline("strict-names", scope, entry),
+        ),
       );
     return feeds;
   }
 
-  #feed(rows: Rows): Feed {
+  #feed(rows: RowSource): Feed {
     const { clock, limits, random } = this.#options;
     return new Feed({
       rows,
       clock,
-      turns: this.#turns,
+      scheduler: this.#scheduler,
       capacity: limits.watchLog,
       budget: this.#budget,
       newEpoch: () => secretId(random),
@@ -239,13 +241,13 @@ export class Watching {
     this.#rowBytes = rows * ROW_BYTES;
   }
 
-  #tell(table: string, scope: string | undefined, story: Story): void {
-    const { event, key, told } = story;
-    const what = [table, event, detailOf(told)].filter((word) => word !== undefined).join(" ");
+  #addToTimeline(table: string, scope: string | undefined, entry: TimelineEvent): void {
+    const { event, key, data: told } = entry;
+    const what = [table, event, metricLabel(told)].filter((word) => word !== undefined).join(" ");
     this.#counts.set(what, (this.#counts.get(what) ?? 0) + 1);
     const at = new Date(this.#options.clock.now().wallMs).toISOString();
-    this.#told += 1;
-    const number = this.#told;
+    this.#timelineCount += 1;
+    const number = this.#timelineCount;
     const text = JSON.stringify({
       number,
       at,
@@ -254,7 +256,7 @@ export class Watching {
       ...(scope === undefined ? {} : { scope }),
       ...told,
     });
-    this.#lostNodes.see(table, story, at);
+    this.#lostNodes.apply(table, entry, at);
     this.#timeline.append({ key, event, text });
   }
 }
@@ -271,7 +273,7 @@ export function hasLeases({ strictNames }: Pick<ClusterNode, "strictNames">): bo
 }
 
 /** Returns the metrics label of an event: why something ended, or the outcome of a clash. */
-function detailOf({ reason, verdict }: Story["told"]): string | undefined {
+function metricLabel({ reason, verdict }: TimelineEvent["data"]): string | undefined {
   if (verdict !== undefined) return (verdict as Verdict).keep === "none" ? "nobody" : "kept";
   const { cause, kind } = (reason ?? {}) as { readonly cause?: string; readonly kind?: string };
   // For a down node, use the cause: alerts depend on whether the node left gracefully.

@@ -3,7 +3,7 @@ import { z } from "@hono/zod-openapi";
 import { InvariantError } from "../../kernel/errors.ts";
 import { checkText } from "../../kernel/text.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
-import { shownHolder, shownMember, shownNode, shownRegistration } from "../feeds/tables.ts";
+import { holderJson, memberJson, nodeJson, registrationJson } from "../feeds/tables.ts";
 import * as schemas from "../schemas.ts";
 import { endpoint, jsonBody } from "./endpoint.ts";
 
@@ -23,7 +23,7 @@ const listNodes = endpoint({
   summary: "List the live nodes, as this node sees them",
   request: {},
   status: 200,
-  says: "The nodes. `self` is this node",
+  returns: "The nodes. `self` is this node",
   body: z.object({ self: z.string(), cluster: z.string(), items: z.array(schemas.nodeView) }),
 });
 
@@ -34,7 +34,7 @@ const stats = endpoint({
   summary: "Show the counters of this node, as from `node.stats()`",
   request: {},
   status: 200,
-  says: "See the documentation of the library",
+  returns: "See the documentation of the library",
   body: z.looseObject({}),
 });
 
@@ -45,7 +45,7 @@ const listNames = endpoint({
   summary: "List available names and their holders, in order",
   request: { query: schemas.pageQuery },
   status: 200,
-  says: "A page",
+  returns: "A page",
   body: paged(schemas.registrationView),
 });
 
@@ -56,7 +56,7 @@ const whereis = endpoint({
   summary: "Show the holder of an available name, as this node knows it",
   request: { ...named, query: schemas.scopeQuery },
   status: 200,
-  says: "The holder",
+  returns: "The holder",
   body: schemas.registrationView,
 });
 
@@ -67,7 +67,7 @@ const evict = endpoint({
   summary: "Free an available name, whoever holds it",
   request: { ...named, query: schemas.scopeQuery },
   status: 200,
-  says: "The name is free",
+  returns: "The name is free",
   body: z.object({ name: schemas.nameSchema }),
 });
 
@@ -78,7 +78,7 @@ const listStrict = endpoint({
   summary: "List the strict names that this node has heard of. The list may be incomplete or outdated",
   request: { query: schemas.pageQuery },
   status: 200,
-  says: "A page",
+  returns: "A page",
   body: paged(schemas.holderView),
 });
 
@@ -89,7 +89,7 @@ const lookup = endpoint({
   summary: "Ask a majority of the lease servers for the holder of a strict name (linearizable)",
   request: { ...named, query: schemas.waitQuery },
   status: 200,
-  says: "The holder",
+  returns: "The holder",
   body: schemas.holderView,
 });
 
@@ -100,7 +100,7 @@ const listGroups = endpoint({
   summary: "List the groups and their sizes, in order",
   request: { query: schemas.pageQuery },
   status: 200,
-  says: "A page",
+  returns: "A page",
   body: paged(groupRow),
 });
 
@@ -111,7 +111,7 @@ const listMembers = endpoint({
   summary: "List the members of a group, in the order of their pids",
   request: { ...grouped, query: schemas.pageQuery },
   status: 200,
-  says: "A page. It is empty if the group has no members",
+  returns: "A page. It is empty if the group has no members",
   body: paged(schemas.memberView),
 });
 
@@ -122,7 +122,7 @@ const publish = endpoint({
   summary: "Send a message to every member of a group",
   request: { ...grouped, query: schemas.scopeQuery, body: jsonBody(schemas.publish) },
   status: 202,
-  says: "The number of members that this node sent it to",
+  returns: "The number of members that this node sent it to",
   body: z.object({ members: z.number().openapi({ example: 3 }) }),
 });
 
@@ -133,7 +133,7 @@ const send = endpoint({
   summary: "Send a message to one process, at most once. There is no error if the process does not exist",
   request: { body: jsonBody(schemas.send) },
   status: 202,
-  says: "The message was sent",
+  returns: "The message was sent",
   body: z.object({}),
 });
 
@@ -144,7 +144,7 @@ const call = endpoint({
   summary: "Call a process and wait for its answer",
   request: { body: jsonBody(schemas.call) },
   status: 200,
-  says: "The answer",
+  returns: "The answer",
   body: z.object({ result: z.unknown() }),
 });
 
@@ -152,7 +152,7 @@ const call = endpoint({
 export function addClusterRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
   const { node, operations } = parts;
   app.openapi(listNodes, (c) =>
-    c.json({ self: node.id, cluster: node.cluster, items: node.nodes().map(shownNode) }, 200),
+    c.json({ self: node.id, cluster: node.cluster, items: node.nodes().map(nodeJson) }, 200),
   );
   app.openapi(stats, (c) => c.json(node.stats(), 200));
   app.openapi(evict, async (c) => {
@@ -176,7 +176,7 @@ export function addClusterRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePar
   addLists(app, parts);
 }
 
-function addLists(app: OpenAPIHono<ServiceEnv>, { operations, watching }: ServiceParts): void {
+function addLists(app: OpenAPIHono<ServiceEnv>, { operations, tableFeeds: watching }: ServiceParts): void {
   const tablesOf = (scope: string) => {
     // Throws for an unknown scope, or if the node has stopped and its tables are stale.
     operations.scope(scope).names.count();
@@ -187,7 +187,7 @@ function addLists(app: OpenAPIHono<ServiceEnv>, { operations, watching }: Servic
   app.openapi(listNames, (c) => {
     const query = c.req.valid("query");
     const { items, ...rest } = tablesOf(query.scope).namesTable.page(query);
-    return c.json({ items: items.map(([, { value }]) => shownRegistration(value)), ...rest }, 200);
+    return c.json({ items: items.map(([, { value }]) => registrationJson(value)), ...rest }, 200);
   });
   app.openapi(whereis, (c) => {
     const { name } = c.req.valid("param");
@@ -196,7 +196,7 @@ function addLists(app: OpenAPIHono<ServiceEnv>, { operations, watching }: Servic
   app.openapi(listStrict, (c) => {
     const query = c.req.valid("query");
     const { items, ...rest } = tablesOf(query.scope).strictTable.page(query);
-    return c.json({ items: items.map(([key, { value }]) => shownHolder(key, value)), ...rest }, 200);
+    return c.json({ items: items.map(([key, { value }]) => holderJson(key, value)), ...rest }, 200);
   });
   app.openapi(lookup, async (c) => {
     const { name } = c.req.valid("param");
@@ -215,6 +215,6 @@ function addLists(app: OpenAPIHono<ServiceEnv>, { operations, watching }: Servic
       checkText(group, "group"),
       query,
     );
-    return c.json({ items: items.map(([, { value }]) => shownMember(group, value)), ...rest }, 200);
+    return c.json({ items: items.map(([, { value }]) => memberJson(group, value)), ...rest }, 200);
   });
 }

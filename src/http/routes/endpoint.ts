@@ -1,5 +1,5 @@
 import { createRoute, type z } from "@hono/zod-openapi";
-import { neededFor } from "../access.ts";
+import { requiredScope } from "../access.ts";
 import { problemView } from "../schemas.ts";
 
 type Method = "get" | "put" | "post" | "delete";
@@ -20,7 +20,7 @@ interface Endpoint<
   readonly request: R;
   readonly status: S;
   /** The description of the success response. */
-  readonly says: string;
+  readonly returns: string;
   readonly body: B;
   /** The media type of the response. Default: JSON. */
   readonly media?: string;
@@ -33,10 +33,10 @@ export function endpoint<
   R extends object,
   const S extends number,
   B extends z.ZodType,
->(told: Endpoint<M, P, R, S, B>) {
+>(spec: Endpoint<M, P, R, S, B>) {
   return createRoute({
-    ...start(told),
-    responses: answers(told) as {
+    ...baseRoute(spec),
+    responses: responsesOf(spec) as {
       [status in S]: { description: string; content: { "application/json": { schema: B } } };
     },
   });
@@ -49,66 +49,65 @@ export function rawEndpoint<
   R extends object,
   const S extends number,
   B extends z.ZodType,
->(told: Endpoint<M, P, R, S, B>) {
+>(spec: Endpoint<M, P, R, S, B>) {
   return createRoute({
-    ...start(told),
-    responses: answers(told) as { [status in S]: { description: string } },
+    ...baseRoute(spec),
+    responses: responsesOf(spec) as { [status in S]: { description: string } },
   });
 }
 
-function start<M extends Method, P extends string, R extends object, S extends number, B extends z.ZodType>({
-  description,
-  method,
-  path,
-  request,
-  summary,
-  tag,
-}: Endpoint<M, P, R, S, B>) {
-  const told = description === undefined ? {} : { description };
-  const needs = neededFor(method.toUpperCase(), path);
+function baseRoute<
+  M extends Method,
+  P extends string,
+  R extends object,
+  S extends number,
+  B extends z.ZodType,
+>({ description, method, path, request, summary, tag }: Endpoint<M, P, R, S, B>) {
+  const spec = description === undefined ? {} : { description };
+  const needs = requiredScope(method.toUpperCase(), path);
   return {
     method,
     path,
-    operationId: nameOf(method, path),
+    operationId: operationIdOf(method, path),
     tags: [tag],
     summary,
-    ...told,
+    ...spec,
     security: needs === undefined ? [] : [{ bearer: [needs] }],
     request,
   };
 }
 
 /** Returns the OpenAPI `operationId`, such as `putSessionsNames`. Client generators use it as the function name. */
-function nameOf(method: string, path: string): string {
+function operationIdOf(method: string, path: string): string {
   const words = path.split("/").filter((word) => word !== "" && word !== "v1" && !word.startsWith("{"));
   const isOne = path.endsWith("}") ? "One" : "";
   return (
     method +
     words
       .flatMap((word) => word.split("-"))
-      .map(capital)
+      .map(capitalize)
       .join("") +
     isOne
   );
 }
 
-function capital(word: string): string {
+function capitalize(word: string): string {
   return word.slice(0, 1).toUpperCase() + word.slice(1);
 }
 
-function answers({
+function responsesOf({
   body,
   media,
-  says,
+  returns,
   status,
 }: {
   readonly body: z.ZodType;
   readonly media?: string;
-  readonly says: string;
+  readonly returns: string;
   readonly status: number;
 }): unknown {
   return {
-    [status]: { description: says, content: { [media ?? "application/json"]: { schema: body } } },
+    [status]: { description: returns, content: { [media ?? "application/json"]: { schema: body } } },
     default: {
       description: "A problem, as defined by RFC 9457",
       content: { "application/problem+json": { schema: problemView } },

@@ -12,7 +12,7 @@ const livez = rawEndpoint({
   summary: "Whether the server responds",
   request: {},
   status: 200,
-  says: "It responds",
+  returns: "It responds",
   body: z.object({ ok: z.literal(true) }),
 });
 
@@ -24,7 +24,7 @@ const readyz = rawEndpoint({
   description: "If it is not ready, the status is 503, and `checks` say why.",
   request: {},
   status: 200,
-  says: "It is ready",
+  returns: "It is ready",
   body: z.object({ ready: z.boolean(), checks: z.array(check) }),
 });
 
@@ -35,7 +35,7 @@ const metrics = rawEndpoint({
   summary: "Metrics for Prometheus",
   request: {},
   status: 200,
-  says: "Metrics in the text format of Prometheus",
+  returns: "Metrics in the text format of Prometheus",
   media: "text/plain",
   body: z.string(),
 });
@@ -48,7 +48,7 @@ export function addHealthRoutes(
 ): void {
   app.openapi(livez, (c) => c.json({ ok: true }));
   app.openapi(readyz, async (c) => {
-    const health = await readiness.look();
+    const health = await readiness.status();
     return c.json(health, health.ready ? 200 : 503);
   });
   app.openapi(metrics, async (c) =>

@@ -11,7 +11,7 @@ const listObjects = endpoint({
   summary: "List the object types, and the nodes that host them",
   request: {},
   status: 200,
-  says: "The types, in order",
+  returns: "The types, in order",
   body: z.object({ items: z.array(schemas.objectTypeView).readonly() }),
 });
 
@@ -22,7 +22,7 @@ const listSingletons = endpoint({
   summary: "List the singletons, and the nodes that run them or stand by",
   request: {},
   status: 200,
-  says: "The singletons, in order",
+  returns: "The singletons, in order",
   body: z.object({ items: z.array(schemas.singletonView).readonly() }),
 });
 

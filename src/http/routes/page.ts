@@ -2,7 +2,7 @@ import type { OpenAPIHono } from "@hono/zod-openapi";
 import type { ServiceEnv } from "../context.ts";
 import { PAGE_FILES } from "../files.ts";
 
-const MEDIA: Readonly<Record<string, string>> = {
+const MEDIA_TYPES: Readonly<Record<string, string>> = {
   html: "text/html; charset=utf-8",
   css: "text/css; charset=utf-8",
   js: "text/javascript; charset=utf-8",
@@ -10,7 +10,7 @@ const MEDIA: Readonly<Record<string, string>> = {
 };
 
 /** Content Security Policy: same-origin resources only, and no inline scripts or styles. */
-const POLICY =
+const CONTENT_SECURITY_POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /** Serves the live page's static files. */
@@ -18,8 +18,8 @@ export function addPage(app: OpenAPIHono<ServiceEnv>): void {
   for (const [name, text] of PAGE_FILES) {
     app.get(name === "index.html" ? "/" : `/${name}`, (c) =>
       c.body(text, 200, {
-        "content-type": MEDIA[name.slice(name.lastIndexOf(".") + 1)] ?? "text/plain; charset=utf-8",
-        "content-security-policy": POLICY,
+        "content-type": MEDIA_TYPES[name.slice(name.lastIndexOf(".") + 1)] ?? "text/plain; charset=utf-8",
+        "content-security-policy": CONTENT_SECURITY_POLICY,
         "referrer-policy": "no-referrer",
         "cache-control": "no-cache",
       }),

@@ -1,13 +1,13 @@
 import { type OpenAPIHono, z } from "@hono/zod-openapi";
-import { withoutCommon } from "../../kernel/strict-object.ts";
+import { withoutPollution } from "../../kernel/strict-object.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
 import * as schemas from "../schemas.ts";
 import { endpoint, jsonBody } from "./endpoint.ts";
 
-const inSession = z.object({ session: z.string() });
-const ofName = inSession.extend({ name: schemas.nameSchema });
-const ofGroup = inSession.extend({ group: schemas.nameSchema });
-const nothing = z.object({});
+const sessionParams = z.object({ session: z.string() });
+const nameParams = sessionParams.extend({ name: schemas.nameSchema });
+const groupParams = sessionParams.extend({ group: schemas.nameSchema });
+const emptyBody = z.object({});
 const scoped = { query: schemas.scopeQuery };
 
 const open = endpoint({
@@ -18,7 +18,7 @@ const open = endpoint({
   description: "It ends when it is closed, or when no request has used its id for `ttlMs`.",
   request: { body: jsonBody(schemas.openSession, false) },
   status: 201,
-  says: "The session; `location` is its address",
+  returns: "The session; `location` is its address",
   body: schemas.sessionView,
 });
 
@@ -27,9 +27,9 @@ const show = endpoint({
   path: "/v1/sessions/{session}",
   tag: "sessions",
   summary: "Show what a session holds. This also keeps it alive, as every request with its id does",
-  request: { params: inSession },
+  request: { params: sessionParams },
   status: 200,
-  says: "The session",
+  returns: "The session",
   body: schemas.sessionView,
 });
 
@@ -38,10 +38,10 @@ const close = endpoint({
   path: "/v1/sessions/{session}",
   tag: "sessions",
   summary: "Close a session. It loses everything that it holds",
-  request: { params: inSession },
+  request: { params: sessionParams },
   status: 200,
-  says: "The session is closed",
-  body: nothing,
+  returns: "The session is closed",
+  body: emptyBody,
 });
 
 const register = endpoint({
@@ -49,9 +49,9 @@ const register = endpoint({
   path: "/v1/sessions/{session}/names/{name}",
   tag: "sessions",
   summary: "Register an available name. In a network split, each side may have a holder",
-  request: { params: ofName, ...scoped, body: jsonBody(schemas.register, false) },
+  request: { params: nameParams, ...scoped, body: jsonBody(schemas.register, false) },
   status: 201,
-  says: "The session holds it",
+  returns: "The session holds it",
   body: schemas.registrationView,
 });
 
@@ -60,10 +60,10 @@ const unregister = endpoint({
   path: "/v1/sessions/{session}/names/{name}",
   tag: "sessions",
   summary: "Release a name",
-  request: { params: ofName, ...scoped },
+  request: { params: nameParams, ...scoped },
   status: 200,
-  says: "The name is free",
-  body: nothing,
+  returns: "The name is free",
+  body: emptyBody,
 });
 
 const registerStrict = endpoint({
@@ -73,9 +73,9 @@ const registerStrict = endpoint({
   summary: "Register a strict name. It never has two holders, and needs a majority of the lease servers",
   description:
     "Pass the token on to whatever the name protects. If the lease is lost, the session gets the event `leaseLost`. `remainingMs` is how long the lease lasts without renewal.",
-  request: { params: ofName, ...scoped, body: jsonBody(schemas.registerStrict, false) },
+  request: { params: nameParams, ...scoped, body: jsonBody(schemas.registerStrict, false) },
   status: 201,
-  says: "The session holds it",
+  returns: "The session holds it",
   body: schemas.grant,
 });
 
@@ -84,10 +84,10 @@ const releaseStrict = endpoint({
   path: "/v1/sessions/{session}/strict-names/{name}",
   tag: "sessions",
   summary: "Release a strict name",
-  request: { params: ofName, ...scoped },
+  request: { params: nameParams, ...scoped },
   status: 200,
-  says: "The session no longer holds the name",
-  body: nothing,
+  returns: "The session no longer holds the name",
+  body: emptyBody,
 });
 
 const join = endpoint({
@@ -95,10 +95,10 @@ const join = endpoint({
   path: "/v1/sessions/{session}/groups/{group}",
   tag: "sessions",
   summary: "Join a group. A member that joins again only changes its metadata",
-  request: { params: ofGroup, ...scoped, body: jsonBody(schemas.join, false) },
+  request: { params: groupParams, ...scoped, body: jsonBody(schemas.join, false) },
   status: 201,
-  says: "The session is a member",
-  body: nothing,
+  returns: "The session is a member",
+  body: emptyBody,
 });
 
 const leave = endpoint({
@@ -106,10 +106,10 @@ const leave = endpoint({
   path: "/v1/sessions/{session}/groups/{group}",
   tag: "sessions",
   summary: "Leave a group",
-  request: { params: ofGroup, ...scoped },
+  request: { params: groupParams, ...scoped },
   status: 200,
-  says: "The session is not a member",
-  body: nothing,
+  returns: "The session is not a member",
+  body: emptyBody,
 });
 
 const monitor = endpoint({
@@ -117,9 +117,9 @@ const monitor = endpoint({
   path: "/v1/sessions/{session}/monitors",
   tag: "sessions",
   summary: "Monitor a process or node. When it dies, the session gets one event `down`",
-  request: { params: inSession, body: jsonBody(schemas.monitor) },
+  request: { params: sessionParams, body: jsonBody(schemas.monitor) },
   status: 201,
-  says: "The monitor; `location` is its address",
+  returns: "The monitor; `location` is its address",
   body: z.object({ monitor: z.string().openapi({ example: "m1" }) }),
 });
 
@@ -128,10 +128,10 @@ const demonitor = endpoint({
   path: "/v1/sessions/{session}/monitors/{monitor}",
   tag: "sessions",
   summary: "End a monitor that has not fired yet",
-  request: { params: inSession.extend({ monitor: z.string() }) },
+  request: { params: sessionParams.extend({ monitor: z.string() }) },
   status: 200,
-  says: "The monitor is ended",
-  body: nothing,
+  returns: "The monitor is ended",
+  body: emptyBody,
 });
 
 const reply = endpoint({
@@ -139,37 +139,39 @@ const reply = endpoint({
   path: "/v1/sessions/{session}/replies",
   tag: "sessions",
   summary: "Answer a call that arrived as an event `call`",
-  request: { params: inSession, body: jsonBody(schemas.reply) },
+  request: { params: sessionParams, body: jsonBody(schemas.reply) },
   status: 200,
-  says: "The caller got the answer",
-  body: nothing,
+  returns: "The caller got the answer",
+  body: emptyBody,
 });
 
 export function addSessionRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
   const { operations, sessions } = parts;
   app.openapi(open, (c) => {
     // Parse again, because the schema's defaults are not applied to a request without a body.
-    const { ttlMs } = schemas.openSession.parse(withoutCommon(c.req.valid("json")));
+    const { ttlMs } = schemas.openSession.parse(withoutPollution(c.req.valid("json")));
     const session = sessions.open(ttlMs);
     return c.json(operations.sessionView(session), 201, { location: `${c.req.path}/${session.id}` });
   });
-  app.openapi(show, (c) => c.json(operations.sessionView(alive(parts, c.req.valid("param").session)), 200));
+  app.openapi(show, (c) =>
+    c.json(operations.sessionView(touchSession(parts, c.req.valid("param").session)), 200),
+  );
   app.openapi(close, async (c) => {
     await sessions.get(c.req.valid("param").session).close();
     return c.json({}, 200);
   });
   app.openapi(monitor, (c) => {
-    const session = alive(parts, c.req.valid("param").session);
+    const session = touchSession(parts, c.req.valid("param").session);
     const monitor = operations.monitor(session, c.req.valid("json").target);
     return c.json({ monitor }, 201, { location: `${c.req.path}/${monitor}` });
   });
   app.openapi(demonitor, (c) => {
     const { monitor, session } = c.req.valid("param");
-    operations.demonitor(alive(parts, session), monitor);
+    operations.demonitor(touchSession(parts, session), monitor);
     return c.json({}, 200);
   });
   app.openapi(reply, (c) => {
-    operations.reply(alive(parts, c.req.valid("param").session), c.req.valid("json"));
+    operations.reply(touchSession(parts, c.req.valid("param").session), c.req.valid("json"));
     return c.json({}, 200);
   });
   addNames(app, parts);
@@ -183,13 +185,13 @@ function addNames(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
     const { scope } = c.req.valid("query");
     const options = c.req.valid("json");
     return c.json(
-      await operations.register(alive(parts, session), scope, name, options, c.req.raw.signal),
+      await operations.register(touchSession(parts, session), scope, name, options, c.req.raw.signal),
       201,
     );
   });
   app.openapi(unregister, async (c) => {
     const { name, session } = c.req.valid("param");
-    await operations.unregister(alive(parts, session), c.req.valid("query").scope, name);
+    await operations.unregister(touchSession(parts, session), c.req.valid("query").scope, name);
     return c.json({}, 200);
   });
   app.openapi(registerStrict, async (c) => {
@@ -197,13 +199,13 @@ function addNames(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
     const { scope } = c.req.valid("query");
     const options = c.req.valid("json");
     return c.json(
-      await operations.registerStrict(alive(parts, session), scope, name, options, c.req.raw.signal),
+      await operations.registerStrict(touchSession(parts, session), scope, name, options, c.req.raw.signal),
       201,
     );
   });
   app.openapi(releaseStrict, async (c) => {
     const { name, session } = c.req.valid("param");
-    await operations.releaseStrict(alive(parts, session), c.req.valid("query").scope, name);
+    await operations.releaseStrict(touchSession(parts, session), c.req.valid("query").scope, name);
     return c.json({}, 200);
   });
 }
@@ -212,18 +214,23 @@ function addGroups(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
   const { operations } = parts;
   app.openapi(join, (c) => {
     const { group, session } = c.req.valid("param");
-    operations.join(alive(parts, session), c.req.valid("query").scope, group, c.req.valid("json").meta);
+    operations.join(
+      touchSession(parts, session),
+      c.req.valid("query").scope,
+      group,
+      c.req.valid("json").meta,
+    );
     return c.json({}, 201);
   });
   app.openapi(leave, (c) => {
     const { group, session } = c.req.valid("param");
-    operations.leave(alive(parts, session), c.req.valid("query").scope, group);
+    operations.leave(touchSession(parts, session), c.req.valid("query").scope, group);
     return c.json({}, 200);
   });
 }
 
 /** Returns the session and resets its expiry timer. */
-function alive({ sessions }: ServiceParts, id: string) {
+function touchSession({ sessions }: ServiceParts, id: string) {
   const session = sessions.get(id);
   session.touch();
   return session;

@@ -22,7 +22,7 @@ const SSE = "text/event-stream";
  */
 const REPLACED = "replaced";
 /** Number of recent timeline events sent to a new client of `/v1/watch/all`. */
-const LATEST_STORIES = 200;
+const INITIAL_TIMELINE_EVENTS = 200;
 
 const events = rawEndpoint({
   method: "get",
@@ -33,7 +33,8 @@ const events = rawEndpoint({
     "With `Accept: text/event-stream`, this is a stream. It keeps the session alive, and ends after `streamMs`. Resume it with `Last-Event-ID`. Otherwise, this is a long poll for the events after `after`. The server forgets the events up to there. A session has one stream at a time: a new one ends the last with the event `replaced`. Resuming from that event is answered with 204, and browsers then stop. Ids are consecutive. If one is missing, its event was dropped before it was read.",
   request: { params: z.object({ session: z.string() }), query: schemas.eventsQuery },
   status: 200,
-  says: "Events of the kinds `message`, `call`, `down`, `nameClash`, `nameTakenOver`, `nameFreed`, `leaseLost`, `draining`, `ended`",
+  returns:
+    "Events of the kinds `message`, `call`, `down`, `nameClash`, `nameTakenOver`, `nameFreed`, `leaseLost`, `draining`, `ended`",
   body: schemas.eventsPage,
 });
 
@@ -46,7 +47,7 @@ const watch = rawEndpoint({
     "First come `state` events with the rows (`items`). The last one has `last: true`. Then each change follows under its own event name. Resume with `Last-Event-ID`. If that change is no longer kept, or the reader is too slow, all rows come again in `resync` events. `events` is a numbered timeline of all tables, without rows. `lost-nodes` are nodes that went down lately, with what was removed with each.",
   request: { params: z.object({ kind: z.enum(WATCH_KINDS) }), query: schemas.watchQuery },
   status: 200,
-  says: "A stream",
+  returns: "A stream",
   media: SSE,
   body: z.string(),
 });
@@ -60,7 +61,7 @@ const watchAll = rawEndpoint({
     "The first event is `hello`, with the node whose tables these are. Then come the events of `/v1/watch/{kind}` for each table, as `{ table, data }`. The timeline starts with its latest entries. `Last-Event-ID` resumes all tables.",
   request: { query: schemas.scopeQuery },
   status: 200,
-  says: "A stream",
+  returns: "A stream",
   media: SSE,
   body: z.string(),
 });
@@ -83,8 +84,8 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
   app.openapi(watchAll, (c): Response => {
     if (isHead(c)) return c.body(null, 200, { "content-type": SSE });
     const { scope } = c.req.valid("query");
-    const feeds = parts.watching.all(scope) ?? noSuchScope(scope);
-    const { clock, node, watching } = parts;
+    const feeds = parts.tableFeeds.all(scope) ?? noSuchScope(scope);
+    const { clock, node, tableFeeds: watching } = parts;
     const hello = JSON.stringify({
       self: node.id,
       name: node.name,
@@ -97,7 +98,7 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
       timeline: watching.feed("events", scope)?.head.epoch,
     });
     streamFeeds(c, parts, [...feeds.values()], (stream) => {
-      const timeline = { table: "events", latest: LATEST_STORIES };
+      const timeline = { table: "events", latest: INITIAL_TIMELINE_EVENTS };
       return new CombinedStream({
         feeds,
         timeline,
@@ -112,7 +113,7 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
     if (isHead(c)) return c.body(null, 200, { "content-type": SSE });
     const { kind } = c.req.valid("param");
     const { key, prefix, scope } = c.req.valid("query");
-    const feed = parts.watching.feed(kind, scope) ?? noSuchScope(scope);
+    const feed = parts.tableFeeds.feed(kind, scope) ?? noSuchScope(scope);
     const isOfPrefix = prefix === "" ? undefined : (one: string): boolean => one.startsWith(prefix);
     const isWanted = key === undefined ? isOfPrefix : (one: string): boolean => one === key;
     streamFeeds(
@@ -141,7 +142,7 @@ function noSuchScope(scope: string): never {
 
 function streamFeeds(
   c: Context<ServiceEnv>,
-  { clock, limits, watching }: ServiceParts,
+  { clock, limits, tableFeeds: watching }: ServiceParts,
   feeds: readonly Feed[],
   begin: (stream: EventStream) => { pump(): void },
 ): void {
@@ -176,9 +177,9 @@ function streamEvents(
   session: Session,
   lastId: number | undefined,
 ): void {
-  let given = lastId ?? session.inbox.unread;
+  let sentId = lastId ?? session.inbox.deliveredId;
   if (lastId !== undefined) session.inbox.acknowledge(lastId);
-  const unkeep = session.keep();
+  const releaseKeepAlive = session.keepAlive();
   const stream = new EventStream({
     response: c.env.outgoing,
     headers: headersOf(c),
@@ -186,19 +187,19 @@ function streamEvents(
     stallMs: limits.stallMs,
     onWritable: () => pump(),
     onClose: () => {
-      withdraw();
-      unread();
-      unkeep();
+      cancelTimer();
+      detachReader();
+      releaseKeepAlive();
     },
   });
   const pump = (): void => {
     if (!stream.isWritable) return;
-    const taken = session.takeAfter(given);
-    given = taken.at(-1)?.id ?? given;
+    const taken = session.takeAfter(sentId);
+    sentId = taken.at(-1)?.id ?? sentId;
     if (taken.length > 0) stream.write(taken.map(asSse).join(""));
   };
-  const withdraw = clock.after(limits.streamMs, () => stream.end());
-  const unread = session.read({
+  const cancelTimer = clock.after(limits.streamMs, () => stream.end());
+  const detachReader = session.attachReader({
     isPoll: false,
     wake: pump,
     end(why) {
@@ -221,24 +222,24 @@ async function poll(
   after: number | undefined,
   waitMs: number,
 ): Promise<Response> {
-  const from = after ?? session.inbox.unread;
+  const from = after ?? session.inbox.deliveredId;
   session.inbox.acknowledge(Math.min(from, session.inbox.lastId));
-  const unkeep = session.keep();
+  const releaseKeepAlive = session.keepAlive();
   if (session.inbox.lastId <= from && waitMs > 0) {
     await new Promise<void>((resolve) => {
       const cancel = clock.after(waitMs, () => done());
-      const unread = session.read({ isPoll: true, wake: () => done(), end: () => done() });
+      const detachReader = session.attachReader({ isPoll: true, wake: () => done(), end: () => done() });
       const { signal } = c.req.raw;
       const done = (): void => {
         cancel();
-        unread();
+        detachReader();
         signal.removeEventListener("abort", done);
         resolve();
       };
       signal.addEventListener("abort", done);
     });
   }
-  unkeep();
+  releaseKeepAlive();
   const events = session.takeAfter(from);
   const next = session.inbox.lastId;
   return c.body(`{"events":[${events.map(({ text }) => text).join(",")}],"next":${next}}`, 200, {

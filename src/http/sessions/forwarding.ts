@@ -5,26 +5,26 @@ import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { Context } from "hono";
 import type { Pid } from "../../kernel/ids.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
-import type { Line } from "./line.ts";
-import { explainSilence, type Relay } from "./relay.ts";
-import type { SessionElsewhere } from "./session-id.ts";
+import type { Tunnel } from "./line.ts";
+import { type Relay, toForwardingError } from "./relay.ts";
+import type { RemoteSessionError } from "./session-id.ts";
 
 /* Transparently forwards requests for a session to the server that owns the session. */
 
 /** Request headers that are forwarded, because the handlers read them. */
-const HANDED = ["accept", "last-event-id"];
+const REQUEST_HEADERS = ["accept", "last-event-id"];
 /** Response headers that are passed back to the client. The others are hop-by-hop, or already set by this server. */
-const ANSWERED = ["content-type", "location", "retry-after", "x-accel-buffering"];
+const RESPONSE_HEADERS = ["content-type", "location", "retry-after", "x-accel-buffering"];
 
 /** Forwards the request to the server that owns the session. The request has already been authorized, and its body read. */
-export async function handOn(
+export async function forwardRequest(
   c: Context<ServiceEnv>,
   { relay }: ServiceParts,
-  { home }: SessionElsewhere,
+  { home }: RemoteSessionError,
 ): Promise<Response> {
   try {
-    const answer = await ask(c, relay, home);
-    const headers = { ...Object.fromEntries(c.res.headers), ...pick(answer, ANSWERED) };
+    const answer = await sendToOwner(c, relay, home);
+    const headers = { ...Object.fromEntries(c.res.headers), ...pick(answer, RESPONSE_HEADERS) };
     const status = answer.statusCode ?? 502;
     if (answer.headers["content-type"]?.startsWith("text/event-stream") !== true) {
       const body = await text(answer);
@@ -35,11 +35,11 @@ export async function handOn(
     pipeline(answer, c.env.outgoing.writeHead(status, headers), () => {});
     return RESPONSE_ALREADY_SENT;
   } catch (error) {
-    throw explainSilence(error, home);
+    throw toForwardingError(error, home);
   }
 }
 
-async function ask(c: Context<ServiceEnv>, relay: Relay, home: Pid): Promise<IncomingMessage> {
+async function sendToOwner(c: Context<ServiceEnv>, relay: Relay, home: Pid): Promise<IncomingMessage> {
   const { incoming } = c.env;
   const { method = "GET", url = "/" } = incoming;
   const body = c.req.bodyCache.text === undefined ? "" : await c.req.text();
@@ -50,7 +50,7 @@ async function ask(c: Context<ServiceEnv>, relay: Relay, home: Pid): Promise<Inc
       createConnection: () => relay.open(home, incoming.socket.remoteAddress ?? "", isWaiting),
       method,
       path: url,
-      headers: { ...pick(incoming, HANDED), ...(body === "" ? {} : ofBody) },
+      headers: { ...pick(incoming, REQUEST_HEADERS), ...(body === "" ? {} : ofBody) },
       signal: c.req.raw.signal,
     })
       .on("response", resolve)
@@ -65,7 +65,7 @@ function pick({ headers }: IncomingMessage, names: readonly string[]): Record<st
   );
 }
 
-interface UpgradeToHandOn {
+interface UpgradeToForward {
   readonly incoming: IncomingMessage;
   readonly socket: Duplex;
   /** Bytes that were received after the request headers. */
@@ -76,7 +76,7 @@ interface UpgradeToHandOn {
 }
 
 /** Forwards a WebSocket upgrade to the server that owns the session. This server then only relays bytes. */
-export function handOnUpgrade(upgrade: UpgradeToHandOn): void {
+export function forwardUpgrade(upgrade: UpgradeToForward): void {
   const { home, incoming, refuse, relay } = upgrade;
   try {
     connectThrough(relay.open(home, incoming.socket.remoteAddress ?? "", true), upgrade);
@@ -85,23 +85,23 @@ export function handOnUpgrade(upgrade: UpgradeToHandOn): void {
   }
 }
 
-function connectThrough(line: Line, { head, home, incoming, refuse, socket }: UpgradeToHandOn): void {
+function connectThrough(tunnel: Tunnel, { head, home, incoming, refuse, socket }: UpgradeToForward): void {
   const { method, rawHeaders, url } = incoming;
-  let asked = `${method} ${url} HTTP/1.1\r\n`;
+  let requestHead = `${method} ${url} HTTP/1.1\r\n`;
   for (let index = 0; index < rawHeaders.length; index += 2)
-    asked += `${rawHeaders[index]}: ${rawHeaders[index + 1]}\r\n`;
-  line.write(`${asked}\r\n`, "latin1");
-  line.write(head);
+    requestHead += `${rawHeaders[index]}: ${rawHeaders[index + 1]}\r\n`;
+  tunnel.write(`${requestHead}\r\n`, "latin1");
+  tunnel.write(head);
   let isAnswered = false;
-  line.once("data", () => {
+  tunnel.once("data", () => {
     isAnswered = true;
   });
   // `pipe` does not end the socket if the tunnel is destroyed, which would leave the client connected to nothing.
-  finished(line, (error) => {
+  finished(tunnel, (error) => {
     if (error == null || socket.destroyed) return;
     if (isAnswered) socket.destroy();
-    else refuse(explainSilence(error, home));
+    else refuse(toForwardingError(error, home));
   });
-  socket.on("close", () => line.destroy());
-  socket.pipe(line).pipe(socket);
+  socket.on("close", () => tunnel.destroy());
+  socket.pipe(tunnel).pipe(socket);
 }

@@ -8,7 +8,7 @@ export interface InboxEvent {
   readonly text: string;
   readonly isEssential?: boolean;
   /** Returns true if the event is obsolete. It is then skipped instead of delivered. */
-  readonly isOver?: (() => boolean) | undefined;
+  readonly isObsolete?: (() => boolean) | undefined;
 }
 
 interface InboxLimits {
@@ -19,7 +19,7 @@ interface InboxLimits {
 }
 
 /** The memory budget shared by all inboxes of a service. */
-export interface SharedRoom {
+export interface SharedBudget {
   readonly budget: ByteBudget;
   /** The bytes that each inbox may hold even when the shared budget is exhausted. */
   readonly shareBytes: number;
@@ -29,7 +29,7 @@ export interface SharedRoom {
  * Whether an event may be dropped when the inbox is full. Losses of names and leases are essential: if they overflow, the session
  * ends.
  */
-type Weight = "droppable" | "essential";
+type EventPriority = "droppable" | "essential";
 
 /**
  * The ordered queue of events for a session's client. Delivered events are retained while there is room, so that a client that
@@ -39,15 +39,15 @@ export class Inbox {
   /** The limit that last refused an event. */
   fullLimit: "inboxEvents" | "inboxBytes" | "totalInboxBytes" = "inboxEvents";
   readonly #limits: InboxLimits;
-  #shared: SharedRoom | undefined;
+  #shared: SharedBudget | undefined;
   #events: InboxEvent[] = [];
   #bytes = 0;
   #lastId = 0;
   /** Id of the last event that was delivered to the client. */
-  #givenId = 0;
+  #deliveredId = 0;
   #missed = 0;
 
-  constructor(limits: InboxLimits, shared?: SharedRoom) {
+  constructor(limits: InboxLimits, shared?: SharedBudget) {
     this.#shared = shared;
     this.#limits = limits;
   }
@@ -58,7 +58,7 @@ export class Inbox {
 
   /** Number of events not yet delivered to the client. */
   get waiting(): number {
-    return Math.min(this.#events.length, this.#lastId - this.#givenId);
+    return Math.min(this.#events.length, this.#lastId - this.#deliveredId);
   }
 
   /**
@@ -70,23 +70,23 @@ export class Inbox {
   push(
     kind: string,
     event: Readonly<Record<string, unknown>>,
-    weight: Weight,
+    priority: EventPriority,
     missed = 0,
-    isOver?: () => boolean,
+    isObsolete?: () => boolean,
   ): boolean {
     this.#missed += missed;
     const id = this.#lastId + 1;
-    const told = this.#missed > 0 ? { missed: this.#missed } : {};
-    const text = JSON.stringify({ id, kind, ...event, ...told });
-    if (weight === "droppable" ? !this.#hasRoomFor(text) : this.waiting >= this.#limits.essentialEvents) {
+    const missedField = this.#missed > 0 ? { missed: this.#missed } : {};
+    const text = JSON.stringify({ id, kind, ...event, ...missedField });
+    if (priority === "droppable" ? !this.#hasRoomFor(text) : this.waiting >= this.#limits.essentialEvents) {
       this.#missed += 1;
       return false;
     }
     this.#missed = 0;
     this.#lastId = id;
-    this.#events.push({ id, kind, text, isOver, ...(weight === "essential" && { isEssential: true }) });
-    this.#count(text.length);
-    this.#forgetGiven();
+    this.#events.push({ id, kind, text, isObsolete, ...(priority === "essential" && { isEssential: true }) });
+    this.#addBytes(text.length);
+    this.#trimDelivered();
     return true;
   }
 
@@ -98,14 +98,16 @@ export class Inbox {
   /** Drops the events up to this id, which the client has received. */
   acknowledge(id: number): void {
     // Remove them in one splice, because shifting one at a time would move the remaining events each time.
-    for (const { text } of this.#events.splice(0, this.#indexAfter(id))) this.#count(-text.length);
-    this.#givenId = Math.max(this.#givenId, Math.min(id, this.#lastId));
+    for (const { text } of this.#events.splice(0, this.#indexAfter(id))) this.#addBytes(-text.length);
+    this.#deliveredId = Math.max(this.#deliveredId, Math.min(id, this.#lastId));
   }
 
   /** Returns the events after this id, and marks all events as delivered. */
   takeAfter(id: number): readonly InboxEvent[] {
-    const events = this.#events.slice(this.#indexAfter(id)).filter(({ isOver }) => isOver?.() !== true);
-    this.#givenId = this.#lastId;
+    const events = this.#events
+      .slice(this.#indexAfter(id))
+      .filter(({ isObsolete }) => isObsolete?.() !== true);
+    this.#deliveredId = this.#lastId;
     this.#shrinkToShare();
     return events;
   }
@@ -117,8 +119,8 @@ export class Inbox {
   }
 
   /** Id of the last delivered event. A client that gives no id resumes after it. */
-  get unread(): number {
-    return this.#givenId;
+  get deliveredId(): number {
+    return this.#deliveredId;
   }
 
   #indexAfter(id: number): number {
@@ -128,7 +130,7 @@ export class Inbox {
 
   #hasRoomFor(text: string): boolean {
     const { inboxBytes, inboxEvents } = this.#limits;
-    const from = this.#indexAfter(this.#givenId);
+    const from = this.#indexAfter(this.#deliveredId);
     if (this.#events.length - from >= inboxEvents) {
       this.fullLimit = "inboxEvents";
       return false;
@@ -152,24 +154,24 @@ export class Inbox {
       budget.used > budget.allowed / 2 &&
       this.#events[0]?.isEssential !== true
     )
-      this.#forgetFirst();
+      this.#dropOldest();
   }
 
-  #count(bytes: number): void {
+  #addBytes(bytes: number): void {
     this.#bytes += bytes;
     this.#shared?.budget.take(bytes);
   }
 
-  #forgetGiven(): void {
+  #trimDelivered(): void {
     const { inboxBytes, inboxEvents } = this.#limits;
     while (
       (this.#events.length > inboxEvents || this.#bytes > inboxBytes) &&
-      (this.#events[0]?.id ?? Number.POSITIVE_INFINITY) <= this.#givenId
+      (this.#events[0]?.id ?? Number.POSITIVE_INFINITY) <= this.#deliveredId
     )
-      this.#forgetFirst();
+      this.#dropOldest();
   }
 
-  #forgetFirst(): void {
-    this.#count(-(this.#events.shift()?.text.length ?? 0));
+  #dropOldest(): void {
+    this.#addBytes(-(this.#events.shift()?.text.length ?? 0));
   }
 }

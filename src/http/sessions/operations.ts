@@ -5,7 +5,7 @@ import type { NodeId, Pid } from "../../kernel/ids.ts";
 import { type ObjectTypeView, objectTypesOf, type SingletonView, singletonsOf } from "../../node/overview.ts";
 import { keyOf, nameOfKey } from "../../node/strict/key.ts";
 import type { Address, ClusterNode, MonitorTarget, ObjectAddress, Scope } from "../../node/types.ts";
-import { shownHolder, shownRegistration } from "../feeds/tables.ts";
+import { holderJson, registrationJson } from "../feeds/tables.ts";
 import { toJson } from "../json.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
@@ -14,7 +14,7 @@ import type { Session } from "./session.ts";
 import type { Sessions } from "./sessions.ts";
 
 /** How long the list of object types is cached. */
-const KEPT_MS = 1_000;
+const CACHE_MS = 1_000;
 
 interface OperationsOptions {
   readonly node: ClusterNode;
@@ -37,7 +37,7 @@ type Target = z.output<typeof schemas.monitorTarget>;
 export class Operations {
   readonly #options: OperationsOptions;
   #waits = 0;
-  #types: { readonly seen: Promise<readonly ObjectTypeView[]>; readonly atMs: number } | undefined;
+  #cachedTypes: { readonly seen: Promise<readonly ObjectTypeView[]>; readonly atMs: number } | undefined;
 
   constructor(options: OperationsOptions) {
     this.#options = options;
@@ -62,20 +62,20 @@ export class Operations {
     const { names } = this.scope(scope);
     const { meta, takeOver, timeoutMs } = options;
     const register = takeOver === true ? names.reregister.bind(names) : names.register.bind(names);
-    const registration = await this.#waiting(() =>
-      session.asking(() => register(name, session.process, { meta, timeoutMs, signal })),
+    const registration = await this.#withWaitLimit(() =>
+      session.withSlot(() => register(name, session.process, { meta, timeoutMs, signal })),
     );
-    return shownRegistration(registration);
+    return registrationJson(registration);
   }
 
   async unregister(session: Session, scope: string, name: string): Promise<void> {
     const { names } = this.scope(scope);
-    const takeBack = session.frees(scope, name);
+    const undo = session.expectRelease(scope, name);
     let isFreed = false;
     try {
-      isFreed = await this.#waiting(() => names.unregister(name, { pid: session.pid }));
+      isFreed = await this.#withWaitLimit(() => names.unregister(name, { pid: session.pid }));
     } finally {
-      if (!isFreed) takeBack();
+      if (!isFreed) undo();
     }
     if (!isFreed) throw notHeld("name", name);
   }
@@ -83,7 +83,7 @@ export class Operations {
   /** Unregisters a name, regardless of which process holds it. */
   async evict(scope: string, name: string): Promise<void> {
     const { names } = this.scope(scope);
-    if (!(await this.#waiting(() => names.unregister(name)))) throw new NoSuchNameError(name);
+    if (!(await this.#withWaitLimit(() => names.unregister(name)))) throw new NoSuchNameError(name);
   }
 
   async registerStrict(
@@ -95,8 +95,8 @@ export class Operations {
   ) {
     const { strictNames } = this.scope(scope);
     const { meta, timeoutMs, wait } = options;
-    const lease = await this.#waiting(() =>
-      session.asking(() =>
+    const lease = await this.#withWaitLimit(() =>
+      session.withSlot(() =>
         strictNames.register(name, session.process, { meta, timeoutMs, wait, signal, onLost: "notify" }),
       ),
     );
@@ -117,14 +117,14 @@ export class Operations {
   whereis(scope: string, name: string) {
     const registration = this.scope(scope).names.whereis(name);
     if (registration === undefined) throw new NoSuchNameError(name);
-    return shownRegistration(registration);
+    return registrationJson(registration);
   }
 
   async lookupStrict(scope: string, name: string, timeoutMs?: number) {
     const { strictNames } = this.scope(scope);
-    const holder = await this.#waiting(() => strictNames.lookup(name, { timeoutMs }));
+    const holder = await this.#withWaitLimit(() => strictNames.lookup(name, { timeoutMs }));
     if (holder === undefined) throw new NoSuchNameError(name);
-    return shownHolder(name, holder);
+    return holderJson(name, holder);
   }
 
   join(session: Session, scope: string, group: string, meta: unknown): void {
@@ -134,7 +134,7 @@ export class Operations {
       groups.update(group, session.process, () => meta);
       return;
     }
-    session.takeRoom();
+    session.reserveSlot();
     groups.join(group, session.process, { meta });
   }
 
@@ -152,7 +152,7 @@ export class Operations {
 
   async call({ from, message, timeoutMs, to }: Call, signal?: AbortSignal): Promise<unknown> {
     const { node } = this.#options;
-    const answer = await this.#waiting(() =>
+    const answer = await this.#withWaitLimit(() =>
       node.call(this.#address(to), message, { timeoutMs, signal, ...this.#from(from) }),
     );
     return toJson(answer);
@@ -162,9 +162,9 @@ export class Operations {
   objectTypes(): Promise<readonly ObjectTypeView[]> {
     const { clock, node } = this.#options;
     const { monotonicMs } = clock.now();
-    if (this.#types === undefined || monotonicMs - this.#types.atMs > KEPT_MS)
-      this.#types = { seen: this.#waiting(() => objectTypesOf(node)), atMs: monotonicMs };
-    return this.#types.seen;
+    if (this.#cachedTypes === undefined || monotonicMs - this.#cachedTypes.atMs > CACHE_MS)
+      this.#cachedTypes = { seen: this.#withWaitLimit(() => objectTypesOf(node)), atMs: monotonicMs };
+    return this.#cachedTypes.seen;
   }
 
   singletons(): readonly SingletonView[] {
@@ -176,13 +176,13 @@ export class Operations {
   }
 
   monitor(session: Session, target: Target): string {
-    session.takeRoom();
+    session.reserveSlot();
     const monitor = this.#options.node.monitor(this.#target(target));
-    const id = session.monitorId();
+    const id = session.nextMonitorId();
     session.monitors.set(id, monitor);
     void monitor.down.then(({ node, pid, reason }) => {
       if (session.monitors.delete(id))
-        session.tell("down", { monitor: id, pid, node, reason: toJson(reason) });
+        session.notify("down", { monitor: id, pid, node, reason: toJson(reason) });
     });
     return id;
   }
@@ -237,7 +237,7 @@ export class Operations {
     return target;
   }
 
-  async #waiting<T>(ask: () => Promise<T>): Promise<T> {
+  async #withWaitLimit<T>(ask: () => Promise<T>): Promise<T> {
     const { waits } = this.#options.limits;
     if (this.#waits >= waits)
       throw new LimitExceededError("waits", waits, "Too many requests are waiting for the cluster");

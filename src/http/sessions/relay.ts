@@ -9,7 +9,7 @@ import type { HandlerContext, Process } from "../../runtime/types.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";
-import { Line, type LineMessage } from "./line.ts";
+import { Tunnel, type TunnelMessage } from "./line.ts";
 
 interface RelayOptions {
   readonly node: ClusterNode;
@@ -19,12 +19,12 @@ interface RelayOptions {
 }
 
 /** Minimum time that the other end of a tunnel has to accept a message, in milliseconds. `stallMs` applies if it is longer. */
-const PATIENCE_MS = 10_000;
+const MIN_SEND_TIMEOUT_MS = 10_000;
 /** Maximum messages in flight per tunnel, such as data, a liveness check and the end marker. */
-const MESSAGES_PER_LINE = 4;
+const MESSAGES_PER_TUNNEL = 4;
 
 const line = z.string().max(64);
-const lineMessage: z.ZodType<LineMessage> = z.discriminatedUnion("kind", [
+const tunnelMessage: z.ZodType<TunnelMessage> = z.discriminatedUnion("kind", [
   z.object({ kind: z.literal("open"), line, client: z.string().max(64) }),
   // JSON cannot express a Uint8Array, so HTTP clients of the service cannot inject data into a tunnel.
   z.object({ kind: z.literal("data"), line, bytes: z.instanceof(Uint8Array) }),
@@ -37,25 +37,25 @@ export class Relay {
   readonly #options: RelayOptions;
   /** The process at which this service is reached, also by its self-check. It outlives `close`, because a reply may be in flight. */
   readonly process: Process;
-  readonly #lines = new Map<string, Line>();
+  readonly #tunnels = new Map<string, Tunnel>();
   /** Outgoing tunnels. The value is true if the request only waits for events, so that its client can retry on another server. */
-  readonly #handedOn = new Map<Line, boolean>();
-  #onLine: (line: Line) => void = () => {};
+  readonly #outgoing = new Map<Tunnel, boolean>();
+  #onTunnel: (line: Tunnel) => void = () => {};
   #onEmpty: () => void = () => {};
 
   constructor(options: RelayOptions) {
     this.#options = options;
     // There may be `connections` tunnels in each direction.
-    const most = 2 * options.limits.connections * MESSAGES_PER_LINE;
-    this.process = options.node.spawn((message, context) => this.#take(message, context), {
-      concurrency: Math.min(most, 1_000_000),
-      mailbox: Math.min(most, 10_000_000),
+    const maxInFlight = 2 * options.limits.connections * MESSAGES_PER_TUNNEL;
+    this.process = options.node.spawn((message, context) => this.#receive(message, context), {
+      concurrency: Math.min(maxInFlight, 1_000_000),
+      mailbox: Math.min(maxInFlight, 10_000_000),
     });
   }
 
   /** Sets the handler for tunnels that other servers open. */
-  serve(onLine: (line: Line) => void): void {
-    this.#onLine = onLine;
+  serve(onTunnel: (line: Tunnel) => void): void {
+    this.#onTunnel = onTunnel;
   }
 
   /**
@@ -64,79 +64,79 @@ export class Relay {
    * @param isWaiting true if the tunnel may be closed when this server shuts down, because its client will reconnect
    * @throws LimitExceededError
    */
-  open(to: Pid, client: string, isWaiting: boolean): Line {
+  open(to: Pid, client: string, isWaiting: boolean): Tunnel {
     const { limits, random } = this.#options;
     // The limit on sockets does not bound this, because a client may pipeline many requests on one connection.
-    if (this.#handedOn.size >= limits.connections)
+    if (this.#outgoing.size >= limits.connections)
       throw new LimitExceededError(
         "connections",
         limits.connections,
         "Too many requests are being forwarded to other servers",
       );
     const opened = this.#add(secretId(random), client, to);
-    this.#handedOn.set(opened, isWaiting);
-    opened.once("close", () => this.#handedOn.delete(opened));
+    this.#outgoing.set(opened, isWaiting);
+    opened.once("close", () => this.#outgoing.delete(opened));
     return opened.open();
   }
 
   /** Closes the tunnels of waiting requests, and resolves when all tunnels have closed. */
   async close(): Promise<void> {
-    for (const [line, isWaiting] of [...this.#handedOn])
+    for (const [line, isWaiting] of [...this.#outgoing])
       if (isWaiting)
         line.destroy(new ServiceError("DRAINING", "The node is shutting down. Use another server."));
-    if (this.#lines.size > 0)
+    if (this.#tunnels.size > 0)
       await new Promise<void>((resolve) => {
         this.#onEmpty = resolve;
       });
   }
 
   terminate(): void {
-    for (const line of [...this.#lines.values()]) line.destroy();
+    for (const line of [...this.#tunnels.values()]) line.destroy();
   }
 
-  #take(said: unknown, { from }: HandlerContext): unknown {
-    if (typeof said === "string") return "here";
-    const message = lineMessage.parse(said);
+  #receive(received: unknown, { from }: HandlerContext): unknown {
+    if (typeof received === "string") return "here";
+    const message = tunnelMessage.parse(received);
     if (message.kind === "open" && from !== undefined) {
       const { connections } = this.#options.limits;
-      if (this.#lines.size - this.#handedOn.size >= connections) return connections;
-      this.#onLine(this.#add(message.line, message.client, from));
+      if (this.#tunnels.size - this.#outgoing.size >= connections) return connections;
+      this.#onTunnel(this.#add(message.line, message.client, from));
       return undefined;
     }
-    const known = this.#lines.get(message.line);
+    const known = this.#tunnels.get(message.line);
     if (known === undefined && message.kind !== "close") throw new Error("The connection was closed.");
-    return known?.hear(message);
+    return known?.receive(message);
   }
 
-  #add(id: string, client: string, peer: Pid): Line {
+  #add(id: string, client: string, peer: Pid): Tunnel {
     const { clock, limits, node } = this.#options;
-    const timeoutMs = Math.max(PATIENCE_MS, limits.stallMs);
-    const line = new Line({
+    const timeoutMs = Math.max(MIN_SEND_TIMEOUT_MS, limits.stallMs);
+    const line = new Tunnel({
       id,
       client,
       clock,
-      tell: (message) => node.call(peer, message, { from: this.process, timeoutMs }),
+      send: (message) => node.call(peer, message, { from: this.process, timeoutMs }),
       onClose: () => {
-        this.#lines.delete(id);
-        if (this.#lines.size === 0) this.#onEmpty();
+        this.#tunnels.delete(id);
+        if (this.#tunnels.size === 0) this.#onEmpty();
       },
     });
-    this.#lines.set(id, line);
+    this.#tunnels.set(id, line);
     return line;
   }
 }
 
 /** True if another server authorized this request and forwarded it here. */
-export function isHandedOn({ socket }: IncomingMessage): boolean {
-  return (socket as unknown) instanceof Line;
+export function isForwarded({ socket }: IncomingMessage): boolean {
+  return (socket as unknown) instanceof Tunnel;
 }
 
 /** Node's error codes for a request or stream that was cut off. */
-const CUT_OFF: ReadonlySet<unknown> = new Set(["ECONNRESET", "ERR_STREAM_PREMATURE_CLOSE"]);
+const DISCONNECT_CODES: ReadonlySet<unknown> = new Set(["ECONNRESET", "ERR_STREAM_PREMATURE_CLOSE"]);
 
 /** Converts a forwarding failure to `NO_SUCH_SESSION` if the session's server is unreachable or went away before replying. */
-export function explainSilence(error: unknown, home: Pid): unknown {
-  const isCutOff = error instanceof Error && "code" in error && CUT_OFF.has(error.code);
+export function toForwardingError(error: unknown, home: Pid): unknown {
+  const isCutOff = error instanceof Error && "code" in error && DISCONNECT_CODES.has(error.code);
   if (!(isCutOff || error instanceof NodeDownError || error instanceof NoSuchProcessError)) return error;
   const node = nodeOfPid(home);
   return new ServiceError(

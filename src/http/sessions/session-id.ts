@@ -2,7 +2,7 @@ import { isPid, makeNodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { ServiceError } from "../problem.ts";
 
 /** A session id: the secret, then the owning service's node name, node incarnation and process serial. */
-const WITH_HOME = /^[\w-]+\.(.+)\.([0-9a-z]+)\.([0-9a-z]+)$/;
+const SESSION_ID_PATTERN = /^[\w-]+\.(.+)\.([0-9a-z]+)\.([0-9a-z]+)$/;
 
 /** Builds a session id. It is a bearer secret, and it tells any server of the cluster which server owns the session. */
 export function sessionId(secret: string, home: Pid): string {
@@ -14,14 +14,14 @@ export function sessionId(secret: string, home: Pid): string {
  * Returns the pid of the service that owns the session. Undefined for invalid ids, and for ids of earlier versions, which lack
  * it.
  */
-export function homeOf(id: string): Pid | undefined {
-  const [, name = "", incarnation = "", serial = ""] = WITH_HOME.exec(id) ?? [];
+export function ownerOfSession(id: string): Pid | undefined {
+  const [, name = "", incarnation = "", serial = ""] = SESSION_ID_PATTERN.exec(id) ?? [];
   const home = `${makeNodeId(name, incarnation)}/${serial}`;
   return isPid(home) ? home : undefined;
 }
 
 /** Thrown if another server owns the session, so that the request is forwarded there. */
-export class SessionElsewhere extends ServiceError {
+export class RemoteSessionError extends ServiceError {
   readonly home: Pid;
 
   constructor(home: Pid) {

@@ -10,7 +10,7 @@ import type { HandlerContext, Process } from "../../runtime/types.ts";
 import { toJson } from "../json.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
-import { Inbox, type InboxEvent, type SharedRoom } from "./inbox.ts";
+import { Inbox, type InboxEvent, type SharedBudget } from "./inbox.ts";
 
 interface SessionOptions {
   readonly id: string;
@@ -21,7 +21,7 @@ interface SessionOptions {
   readonly scopes: Iterable<Pick<Scope, "groups" | "names">>;
   /** How long the session lives without client activity, in milliseconds. */
   readonly ttlMs: number;
-  readonly inboxRoom: SharedRoom;
+  readonly inboxBudget: SharedBudget;
   readonly onEnd: (session: Session) => void;
 }
 
@@ -42,7 +42,7 @@ interface PendingCall {
 
 /**
  * A client's session. A process on this node holds the client's names and memberships, and exits when the session ends. The
- * session expires `ttlMs` after the client's last activity, but not while it is kept alive with `keep`.
+ * session expires `ttlMs` after the client's last activity, but not while it is kept alive with `keepAlive`.
  */
 export class Session {
   readonly id: string;
@@ -55,17 +55,17 @@ export class Session {
   readonly #calls = new Map<string, PendingCall>();
   #lastCall = 0;
   #lastMonitor = 0;
-  #asked = 0;
+  #pendingHoldings = 0;
   /** How many more holdings the session may acquire before they are counted again. */
-  #room = 0;
+  #freeSlots = 0;
   /** Keys of the names that the session is currently releasing itself. */
-  readonly #freeing = new Set<string>();
+  readonly #releasing = new Set<string>();
   readonly #readers = new Set<Reader>();
-  #keepers = 0;
+  #keepAliveCount = 0;
   #expiresAtMs: number;
-  #withdrawExpiry: Cancel | undefined;
+  #cancelExpiry: Cancel | undefined;
   /** When the expiry timer fires next. */
-  #looksAtMs = 0;
+  #timerDueAtMs = 0;
   #hasEnded = false;
 
   constructor(options: SessionOptions) {
@@ -74,7 +74,7 @@ export class Session {
     this.id = id;
     this.ttlMs = ttlMs;
     const essentialEvents = limits.holdings + limits.inboxEvents;
-    this.#inbox = new Inbox({ ...limits, essentialEvents }, options.inboxRoom);
+    this.#inbox = new Inbox({ ...limits, essentialEvents }, options.inboxBudget);
     this.#expiresAtMs = clock.now().monotonicMs + ttlMs;
     this.process = node.spawn((message, context) => this.#handle(message, context), {
       // A call occupies a handler until the client replies. The extra slot keeps later messages from being blocked.
@@ -83,7 +83,7 @@ export class Session {
       onNotice: (notice) => this.#notice(notice),
     });
     void this.process.exited.then((reason) => this.#ended(reason));
-    this.#watchExpiry();
+    this.#scheduleExpiry();
   }
 
   get pid(): Pid {
@@ -92,7 +92,7 @@ export class Session {
 
   /** Milliseconds until the session expires if the client stays idle. Undefined while it is kept alive. */
   get expiresInMs(): number | undefined {
-    if (this.#keepers > 0) return undefined;
+    if (this.#keepAliveCount > 0) return undefined;
     return Math.max(0, this.#expiresAtMs - this.#options.clock.now().monotonicMs);
   }
 
@@ -107,32 +107,32 @@ export class Session {
   /** Records client activity: the session now expires after `forMs`. */
   touch(forMs = this.ttlMs): void {
     this.#expiresAtMs = this.#options.clock.now().monotonicMs + forMs;
-    if (!this.#hasEnded) this.#watchExpiry();
+    if (!this.#hasEnded) this.#scheduleExpiry();
   }
 
   /** Prevents expiry until the returned function is called. Its argument is the time to live from then on. */
-  keep(): (forMs?: number) => void {
-    this.#keepers += 1;
+  keepAlive(): (forMs?: number) => void {
+    this.#keepAliveCount += 1;
     let isKept = true;
     return (forMs) => {
       if (!isKept) return;
       isKept = false;
-      this.#keepers -= 1;
+      this.#keepAliveCount -= 1;
       this.touch(forMs);
     };
   }
 
   /** Runs a request that acquires a name, and reserves a slot under `limits.holdings` while it is pending. */
-  async asking<T>(ask: () => Promise<T>): Promise<T> {
-    this.#asked += 1;
+  async withSlot<T>(ask: () => Promise<T>): Promise<T> {
+    this.#pendingHoldings += 1;
     // A client that is waiting for a reply is alive.
-    const unkeep = this.keep();
+    const release = this.keepAlive();
     try {
-      this.takeRoom(this.#asked - 1);
+      this.reserveSlot(this.#pendingHoldings - 1);
       return await ask();
     } finally {
-      this.#asked -= 1;
-      unkeep();
+      this.#pendingHoldings -= 1;
+      release();
     }
   }
 
@@ -141,17 +141,17 @@ export class Session {
    *
    * @throws LimitExceededError
    */
-  takeRoom(asked = this.#asked): void {
-    if (this.#room === 0) this.#room = this.#countRoom(asked);
-    this.#room -= 1;
+  reserveSlot(pendingHoldings = this.#pendingHoldings): void {
+    if (this.#freeSlots === 0) this.#freeSlots = this.#countFreeSlots(pendingHoldings);
+    this.#freeSlots -= 1;
   }
 
   /**
    * Counting is linear in the holdings, so one count covers as many requests. Holdings added by others show up at the next count.
    */
-  #countRoom(asked: number): number {
+  #countFreeSlots(pendingHoldings: number): number {
     const { limits, scopes } = this.#options;
-    let held = this.leases.size + this.monitors.size + asked;
+    let held = this.leases.size + this.monitors.size + pendingHoldings;
     for (const { groups, names } of scopes)
       held += names.namesOf(this.process).length + groups.groupsOf(this.process).length;
     if (held >= limits.holdings)
@@ -168,28 +168,28 @@ export class Session {
     if (lease.isHeld()) this.leases.set(keyOf(scope, lease.name), lease);
   }
 
-  monitorId(): string {
+  nextMonitorId(): string {
     this.#lastMonitor += 1;
     return `m${this.#lastMonitor}`;
   }
 
   /** Queues an event that must not be dropped, such as a lost name. Ends the session if the inbox has no room for it. */
-  tell(kind: string, event: Readonly<Record<string, unknown>>): void {
+  notify(kind: string, event: Readonly<Record<string, unknown>>): void {
     if (this.#hasEnded) return;
     if (this.#inbox.push(kind, event, "essential")) this.#wake();
     else this.end({ kind: "killed" });
   }
 
   /** Suppresses `nameFreed` for a name that the session is releasing itself. Returns a function that undoes this. */
-  frees(scope: string, name: string): () => void {
+  expectRelease(scope: string, name: string): () => void {
     const key = keyOf(scope, name);
-    this.#freeing.add(key);
-    return () => this.#freeing.delete(key);
+    this.#releasing.add(key);
+    return () => this.#releasing.delete(key);
   }
 
   /** Notifies the client that one of its names was released, unless the session released it itself. */
-  freed(scope: string, name: string): void {
-    if (!this.#freeing.delete(keyOf(scope, name))) this.tell("nameFreed", { name, scope });
+  onNameFreed(scope: string, name: string): void {
+    if (!this.#releasing.delete(keyOf(scope, name))) this.notify("nameFreed", { name, scope });
   }
 
   /**
@@ -197,7 +197,7 @@ export class Session {
    *
    * @returns a function that detaches it
    */
-  read(reader: Reader): () => void {
+  attachReader(reader: Reader): () => void {
     for (const other of [...this.#readers]) {
       // Polls do not replace each other: each replaced client would poll again at once, causing a busy loop.
       if (reader.isPoll && other.isPoll) continue;
@@ -248,31 +248,34 @@ export class Session {
   }
 
   #handle(message: unknown, context: HandlerContext): unknown {
-    const told = {
+    const fields = {
       message: toJson(message),
       from: context.from,
       token: context.token?.toString(),
     };
     if (!context.isCall) {
-      this.#inbox.push("message", told, "droppable", context.missed);
+      this.#inbox.push("message", fields, "droppable", context.missed);
       this.#wake();
       return undefined;
     }
-    return this.#ask(told, context);
+    return this.#forwardCall(fields, context);
   }
 
-  #ask(told: Readonly<Record<string, unknown>>, { isAwaited, missed }: HandlerContext): Promise<unknown> {
+  #forwardCall(
+    fields: Readonly<Record<string, unknown>>,
+    { isAwaited, missed }: HandlerContext,
+  ): Promise<unknown> {
     const { clock, limits } = this.#options;
     this.#lastCall += 1;
     const call = `c${this.#lastCall}`;
     // Do not deliver a call that has timed out or been abandoned, because the client would start working on it.
-    const isOver = (): boolean => !this.#calls.has(call) || !isAwaited();
+    const isObsolete = (): boolean => !this.#calls.has(call) || !isAwaited();
     if (this.#calls.size >= limits.pendingReplies) {
       this.#inbox.addMissed(missed + 1);
       const what = "The client of the session has too many unanswered calls";
       throw new LimitExceededError("pendingReplies", limits.pendingReplies, what);
     }
-    if (!this.#inbox.push("call", { call, ...told }, "droppable", missed, isOver))
+    if (!this.#inbox.push("call", { call, ...fields }, "droppable", missed, isObsolete))
       throw new LimitExceededError(
         this.#inbox.fullLimit,
         limits[this.#inbox.fullLimit],
@@ -296,21 +299,21 @@ export class Session {
   #notice(notice: Notice): void {
     const { kind, ...rest } = notice;
     if (notice.kind === "leaseLost") this.leases.delete(keyOf(notice.scope, notice.name));
-    this.tell(kind, rest);
+    this.notify(kind, rest);
   }
 
-  #watchExpiry(): void {
+  #scheduleExpiry(): void {
     // Avoid resetting the timer on every request: if the expiry has moved later, the timer reschedules itself when it fires.
-    if (this.#withdrawExpiry !== undefined && this.#looksAtMs <= this.#expiresAtMs) return;
-    this.#withdrawExpiry?.();
+    if (this.#cancelExpiry !== undefined && this.#timerDueAtMs <= this.#expiresAtMs) return;
+    this.#cancelExpiry?.();
     const { clock } = this.#options;
     const leftMs = this.#expiresAtMs - clock.now().monotonicMs;
-    this.#looksAtMs = this.#expiresAtMs;
-    this.#withdrawExpiry = clock.after(Math.max(leftMs, 1), () => {
-      this.#withdrawExpiry = undefined;
-      if (this.#hasEnded || this.#keepers > 0) return;
+    this.#timerDueAtMs = this.#expiresAtMs;
+    this.#cancelExpiry = clock.after(Math.max(leftMs, 1), () => {
+      this.#cancelExpiry = undefined;
+      if (this.#hasEnded || this.#keepAliveCount > 0) return;
       if (this.#expiresAtMs <= clock.now().monotonicMs) this.end({ kind: "shutdown" });
-      else this.#watchExpiry();
+      else this.#scheduleExpiry();
     });
   }
 
@@ -320,7 +323,7 @@ export class Session {
     this.#inbox.push("ended", { reason: toJson(reason) }, "essential");
     this.#inbox.close();
     this.#wake();
-    this.#withdrawExpiry?.();
+    this.#cancelExpiry?.();
     for (const monitor of this.monitors.values()) monitor.cancel();
     for (const pending of this.#calls.values()) pending.cancel();
     this.#calls.clear();

@@ -7,9 +7,9 @@ import type { ClusterNode, Scope } from "../../node/types.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";
-import type { SharedRoom } from "./inbox.ts";
+import type { SharedBudget } from "./inbox.ts";
 import { Session } from "./session.ts";
-import { homeOf, SessionElsewhere, sessionId } from "./session-id.ts";
+import { ownerOfSession, RemoteSessionError, sessionId } from "./session-id.ts";
 
 interface SessionsOptions {
   readonly node: ClusterNode;
@@ -26,7 +26,7 @@ export class Sessions {
   readonly #options: SessionsOptions;
   readonly #sessions = new Map<string, Session>();
   readonly #byPid = new Map<string, Session>();
-  readonly #inboxRoom: SharedRoom;
+  readonly #inboxBudget: SharedBudget;
   #opened = 0;
   #leaving: { readonly deadlineMs: number } | undefined;
   #isClosed = false;
@@ -34,7 +34,7 @@ export class Sessions {
   constructor(options: SessionsOptions) {
     this.#options = options;
     const { sessions, totalInboxBytes } = options.limits;
-    this.#inboxRoom = {
+    this.#inboxBudget = {
       budget: new ByteBudget("totalInboxBytes", totalInboxBytes),
       shareBytes: totalInboxBytes / sessions,
     };
@@ -58,7 +58,7 @@ export class Sessions {
 
   open(ttlMs: number): Session {
     const { clock, home, limits, node, random, scopes } = this.#options;
-    this.checkRoom();
+    this.checkCanOpen();
     const onEnd = ({ id, pid }: Session): void => {
       this.#sessions.delete(id);
       this.#byPid.delete(pid);
@@ -70,18 +70,18 @@ export class Sessions {
       limits,
       scopes: [...scopes.values()],
       ttlMs,
-      inboxRoom: this.#inboxRoom,
+      inboxBudget: this.#inboxBudget,
       onEnd,
     });
     this.#sessions.set(session.id, session);
     this.#byPid.set(session.pid, session);
     this.#opened += 1;
-    if (this.#leaving !== undefined) session.tell("draining", this.#leaving);
+    if (this.#leaving !== undefined) session.notify("draining", this.#leaving);
     return session;
   }
 
   /** @throws ServiceError if the service is shutting down; LimitExceededError if too many sessions are open */
-  checkRoom(): void {
+  checkCanOpen(): void {
     const { limits } = this.#options;
     if (this.#isClosed)
       throw new ServiceError("DRAINING", "The node is shutting down. Open a session on another server.");
@@ -93,8 +93,8 @@ export class Sessions {
   get(id: string): Session {
     const session = this.#sessions.get(id);
     if (session !== undefined) return session;
-    const home = homeOf(id);
-    if (home !== undefined && home !== this.#options.home) throw new SessionElsewhere(home);
+    const home = ownerOfSession(id);
+    if (home !== undefined && home !== this.#options.home) throw new RemoteSessionError(home);
     throw new ServiceError(
       "NO_SUCH_SESSION",
       home === undefined
@@ -116,7 +116,7 @@ export class Sessions {
   /** Sends `draining` to all sessions, including those that are opened later. */
   leave(deadlineMs: number): void {
     this.#leaving = { deadlineMs };
-    for (const session of [...this.#sessions.values()]) session.tell("draining", this.#leaving);
+    for (const session of [...this.#sessions.values()]) session.notify("draining", this.#leaving);
   }
 
   endAll(): void {

@@ -3,10 +3,10 @@ import type { Duplex } from "node:stream";
 import { z } from "@hono/zod-openapi";
 import { type RawData, type WebSocket, WebSocketServer } from "ws";
 import type { Cancel } from "../../kernel/clock.ts";
-import { describeLoss, type JsonLoss, lossesOf } from "../../kernel/json.ts";
+import { describeLoss, findJsonLosses, type JsonLoss } from "../../kernel/json.ts";
 import type { ServiceParts } from "../context.ts";
 import { SESSION_GRACE } from "../limits.ts";
-import { requestOf } from "../own-keys.ts";
+import { sanitizeRequest } from "../own-keys.ts";
 import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "../problem.ts";
 import * as schemas from "../schemas.ts";
 import type { Session } from "./session.ts";
@@ -19,7 +19,7 @@ const SUBPROTOCOL = "rollcall.v1";
 const TOKEN_PROTOCOL = /^(?:base64url\.bearer\.rollcall\.(?<encoded>.*)|rollcall\.token\.(?<plain>.*))$/;
 const PING_EVERY_MS = 10_000;
 /** Timeout for a pong, and for the closing handshake. */
-const PATIENCE_MS = 10_000;
+const REPLY_TIMEOUT_MS = 10_000;
 const CLOSE = { normal: 1_000, going: 1_001, policy: 1_008, tooBig: 1_009, restart: 1_012 } as const;
 
 const scope = schemas.scopeSchema.default("default");
@@ -103,13 +103,13 @@ export class WebSockets {
     const asked = parameter(url, "graceMs", schemas.graceMs, undefined);
     const after = parameter(url, "after", schemas.eventsQuery.shape.after.unwrap(), undefined);
     const { sessions } = this.#parts;
-    if (existing === undefined) sessions.checkRoom();
+    if (existing === undefined) sessions.checkCanOpen();
     else sessions.get(existing);
     this.#server.handleUpgrade(incoming, socket, head, (webSocket) => {
       // Open the session only after the handshake, so that a failed handshake does not leak it.
       const session =
         existing === undefined
-          ? sessions.open(Math.max(asked ?? SESSION_GRACE.usual, 1))
+          ? sessions.open(Math.max(asked ?? SESSION_GRACE.byDefault, 1))
           : sessions.get(existing);
       // By default, an existing session keeps its own time to live as its grace period.
       const graceMs = asked ?? session.ttlMs;
@@ -166,11 +166,11 @@ interface SessionSocketOptions {
 /** A session's WebSocket connection. A normal close ends the session. If the connection drops, the session gets a grace period. */
 class SessionSocket {
   readonly #options: SessionSocketOptions;
-  readonly #unkeep: (forMs?: number) => void;
-  readonly #unread: () => void;
+  readonly #releaseKeepAlive: (forMs?: number) => void;
+  readonly #detachReader: () => void;
   readonly #abort = new AbortController();
-  #given: number;
-  #withdraw: Cancel = () => {};
+  #sentId: number;
+  #cancelTimer: Cancel = () => {};
   #isReplaced = false;
   #isClosed = false;
   #isFlushing = false;
@@ -178,16 +178,16 @@ class SessionSocket {
   constructor(options: SessionSocketOptions) {
     this.#options = options;
     const { after, parts, session, webSocket } = options;
-    this.#given = after ?? session.inbox.unread;
-    session.inbox.acknowledge(Math.min(this.#given, session.inbox.lastId));
-    this.#unkeep = session.keep();
-    webSocket.on("message", (data, isBinary) => this.#take(data, isBinary));
-    webSocket.on("pong", () => this.#heard());
+    this.#sentId = after ?? session.inbox.deliveredId;
+    session.inbox.acknowledge(Math.min(this.#sentId, session.inbox.lastId));
+    this.#releaseKeepAlive = session.keepAlive();
+    webSocket.on("message", (data, isBinary) => this.#onMessage(data, isBinary));
+    webSocket.on("pong", () => this.#resetPingTimer());
     webSocket.on("close", (code) => this.#closed(code));
     // Ignore errors, which are always followed by `close`.
     webSocket.on("error", () => {});
     this.#send(JSON.stringify({ welcome: parts.operations.sessionView(session) }));
-    this.#unread = session.read({
+    this.#detachReader = session.attachReader({
       isPoll: false,
       wake: () => this.#pump(),
       end: (why) => {
@@ -197,24 +197,26 @@ class SessionSocket {
         else this.close(CLOSE.going, "The session has ended.");
       },
     });
-    this.#heard();
+    this.#resetPingTimer();
     this.#pump();
   }
 
   close(code: number, reason: string): void {
     this.#options.webSocket.close(code, reason);
-    this.#withdraw();
-    this.#withdraw = this.#options.parts.clock.after(PATIENCE_MS, () => this.#options.webSocket.terminate());
+    this.#cancelTimer();
+    this.#cancelTimer = this.#options.parts.clock.after(REPLY_TIMEOUT_MS, () =>
+      this.#options.webSocket.terminate(),
+    );
   }
 
   /** Records client activity, and restarts the timer for the next ping. */
-  #heard(): void {
+  #resetPingTimer(): void {
     if (this.#isClosed) return;
     const { parts, webSocket } = this.#options;
-    this.#withdraw();
-    this.#withdraw = parts.clock.after(PING_EVERY_MS, () => {
+    this.#cancelTimer();
+    this.#cancelTimer = parts.clock.after(PING_EVERY_MS, () => {
       webSocket.ping();
-      this.#withdraw = parts.clock.after(PATIENCE_MS, () => webSocket.terminate());
+      this.#cancelTimer = parts.clock.after(REPLY_TIMEOUT_MS, () => webSocket.terminate());
     });
   }
 
@@ -222,10 +224,10 @@ class SessionSocket {
   #pump(): void {
     const { parts, session, webSocket } = this.#options;
     if (this.#isFlushing || webSocket.readyState !== webSocket.OPEN) return;
-    const events = session.takeAfter(this.#given);
+    const events = session.takeAfter(this.#sentId);
     const last = events.at(-1);
     if (last === undefined) return;
-    this.#given = last.id;
+    this.#sentId = last.id;
     this.#isFlushing = true;
     for (const { id, text } of events) {
       webSocket.send(`{"event":${text}}`, () => {
@@ -237,34 +239,34 @@ class SessionSocket {
     if (webSocket.bufferedAmount > parts.limits.socketBytes + parts.limits.inboxBytes) webSocket.terminate();
   }
 
-  #take(data: RawData, isBinary: boolean): void {
+  #onMessage(data: RawData, isBinary: boolean): void {
     const { client, parts } = this.#options;
     if (this.#isClosed || this.#isReplaced) return;
-    this.#heard();
-    if (parts.buckets.take(client, parts.clock.now()) > 0) {
+    this.#resetPingTimer();
+    if (parts.rateLimiter.take(client, parts.clock.now()) > 0) {
       this.close(CLOSE.policy, "RATE_LIMITED");
       return;
     }
     const asked = isBinary ? undefined : readRequest(String(data).replace(/^\ufeff/, ""));
     if (asked === undefined)
-      this.#refuse("null", badRequest("A message must be JSON text, such as { id, op, … }."));
-    else if (!asked.success) this.#refuse(asked.id, badRequest(asked.why));
+      this.#replyError("null", badRequest("A message must be JSON text, such as { id, op, … }."));
+    else if (!asked.success) this.#replyError(asked.id, badRequest(asked.why));
     else void this.#run(asked.id, asked.request);
   }
 
   async #run(id: string, asked: Request): Promise<void> {
     try {
-      const ok = await this.#do(asked);
-      this.#answer(id, { ok: ok ?? {} });
+      const ok = await this.#dispatch(asked);
+      this.#reply(id, { ok: ok ?? {} });
     } catch (error) {
       const { logger } = this.#options.parts;
       const problem = problemOf(error);
       if (problem === undefined) logger.error({ error, op: asked.op }, "A request on a WebSocket failed.");
-      this.#refuse(id, problem ?? INTERNAL_PROBLEM);
+      this.#replyError(id, problem ?? INTERNAL_PROBLEM);
     }
   }
 
-  #do(asked: Request): unknown {
+  #dispatch(asked: Request): unknown {
     const { operations } = this.#options.parts;
     const { session } = this.#options;
     const { signal } = this.#abort;
@@ -305,14 +307,14 @@ class SessionSocket {
     }
   }
 
-  #refuse(id: string, error: Problem): void {
+  #replyError(id: string, error: Problem): void {
     const { problems } = this.#options.parts.counts;
     problems.set(error.code, (problems.get(error.code) ?? 0) + 1);
-    this.#answer(id, { error });
+    this.#reply(id, { error });
   }
 
   /** @param id the request's id, already serialized as JSON */
-  #answer(id: string, answer: object): void {
+  #reply(id: string, answer: object): void {
     this.#send(`{"id":${id},${JSON.stringify(answer).slice(1)}`);
   }
 
@@ -328,12 +330,12 @@ class SessionSocket {
     if (this.#isClosed) return;
     this.#isClosed = true;
     const { graceMs, onClose, session } = this.#options;
-    this.#withdraw();
+    this.#cancelTimer();
     this.#abort.abort();
-    this.#unread();
+    this.#detachReader();
     // A connection that was replaced must not end the session.
     if (code === CLOSE.normal && !this.#isReplaced) session.end({ kind: "normal" });
-    this.#unkeep(graceMs);
+    this.#releaseKeepAlive(graceMs);
     onClose();
   }
 }
@@ -342,29 +344,29 @@ class SessionSocket {
  * A parsed request. `id` is its id as JSON, with numbers exactly as the client wrote them, so that the client can match the
  * reply.
  */
-type Read =
+type ParsedRequest =
   | { readonly success: true; readonly id: string; readonly request: Request }
   | { readonly success: false; readonly id: string; readonly why: string };
 
-function readRequest(text: string): Read | undefined {
+function readRequest(text: string): ParsedRequest | undefined {
   let json: unknown;
   try {
-    json = requestOf(JSON.parse(text));
+    json = sanitizeRequest(JSON.parse(text));
   } catch {
     return undefined;
   }
   const asked = id.safeParse((json as { readonly id?: unknown } | null)?.id);
-  let written = asked.success ? JSON.stringify(asked.data) : "null";
+  let idJson = asked.success ? JSON.stringify(asked.data) : "null";
   let lost: JsonLoss | undefined;
-  for (const loss of lossesOf(text)) {
+  for (const loss of findJsonLosses(text)) {
     if (loss.literal !== undefined && loss.steps.length === 1 && loss.steps[0] === "id")
-      written = loss.literal;
+      idJson = loss.literal;
     else lost ??= loss;
   }
-  if (lost !== undefined) return { success: false, id: written, why: describeLoss(lost) };
+  if (lost !== undefined) return { success: false, id: idJson, why: describeLoss(lost) };
   const parsed = request.safeParse(json);
-  if (parsed.success) return { success: true, id: written, request: parsed.data };
-  return { success: false, id: written, why: schemas.faultIn(parsed.error) };
+  if (parsed.success) return { success: true, id: idJson, request: parsed.data };
+  return { success: false, id: idJson, why: schemas.describeIssue(parsed.error) };
 }
 
 function badRequest(detail: string): Problem {

@@ -12,24 +12,30 @@ import { followStatuses, readPermission } from "../../clients/nats/client.ts";
 import { connectTo, type GreetedServer } from "../../clients/nats/connect.ts";
 import type { NatsSettings } from "../../clients/nats/options.ts";
 import { SocketSweeper } from "../../clients/nats/sockets.ts";
-import { type Cancel, type Clock, within } from "../../kernel/clock.ts";
-import { Holes, type Passed } from "./holes.ts";
-import { CLOSE_MS, HEARTBEAT_MS, MAX_BUFFERED } from "./limits.ts";
+import { type Cancel, type Clock, waitAtMost } from "../../kernel/clock.ts";
+import { GapHandler, type GapResult } from "./holes.ts";
+import { CLOSE_TIMEOUT_MS, HEARTBEAT_MS, MAX_BUFFERED } from "./limits.ts";
 import type { LogMessage } from "./log-reader.ts";
-import { NOBODY, type Refusal, readAcknowledgement, refusalOf, remedyFor } from "./remedies.ts";
 import {
+  type JetstreamFailure,
+  NO_RESPONDERS,
+  readAcknowledgement,
+  refusalOf,
+  remedyFor,
+} from "./remedies.ts";
+import {
+  checkVersion,
   findStream,
-  type Greeting,
-  judgeVersion,
   planFor,
-  type StreamPlan,
+  type StreamCheck,
+  type StreamSpec,
   warnOfVersion,
 } from "./stream.ts";
 
 export interface ConnectionSettings {
   readonly nats: NatsSettings;
   readonly bucket: string;
-  readonly plan: StreamPlan;
+  readonly plan: StreamSpec;
   /** Whether the consumer uses flow control: the server periodically pauses until the client acknowledges what it has read. */
   readonly hasFlowControl: boolean;
   readonly clientName: string;
@@ -43,7 +49,7 @@ export interface ConnectionSettings {
 interface ConnectionHandlers {
   onMessage(message: LogMessage): void;
   /** Called when the stream has rejected the message published with this id. */
-  onRefused(id: number, refusal: Refusal): void;
+  onRefused(id: number, refusal: JetstreamFailure): void;
   /**
    * Called when the NATS user lacks a permission.
    * @param operation `publish` or `subscription`
@@ -52,7 +58,7 @@ interface ConnectionHandlers {
   onEnd(reason: string): void;
 }
 
-const STATUS = 100;
+const CONTROL_STATUS_CODE = 100;
 
 /**
  * One connection to one NATS server. Any failure of the connection, or of its log consumer, ends it. The client never reconnects,
@@ -65,26 +71,26 @@ export class JetstreamConnection {
   readonly #sweeper: SocketSweeper;
   readonly #ended: Promise<void>;
   readonly #stopFollowing: () => void;
-  readonly #holes = new Holes();
+  readonly #gaps = new GapHandler();
   #manager: JetStreamManager | undefined;
-  #heardMs: number;
+  #lastMessageMs: number;
   #lastDelivered = 0;
   #cancelWatch: Cancel = () => undefined;
-  #isOver = false;
+  #hasEnded = false;
 
   private constructor(client: NatsConnection, settings: ConnectionSettings, handlers: ConnectionHandlers) {
     this.#client = client;
     this.#settings = settings;
     this.#handlers = handlers;
     this.#sweeper = new SocketSweeper(client);
-    this.#heardMs = settings.clock.now().monotonicMs;
+    this.#lastMessageMs = settings.clock.now().monotonicMs;
     this.#stopFollowing = followStatuses(client, (event) => {
       const forbidden = event.kind === "refused" ? readPermission(event.words) : undefined;
-      if (forbidden !== undefined && !this.#isOver)
+      if (forbidden !== undefined && !this.#hasEnded)
         handlers.onForbidden(forbidden.operation, forbidden.subject);
     });
     this.#ended = client.closed().then((error) => {
-      this.#over(error instanceof Error ? error.message : "the server closed the connection");
+      this.#end(error instanceof Error ? error.message : "the server closed the connection");
     });
   }
 
@@ -102,10 +108,10 @@ export class JetstreamConnection {
     return new JetstreamConnection(client, settings, handlers);
   }
 
-  async greet(): Promise<Greeting> {
+  async checkStream(): Promise<StreamCheck> {
     const { silentMs } = this.#settings;
     const plan = planFor(this.#settings.plan, this.#client.info?.cluster);
-    const fault = judgeVersion(this.#client.info?.version ?? "");
+    const fault = checkVersion(this.#client.info?.version ?? "");
     if (fault !== undefined) return { kind: "refused", message: fault };
     const manager = await this.#client.jetstreamManager({ checkAPI: false, timeout: silentMs });
     this.#manager = manager;
@@ -119,7 +125,7 @@ export class JetstreamConnection {
   async read({ config }: StreamInfo, first: number): Promise<void> {
     const { hasFlowControl, inbox, plan, silentMs } = this.#settings;
     this.#client.subscribe(`${inbox}.log`, { callback: (_error, message) => this.#deliver(message) });
-    this.#client.subscribe(`${inbox}.ack.*`, { callback: (_error, message) => this.#acknowledged(message) });
+    this.#client.subscribe(`${inbox}.ack.*`, { callback: (_error, message) => this.#onPublishAck(message) });
     const consumer = {
       deliver_subject: `${inbox}.log`,
       deliver_policy: DeliverPolicy.StartSequence,
@@ -137,10 +143,10 @@ export class JetstreamConnection {
       await this.#manager?.consumers.add(config.name, consumer);
     } catch (error) {
       const refusal = refusalOf(error);
-      throw new Error(`${refusal.words}. ${remedyFor(refusal, plan)}.`);
+      throw new Error(`${refusal.description}. ${remedyFor(refusal, plan)}.`);
     }
-    this.#heardMs = this.#settings.clock.now().monotonicMs;
-    this.#watch();
+    this.#lastMessageMs = this.#settings.clock.now().monotonicMs;
+    this.#watchSilence();
   }
 
   /**
@@ -149,7 +155,7 @@ export class JetstreamConnection {
    */
   publish(kind: LogMessage["kind"], data: Uint8Array, id?: number): void {
     const { bucket, inbox } = this.#settings;
-    if (this.#isOver || this.#client.isClosed()) return;
+    if (this.#hasEnded || this.#client.isClosed()) return;
     const reply = id === undefined ? {} : { reply: `${inbox}.ack.${id}` };
     try {
       this.#client.publish(`rollcall-lease.${bucket}.${kind}`, data, reply);
@@ -157,7 +163,7 @@ export class JetstreamConnection {
       // For example, the message is too large. Report it asynchronously, because the caller is still sending.
       if (id === undefined) return;
       this.#settings.clock.endOfTurn(() => {
-        if (!this.#isOver) this.#handlers.onRefused(id, refusalOf(error));
+        if (!this.#hasEnded) this.#handlers.onRefused(id, refusalOf(error));
       });
     }
   }
@@ -174,45 +180,45 @@ export class JetstreamConnection {
   /** Ends the connection immediately with this reason. */
   fail(reason: string): void {
     void this.#client.close();
-    this.#over(reason);
+    this.#end(reason);
   }
 
   /** Flushes pending messages, then disconnects. Resolves when the socket is closed. Idempotent. */
   async close(): Promise<void> {
     if (!this.#client.isClosed()) {
       const { clock } = this.#settings;
-      await within(clock, CLOSE_MS, this.#client.flush());
+      await waitAtMost(clock, CLOSE_TIMEOUT_MS, this.#client.flush());
       void this.#client.close();
-      await within(clock, CLOSE_MS, this.#ended);
+      await waitAtMost(clock, CLOSE_TIMEOUT_MS, this.#ended);
     }
-    this.#over("the connection was closed");
+    this.#end("the connection was closed");
   }
 
-  #over(reason: string): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+  #end(reason: string): void {
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
     this.#cancelWatch();
     this.#stopFollowing();
     this.#sweeper.onClose();
     this.#handlers.onEnd(reason);
   }
 
-  #watch(): void {
+  #watchSilence(): void {
     const { clock, silentMs } = this.#settings;
-    if (this.#isOver) return;
-    const leftMs = this.#heardMs + silentMs - clock.now().monotonicMs;
+    if (this.#hasEnded) return;
+    const leftMs = this.#lastMessageMs + silentMs - clock.now().monotonicMs;
     if (leftMs <= 0) {
       this.fail("the stream stopped answering");
       return;
     }
-    this.#cancelWatch = clock.after(leftMs, () => this.#watch());
+    this.#cancelWatch = clock.after(leftMs, () => this.#watchSilence());
   }
 
   #deliver(message: Msg): void {
-    if (this.#isOver) return;
-    this.#heardMs = this.#settings.clock.now().monotonicMs;
-    if (message.headers?.code === STATUS && message.data.length === 0) {
-      this.#hearStatus(message);
+    if (this.#hasEnded) return;
+    this.#lastMessageMs = this.#settings.clock.now().monotonicMs;
+    if (message.headers?.code === CONTROL_STATUS_CODE && message.data.length === 0) {
+      this.#onStatusMessage(message);
       return;
     }
     const delivery = readDelivery(message.reply ?? "");
@@ -224,29 +230,29 @@ export class JetstreamConnection {
     this.#lastDelivered = delivery.delivered;
     const kind = message.subject.endsWith(".part") ? "part" : "entry";
     const { at, writtenMs } = delivery;
-    this.#pass(this.#holes.take({ kind, data: message.data, at, writtenMs }));
-    if (this.#holes.size > MAX_BUFFERED) this.fail("the stream does not say which messages are missing");
+    this.#deliverReady(this.#gaps.take({ kind, data: message.data, at, writtenMs }));
+    if (this.#gaps.size > MAX_BUFFERED) this.fail("the stream does not say which messages are missing");
   }
 
-  #pass({ next, ready }: Passed): void {
-    for (const message of ready) if (!this.#isOver) this.#handlers.onMessage(message);
-    if (this.#isOver) return;
-    if (next === "ask") void this.#askWhatStands();
+  #deliverReady({ next, ready }: GapResult): void {
+    for (const message of ready) if (!this.#hasEnded) this.#handlers.onMessage(message);
+    if (this.#hasEnded) return;
+    if (next === "ask") void this.#queryStreamState();
     else if (next === "lacking") this.fail("this copy of the log is incomplete");
   }
 
-  async #askWhatStands(): Promise<void> {
+  async #queryStreamState(): Promise<void> {
     try {
       const info = await this.#manager?.streams.info(this.#settings.plan.stream, { deleted_details: true });
-      if (info === undefined || this.#isOver) return;
+      if (info === undefined || this.#hasEnded) return;
       const { deleted, first_seq: first } = info.state;
-      this.#pass(this.#holes.answered({ first, deleted: new Set(deleted) }));
+      this.#deliverReady(this.#gaps.onStreamState({ first, deleted: new Set(deleted) }));
     } catch (error) {
-      this.fail(`messages are missing, and the stream does not say why: ${refusalOf(error).words}`);
+      this.fail(`messages are missing, and the stream does not say why: ${refusalOf(error).description}`);
     }
   }
 
-  #hearStatus(message: Msg): void {
+  #onStatusMessage(message: Msg): void {
     // Flow control: the server waits for a reply before it sends more. If its request was lost, a heartbeat carries the subject.
     const stalled = message.headers?.get("Nats-Consumer-Stalled");
     if (message.reply !== undefined && message.reply !== "") this.#client.publish(message.reply);
@@ -257,12 +263,12 @@ export class JetstreamConnection {
     }
   }
 
-  #acknowledged(message: Msg): void {
-    if (this.#isOver) return;
+  #onPublishAck(message: Msg): void {
+    if (this.#hasEnded) return;
     const id = Number(message.subject.slice(message.subject.lastIndexOf(".") + 1));
     const refusal =
-      message.headers?.code === NOBODY
-        ? { words: "the stream has no leader", code: NOBODY }
+      message.headers?.code === NO_RESPONDERS
+        ? { description: "the stream has no leader", code: NO_RESPONDERS }
         : readAcknowledgement(Buffer.from(message.data).toString());
     if (refusal !== undefined) this.#handlers.onRefused(id, refusal);
   }

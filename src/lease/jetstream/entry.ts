@@ -1,7 +1,7 @@
 import { MalformedError } from "../../kernel/malformed.ts";
 import { pack, unpack } from "../../kernel/msgpack.ts";
 import type { AcquireItem, ConfirmItem, LeaseRequest, ReleaseItem, SessionId } from "../requests.ts";
-import { bytes, counted, flag, list, text, whole } from "./fields.ts";
+import { bytes, counter, flag, integer, list, text } from "./fields.ts";
 import { LOG_START, type LogMark } from "./log-mark.ts";
 import { fieldsOf } from "./request-fields.ts";
 
@@ -32,11 +32,11 @@ export interface LogEntry {
 }
 
 /** Maximum number of fields in a request. The mark comes after this many, where nodes with an older layout ignore it. */
-const MOST_FIELDS = 3;
+const MAX_REQUEST_FIELDS = 3;
 
 export function encodeEntry({ author, configuration, id, mark, number, request }: LogEntry): Uint8Array {
   const fields = fieldsOfEntry(request);
-  const padding = Array.from({ length: MOST_FIELDS - fields.length }, () => null);
+  const padding = Array.from({ length: MAX_REQUEST_FIELDS - fields.length }, () => null);
   return pack([author, number, id, configuration, request.kind, ...fields, ...padding, ...markFields(mark)]);
 }
 
@@ -48,7 +48,7 @@ export function markFields({ count, digest, epoch }: LogMark): readonly number[]
 export function readMark(fields: readonly unknown[]): LogMark {
   if (fields.length === 0) return LOG_START;
   const [epoch, count, digest] = fields;
-  return { epoch: counted(epoch), count: counted(count), digest: whole(digest) };
+  return { epoch: counter(epoch), count: counter(count), digest: integer(digest) };
 }
 
 function fieldsOfEntry(request: LeaseRequest | LogNote): readonly unknown[] {
@@ -69,10 +69,10 @@ export function decodeEntry(data: Uint8Array): LogEntry {
   const [author, number, id, configuration, kind, ...rest] = list(unpack(data));
   return {
     author: text(author),
-    number: whole(number),
-    id: whole(id),
+    number: integer(number),
+    id: integer(id),
     configuration: text(configuration),
-    mark: readMark(rest.slice(MOST_FIELDS)),
+    mark: readMark(rest.slice(MAX_REQUEST_FIELDS)),
     request: readRequest(text(kind), rest),
   };
 }
@@ -83,17 +83,17 @@ function readRequest(kind: string, fields: readonly unknown[]): LeaseRequest | L
     case "status":
       return { kind };
     case "recover":
-      return { kind, guard: text(first), floor: whole(second), first: flag(third) };
+      return { kind, guard: text(first), floor: integer(second), first: flag(third) };
     case "read":
       return { kind, names: list(first).map(text) };
     case "expire":
-      return { kind, session: text(first) as SessionId, keptAt: whole(second) };
+      return { kind, session: text(first) as SessionId, keptAt: integer(second) };
     case "lost":
-      return { kind, maxToken: whole(first), epoch: counted(second) };
+      return { kind, maxToken: integer(first), epoch: counter(second) };
     case "endGuard":
       return { kind, guard: text(first) };
     default:
-      return readSessionRequest(kind, text(first) as SessionId, whole(second), third);
+      return readSessionRequest(kind, text(first) as SessionId, integer(second), third);
   }
 }
 
@@ -125,19 +125,19 @@ function readAcquireItem(item: unknown): AcquireItem {
   const [name, claim, proposal, value, ticket] = list(item);
   return {
     name: text(name),
-    claim: whole(claim),
-    proposal: whole(proposal),
+    claim: integer(claim),
+    proposal: integer(proposal),
     value: bytes(value),
-    ticket: ticket === null ? undefined : whole(ticket),
+    ticket: ticket === null ? undefined : integer(ticket),
   };
 }
 
 function readConfirmItem(item: unknown): ConfirmItem {
   const [name, claim, token, value] = list(item);
-  return { name: text(name), claim: whole(claim), token: whole(token), value: bytes(value) };
+  return { name: text(name), claim: integer(claim), token: integer(token), value: bytes(value) };
 }
 
 function readReleaseItem(item: unknown): ReleaseItem {
   const [name, claim, leave] = list(item);
-  return { name: text(name), claim: whole(claim), leave: flag(leave) };
+  return { name: text(name), claim: integer(claim), leave: flag(leave) };
 }

@@ -13,15 +13,15 @@ export function text(value: unknown): string {
   throw new MalformedError(`${typeof value} where the log of leases has a text`);
 }
 
-export function whole(value: unknown): number {
+export function integer(value: unknown): number {
   const number = typeof value === "bigint" ? Number(value) : value;
   if (typeof number === "number" && Number.isSafeInteger(number)) return number;
   throw new MalformedError(`${typeof value} where the log of leases has a whole number`);
 }
 
 /** Validates a counter: a non-negative integer that is small enough to keep increasing. */
-export function counted(value: unknown): number {
-  const number = whole(value);
+export function counter(value: unknown): number {
+  const number = integer(value);
   if (number >= 0 && number <= MAX_MARK) return number;
   throw new MalformedError(`${number} where the log of leases counts from 0 to ${MAX_MARK}`);
 }

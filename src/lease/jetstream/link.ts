@@ -3,25 +3,25 @@ import { TlsError } from "../../clients/nats/tls.ts";
 import type { Cancel } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { fraction } from "../../kernel/random.ts";
-import { type LinkHandlers, type LinkNeeds, Redial } from "../link.ts";
+import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../link.ts";
 import type { LeaseReply, LeaseRequest, SessionId } from "../requests.ts";
-import { Complaints } from "./complaints.ts";
+import { LogWarnings } from "./complaints.ts";
 import { type ConnectionSettings, JetstreamConnection } from "./connection.ts";
 import { encodeEntry, type LogEntry, type LogNote } from "./entry.ts";
-import { CATCH_UP_MS, EXPIRED_AT_ONCE, LOSSES_PER_TTL, REDIAL_MS } from "./limits.ts";
+import { CATCH_UP_TIMEOUT_MS, LOSS_REPORTS_PER_TTL, MAX_EXPIRIES_PER_CHECK, REDIAL_MS } from "./limits.ts";
 import { LOG_START } from "./log-mark.ts";
 import { type LogMessage, LogReader } from "./log-reader.ts";
-import { LogUpkeep } from "./log-upkeep.ts";
-import { Losses } from "./losses.ts";
+import { LogCompactor } from "./log-upkeep.ts";
+import { LogLossTracker } from "./losses.ts";
 import type { JetstreamLeasesSettings } from "./options.ts";
-import { Outcomes } from "./outcomes.ts";
-import { Patience } from "./patience.ts";
-import { Readings } from "./readings.ts";
-import { Refusals } from "./refusals.ts";
-import { forbidden, isFull, NO_ANSWER, NOBODY, type Refusal } from "./remedies.ts";
+import { RequestOutcomes } from "./outcomes.ts";
+import { StaleReplyFilter } from "./patience.ts";
+import { LogResetTracker } from "./readings.ts";
+import { RefusalBackoff } from "./refusals.ts";
+import { isFull, type JetstreamFailure, NO_ANSWER, NO_RESPONDERS, permissionWarning } from "./remedies.ts";
 import { LeaseReplica } from "./replica.ts";
 import { ServerFinder } from "./server-finder.ts";
-import { lastStanding, planOf, type StreamPlan } from "./stream.ts";
+import { lastReadableSequence, planOf, type StreamSpec } from "./stream.ts";
 
 interface LinkSettings {
   readonly jetstream: JetstreamLeasesSettings;
@@ -32,89 +32,90 @@ interface LinkSettings {
 }
 
 /** The state of one connection to NATS. Not a lease session. */
-interface Session {
+interface ConnectionState {
   readonly author: string;
   address: ServerAddress | undefined;
   connection: JetstreamConnection | undefined;
   /** Cancels the timeout for opening the connection. */
   cancelDeadline: Cancel;
   /** The log's last sequence number at connect time. Requests are accepted once the log has been read up to there. */
-  goal: number;
+  catchUpTo: number;
   isOpen: boolean;
-  upkeep: LogUpkeep | undefined;
+  compactor: LogCompactor | undefined;
   /** Entries up to this number were sent before `onDisconnected` was reported, so they get no reply. */
-  forgotten: number;
-  readonly outcomes: Outcomes;
-  readonly patience: Patience;
-  readonly refusals: Refusals;
+  abandonedUpTo: number;
+  readonly outcomes: RequestOutcomes;
+  readonly staleReplies: StaleReplyFilter;
+  readonly refusalBackoff: RefusalBackoff;
   /** The last message read before this connection. Reading restarts there, to verify that the message still exists. */
-  known: { readonly at: number; readonly writtenMs: number } | undefined;
+  lastRead: { readonly at: number; readonly writtenMs: number } | undefined;
 }
 
 /** This node's link to the lease log. It reconnects when the connection ends, and keeps its replica across connections. */
 export class JetstreamLink {
-  readonly #needs: LinkNeeds;
+  readonly #dependencies: LinkDependencies;
   readonly #settings: LinkSettings;
-  readonly #plan: StreamPlan;
-  readonly #complaints: Complaints;
+  readonly #plan: StreamSpec;
+  readonly #warnings: LogWarnings;
   readonly #servers: ServerFinder;
   #hasFlowControl = true;
   readonly #handlers: LinkHandlers;
   #replica: LeaseReplica;
   #reader: LogReader | undefined;
-  #session: Session | undefined;
-  readonly #losses: Losses;
+  #session: ConnectionState | undefined;
+  readonly #losses: LogLossTracker;
   #isTrusted = true;
-  readonly #readings = new Readings();
+  readonly #resets = new LogResetTracker();
   #dialing: Promise<void>;
-  readonly #redial: Redial;
-  #cancelLook: Cancel = () => undefined;
-  #sessions = 0;
-  #entries = 0;
+  readonly #redial: ReconnectBackoff;
+  #cancelCheck: Cancel = () => undefined;
+  #connectionCount = 0;
+  #lastEntryNumber = 0;
   #isClosed = false;
 
-  constructor(settings: LinkSettings, needs: LinkNeeds, handlers: LinkHandlers) {
+  constructor(settings: LinkSettings, needs: LinkDependencies, handlers: LinkHandlers) {
     this.#settings = settings;
-    this.#needs = needs;
-    this.#redial = new Redial(needs, REDIAL_MS);
+    this.#dependencies = needs;
+    this.#redial = new ReconnectBackoff(needs, REDIAL_MS);
     this.#handlers = handlers;
     const { bucket, maxBytes, nats, replicas } = settings.jetstream;
     const { clock, random } = needs;
     this.#plan = planOf(bucket, replicas, maxBytes);
-    this.#complaints = new Complaints(this.#plan, clock, (message) =>
+    this.#warnings = new LogWarnings(this.#plan, clock, (message) =>
       handlers.onWarning(`JetStream ${bucket}: ${message}`),
     );
     this.#servers = new ServerFinder(nats, clock, random);
-    this.#losses = new Losses(random, settings.jetstream.lease.ttlMs / LOSSES_PER_TTL);
+    this.#losses = new LogLossTracker(random, settings.jetstream.lease.ttlMs / LOSS_REPORTS_PER_TTL);
     this.#replica = this.#makeReplica();
     this.#dialing = this.#dial();
-    this.#look();
+    this.#checkTimeouts();
   }
 
   send(id: number, request: LeaseRequest): void {
     const session = this.#session;
     if (session?.isOpen !== true) return;
-    if (request.kind === "open") this.#readings.opened(request.session);
-    if ("session" in request && this.#readings.hasEnded(request.session)) this.#refuse(session, id, request);
+    if (request.kind === "open") this.#resets.opened(request.session);
+    if ("session" in request && this.#resets.hasEnded(request.session))
+      this.#replyNoSession(session, id, request);
     else this.#publish(session, id, request);
   }
 
   /** Replies `noSession`, asynchronously because the caller is still sending. */
-  #refuse(
-    session: Session,
+  #replyNoSession(
+    session: ConnectionState,
     id: number,
     { connection, session: ended }: Extract<LeaseRequest, { readonly session: SessionId }>,
   ): void {
     // Close the session in the log, so that other nodes need not wait for it to expire.
     if (this.#isTrusted) this.#publish(session, 0, { kind: "close", session: ended, connection });
-    this.#needs.clock.endOfTurn(this.#replyLater(session, id, { kind: "noSession" }));
+    this.#dependencies.clock.endOfTurn(this.#replyLater(session, id, { kind: "noSession" }));
   }
 
   /** @returns a function that delivers the reply, unless `onDisconnected` has been reported in the meantime */
-  #replyLater(session: Session, id: number, reply: LeaseReply): () => void {
-    const { forgotten } = session;
+  #replyLater(session: ConnectionState, id: number, reply: LeaseReply): () => void {
+    const { abandonedUpTo: forgotten } = session;
     return () => {
-      const isSame = this.#session === session && session.forgotten === forgotten;
+      const isSame = this.#session === session && session.abandonedUpTo === forgotten;
       if (isSame) this.#handlers.onReply(id, reply);
     };
   }
@@ -123,50 +124,50 @@ export class JetstreamLink {
     this.#isClosed = true;
     this.#servers.stop();
     this.#redial.stop();
-    this.#cancelLook();
+    this.#cancelCheck();
     const session = this.#session;
     this.#session = undefined;
     session?.cancelDeadline();
-    session?.refusals.stop();
+    session?.refusalBackoff.stop();
     await session?.connection?.close();
     // A connection attempt in progress closes its connection when it completes.
     await this.#dialing;
   }
 
   async #dial(): Promise<void> {
-    this.#sessions += 1;
-    const author = `${this.#settings.nonce}-${this.#sessions}`;
-    const session: Session = {
+    this.#connectionCount += 1;
+    const author = `${this.#settings.nonce}-${this.#connectionCount}`;
+    const session: ConnectionState = {
       author,
       address: undefined,
       connection: undefined,
-      goal: 0,
+      catchUpTo: 0,
       isOpen: false,
-      upkeep: undefined,
-      forgotten: 0,
-      outcomes: new Outcomes(),
-      patience: new Patience(this.#settings.silentMs),
-      refusals: new Refusals(this.#needs.clock, this.#needs.random),
-      known: undefined,
+      compactor: undefined,
+      abandonedUpTo: 0,
+      outcomes: new RequestOutcomes(),
+      staleReplies: new StaleReplyFilter(this.#settings.silentMs),
+      refusalBackoff: new RefusalBackoff(this.#dependencies.clock, this.#dependencies.random),
+      lastRead: undefined,
       cancelDeadline: () => undefined,
     };
     this.#session = session;
     const { dialTimeoutMs } = this.#settings.jetstream.nats;
-    session.cancelDeadline = this.#needs.clock.after(CATCH_UP_MS + 2 * dialTimeoutMs, () => {
-      this.#failed(session, "reading the log of leases took too long");
+    session.cancelDeadline = this.#dependencies.clock.after(CATCH_UP_TIMEOUT_MS + 2 * dialTimeoutMs, () => {
+      this.#onFailed(session, "reading the log of leases took too long");
     });
     try {
-      await this.#begin(session);
+      await this.#connect(session);
     } catch (error) {
       const isTls = error instanceof TlsError;
-      this.#failed(
+      this.#onFailed(
         session,
         isTls ? `${session.address?.text}: ${error.message}. ${error.remedy}` : messageOf(error),
       );
     }
   }
 
-  async #begin(session: Session): Promise<void> {
+  async #connect(session: ConnectionState): Promise<void> {
     const { author } = session;
     const { bucket, nats } = this.#settings.jetstream;
     const server = await this.#servers.find();
@@ -174,205 +175,214 @@ export class JetstreamLink {
     session.address = server.address;
     const settings: ConnectionSettings = {
       ...{ nats, bucket, plan: this.#plan, hasFlowControl: this.#hasFlowControl },
-      ...{ silentMs: this.#settings.silentMs, clock: this.#needs.clock },
-      clientName: this.#needs.clientName,
+      ...{ silentMs: this.#settings.silentMs, clock: this.#dependencies.clock },
+      clientName: this.#dependencies.clientName,
       inbox: `${nats.inboxPrefix}.${bucket}.${author}`,
     };
     const connection = await JetstreamConnection.open(server, settings, {
       onMessage: (message) => this.#read(session, message),
-      onRefused: (id, refusal) => this.#refused(session, id, refusal),
-      onForbidden: (operation, subject) => this.#forbidden(session, operation, subject),
-      onEnd: (reason) => this.#failed(session, reason),
+      onRefused: (id, refusal) => this.#onRefused(session, id, refusal),
+      onForbidden: (operation, subject) => this.#onForbidden(session, operation, subject),
+      onEnd: (reason) => this.#onFailed(session, reason),
     });
     if (this.#session !== session) {
       await connection.close();
       return;
     }
     session.connection = connection;
-    session.upkeep = new LogUpkeep({
-      ...{ connection, author, plan: this.#plan, complaints: this.#complaints },
+    session.compactor = new LogCompactor({
+      ...{ connection, author, plan: this.#plan, warnings: this.#warnings },
       isTrusted: () => this.#session === session && session.isOpen && this.#isTrusted,
-      isHanging: () => session.patience.isOver(this.#needs.clock.now().monotonicMs),
+      isHanging: () => session.staleReplies.hasTimedOut(this.#dependencies.clock.now().monotonicMs),
     });
-    const greeting = await connection.greet();
+    const greeting = await connection.checkStream();
     if (this.#session !== session) return;
     if (greeting.kind === "refused") {
       connection.fail(greeting.message);
       return;
     }
-    for (const warning of greeting.warnings) this.#complaints.warn(warning);
+    for (const warning of greeting.warnings) this.#warnings.warn(warning);
     const { first_seq, last_seq } = greeting.info.state;
-    session.goal = lastStanding(greeting.info.state);
+    session.catchUpTo = lastReadableSequence(greeting.info.state);
     const from = this.#firstToRead(session, first_seq, last_seq);
     const { max_bytes } = greeting.info.config;
-    if (this.#reader !== undefined) this.#reader.room = max_bytes > 0 ? max_bytes : Number.POSITIVE_INFINITY;
+    if (this.#reader !== undefined)
+      this.#reader.maxStreamBytes = max_bytes > 0 ? max_bytes : Number.POSITIVE_INFINITY;
     await connection.read(greeting.info, from);
-    if (this.#session === session) this.#openIfRead(session);
+    if (this.#session === session) this.#openIfCaughtUp(session);
   }
 
   /** Returns the sequence number to read from: where the previous connection stopped, if the stream still has that position. */
-  #firstToRead(session: Session, first: number, end: number): number {
+  #firstToRead(session: ConnectionState, first: number, end: number): number {
     const last = this.#reader?.last;
     const isShorter = last !== undefined && last.at > end;
-    if (isShorter) this.#forget();
+    if (isShorter) this.#onLogLost();
     const reader = this.#reader;
-    if (reader !== undefined && last !== undefined && reader.isKnown && first <= last.at + 1 && last.at > 0) {
-      session.known = first <= last.at ? last : undefined;
+    if (
+      reader !== undefined &&
+      last !== undefined &&
+      reader.hasFullState &&
+      first <= last.at + 1 &&
+      last.at > 0
+    ) {
+      session.lastRead = first <= last.at ? last : undefined;
       return Math.max(first, last.at);
     }
-    if (reader !== undefined) this.#losses.learn(reader);
-    this.#readings.beginAnew();
+    if (reader !== undefined) this.#losses.rememberHighest(reader);
+    this.#resets.recordReset();
     this.#replica = this.#makeReplica();
     this.#reader = new LogReader(this.#replica, Math.max(1, first));
     return Math.max(1, first);
   }
 
   /** Called when the log is not the one that this node has read: it was deleted, or its servers lost unsynced writes. */
-  #forget(): void {
-    if (this.#reader !== undefined) this.#losses.give(this.#reader);
-    this.#complaints.warn(
+  #onLogLost(): void {
+    if (this.#reader !== undefined) this.#losses.markLost(this.#reader);
+    this.#warnings.warn(
       "A part of the log of leases was lost. No strict names can be registered until ttlMs has passed.",
     );
-    this.#giveUpReader();
+    this.#discardReader();
   }
 
   /** Discards the reader, so that a new one reads the log from the beginning. */
-  #giveUpReader(): void {
-    if (this.#reader !== undefined) this.#losses.learn(this.#reader);
+  #discardReader(): void {
+    if (this.#reader !== undefined) this.#losses.rememberHighest(this.#reader);
     this.#reader = undefined;
   }
 
-  #read(session: Session, message: LogMessage): void {
+  #read(session: ConnectionState, message: LogMessage): void {
     const reader = this.#reader;
     if (this.#session !== session || reader === undefined) return;
-    const { known } = session;
+    const { lastRead: known } = session;
     if (known !== undefined) {
-      session.known = undefined;
+      session.lastRead = undefined;
       if (message.at !== known.at) {
         // The message was deleted or is missing from this copy, so the replica's state can no longer be verified.
-        this.#giveUpReader();
+        this.#discardReader();
         session.connection?.fail("the last message that was read has been deleted");
         return;
       }
       if (message.writtenMs !== known.writtenMs) {
-        this.#forget();
+        this.#onLogLost();
         session.connection?.fail("the log of leases has been replaced");
         return;
       }
     }
     const result = reader.take(message);
     if (result.kind === "gap") {
-      this.#giveUpReader();
+      this.#discardReader();
       session.connection?.fail("entries were deleted before they were read");
       return;
     }
     const own = result.kind === "applied" && result.entry.author === session.author ? result : undefined;
-    if (own !== undefined && own.entry.id !== 0 && session.outcomes.note(own.entry.id, "read"))
-      reader.doubt();
-    this.#judge(session, reader, result.kind === "restarted");
-    if (own !== undefined) this.#readOwn(session, own.entry, own.reply);
-    if (result.kind === "snapshot") void session.upkeep?.shorten(result.at);
-    this.#openIfRead(session);
-    this.#tellOfLoss(session);
+    if (own !== undefined && own.entry.id !== 0 && session.outcomes.record(own.entry.id, "read"))
+      reader.markForked();
+    this.#updateTrust(session, reader, result.kind === "restarted");
+    if (own !== undefined) this.#onOwnEntry(session, own.entry, own.reply);
+    if (result.kind === "snapshot") void session.compactor?.truncate(result.at);
+    this.#openIfCaughtUp(session);
+    this.#reportLoss(session);
   }
 
-  #judge(session: Session, reader: LogReader, hasRestarted = false): void {
+  #updateTrust(session: ConnectionState, reader: LogReader, hasRestarted = false): void {
     const wasTrusted = this.#isTrusted;
     this.#isTrusted = this.#losses.trusts(reader, this.#replica.maxToken);
     if (hasRestarted || (wasTrusted && !this.#isTrusted)) this.#endSessions(session);
   }
 
-  #readOwn(session: Session, { id, number }: LogEntry, reply: LeaseReply | undefined): void {
+  #onOwnEntry(session: ConnectionState, { id, number }: LogEntry, reply: LeaseReply | undefined): void {
     const reader = this.#reader;
-    if (reader?.isSnapshotDue === true && this.#isTrusted) session.upkeep?.writeSnapshot(reader);
-    session.refusals.taken();
-    this.#complaints.taken();
-    const isLate = session.patience.isLate(number, this.#needs.clock.now().monotonicMs);
-    if (reply === undefined || id === 0 || !session.isOpen || number <= session.forgotten) return;
+    if (reader?.isSnapshotDue === true && this.#isTrusted) session.compactor?.writeSnapshot(reader);
+    session.refusalBackoff.reset();
+    this.#warnings.onAccepted();
+    const isLate = session.staleReplies.isLate(number, this.#dependencies.clock.now().monotonicMs);
+    if (reply === undefined || id === 0 || !session.isOpen || number <= session.abandonedUpTo) return;
     if (!this.#isTrusted) this.#handlers.onReply(id, COPIES_DIFFER);
     else this.#handlers.onReply(id, isLate ? TOO_LATE : reply);
   }
 
   /** Reports a reconnect, so that the caller renews its lease session immediately and learns that it has ended. */
-  #endSessions(session: Session): void {
-    this.#readings.beginAnew();
+  #endSessions(session: ConnectionState): void {
+    this.#resets.recordReset();
     if (!session.isOpen) return;
-    session.forgotten = this.#entries;
+    session.abandonedUpTo = this.#lastEntryNumber;
     this.#handlers.onDisconnected();
     if (this.#session === session) this.#handlers.onConnected();
   }
 
   /** Writes a `lost` note if the log is not trusted. A misconfigured node leaves that to nodes with the log's settings. */
-  #tellOfLoss(session: Session): void {
+  #reportLoss(session: ConnectionState): void {
     const reader = this.#reader;
     if (this.#isTrusted || this.#session !== session || !session.isOpen || reader === undefined) return;
     if (!this.#replica.accepts(this.#settings.configuration)) return;
-    const note = this.#losses.note(reader, this.#needs.clock.now().monotonicMs);
+    const note = this.#losses.lostNote(reader, this.#dependencies.clock.now().monotonicMs);
     if (note === undefined) return;
     if (reader.isForked) {
-      this.#complaints.warn(
+      this.#warnings.warn(
         "The servers have different copies of the log of leases. No strict names can be registered until ttlMs has passed.",
       );
     }
     this.#publish(session, 0, note);
   }
 
-  #openIfRead(session: Session): void {
+  #openIfCaughtUp(session: ConnectionState): void {
     const reader = this.#reader;
     if (session.isOpen || this.#session !== session || reader === undefined) return;
-    if (reader.last.at < session.goal) return;
-    if (!reader.isKnown) {
-      if (!reader.beginWithoutBeginning()) {
+    if (reader.last.at < session.catchUpTo) return;
+    if (!reader.hasFullState) {
+      if (!reader.startWithoutHistory()) {
         session.connection?.fail("entries were deleted while they were read");
         return;
       }
-      this.#complaints.warn(
+      this.#warnings.warn(
         "The beginning of the log of leases is missing. Somebody must have deleted it. No strict names can be registered until ttlMs has passed.",
       );
     }
     session.isOpen = true;
     session.cancelDeadline();
-    this.#redial.succeeded();
-    this.#complaints.usable();
+    this.#redial.reset();
+    this.#warnings.onUsable();
     this.#isTrusted = this.#losses.trusts(reader, this.#replica.maxToken);
     // The `lost` note must precede all other requests from this node.
-    this.#tellOfLoss(session);
+    this.#reportLoss(session);
     this.#handlers.onConnected();
   }
 
-  #failed(session: Session, reason: string): void {
+  #onFailed(session: ConnectionState, reason: string): void {
     if (this.#session !== session) return;
     this.#session = undefined;
     session.cancelDeadline();
-    session.refusals.stop();
+    session.refusalBackoff.stop();
     this.#servers.failed(session.address, session.connection !== undefined);
     void session.connection?.close();
     if (this.#isClosed) return;
-    this.#redial.later(() => {
+    this.#redial.schedule(() => {
       this.#dialing = this.#dial();
     });
     if (session.isOpen) this.#handlers.onDisconnected();
-    else this.#complaints.warn(`Cannot use the log of leases, and will keep trying: ${reason}`);
+    else this.#warnings.warn(`Cannot use the log of leases, and will keep trying: ${reason}`);
   }
 
-  #refused(session: Session, id: number, refusal: Refusal): void {
+  #onRefused(session: ConnectionState, id: number, refusal: JetstreamFailure): void {
     const reader = this.#reader;
     if (this.#session !== session || !session.isOpen || reader === undefined) return;
-    this.#complaints.refused(refusal);
+    this.#warnings.onRefused(refusal);
     if (id === 0) return;
-    if (refusal.code !== NOBODY && session.outcomes.note(id, "refused")) {
-      reader.doubt();
-      this.#judge(session, reader);
-      this.#tellOfLoss(session);
+    if (refusal.code !== NO_RESPONDERS && session.outcomes.record(id, "refused")) {
+      reader.markForked();
+      this.#updateTrust(session, reader);
+      this.#reportLoss(session);
       return;
     }
-    if (isFull(refusal)) void session.upkeep?.makeRoom(reader, refusal);
-    session.refusals.add(this.#replyLater(session, id, { kind: "failed", message: refusal.words }));
+    if (isFull(refusal)) void session.compactor?.makeRoom(reader, refusal);
+    session.refusalBackoff.add(
+      this.#replyLater(session, id, { kind: "failed", message: refusal.description }),
+    );
   }
 
-  #forbidden(session: Session, operation: string, subject: string): void {
+  #onForbidden(session: ConnectionState, operation: string, subject: string): void {
     if (this.#session !== session) return;
-    this.#complaints.warn(forbidden(operation, subject));
+    this.#warnings.warn(permissionWarning(operation, subject));
     if (!subject.startsWith("$JS.FC.")) return;
     // The server would wait forever for the flow-control reply. Without flow control, a slow node is disconnected and then
     // resumes.
@@ -380,35 +390,36 @@ export class JetstreamLink {
     session.connection?.fail("flow control is not allowed, so the node reads without it");
   }
 
-  #publish(session: Session, id: number, request: LeaseRequest | LogNote): void {
-    this.#entries += 1;
+  #publish(session: ConnectionState, id: number, request: LeaseRequest | LogNote): void {
+    this.#lastEntryNumber += 1;
     const { configuration } = this.#settings;
-    session.patience.asked(this.#entries, this.#needs.clock.now().monotonicMs);
+    session.staleReplies.onSent(this.#lastEntryNumber, this.#dependencies.clock.now().monotonicMs);
     const mark = this.#reader?.mark ?? LOG_START;
-    const entry = { author: session.author, number: this.#entries, id, configuration, mark, request };
+    const entry = { author: session.author, number: this.#lastEntryNumber, id, configuration, mark, request };
     session.connection?.publish("entry", encodeEntry(entry), id);
   }
 
   /** Periodic check for expired sessions, finished guard periods and an unresponsive stream. */
-  #look(): void {
-    const { clock, random } = this.#needs;
+  #checkTimeouts(): void {
+    const { clock, random } = this.#dependencies;
     const { ttlMs } = this.#settings.jetstream.lease;
     const session = this.#session;
-    if (session !== undefined) this.#tellOfLoss(session);
+    if (session !== undefined) this.#reportLoss(session);
     // Entries were neither accepted nor rejected. A server with a full disk may not reply at all.
-    if (session?.isOpen === true && session.patience.isOver(clock.now().monotonicMs)) {
-      this.#complaints.refused(NO_ANSWER);
+    if (session?.isOpen === true && session.staleReplies.hasTimedOut(clock.now().monotonicMs)) {
+      this.#warnings.onRefused(NO_ANSWER);
     }
     if (session?.isOpen === true && this.#isTrusted) {
-      for (const note of this.#replica.overdue(ttlMs / 6, EXPIRED_AT_ONCE)) this.#publish(session, 0, note);
+      for (const note of this.#replica.dueNotes(ttlMs / 6, MAX_EXPIRIES_PER_CHECK))
+        this.#publish(session, 0, note);
     }
     // Add jitter so that nodes do not all check at once. The first node's note is enough for all.
-    const everyMs = (ttlMs / LOOKS_PER_TTL) * (0.5 + fraction(random));
-    this.#cancelLook = clock.after(everyMs, () => this.#look());
+    const everyMs = (ttlMs / CHECKS_PER_TTL) * (0.5 + fraction(random));
+    this.#cancelCheck = clock.after(everyMs, () => this.#checkTimeouts());
   }
 
   #makeReplica(): LeaseReplica {
-    const { clock } = this.#needs;
+    const { clock } = this.#dependencies;
     return new LeaseReplica(this.#settings.jetstream.lease, () => clock.now().monotonicMs);
   }
 }
@@ -423,4 +434,4 @@ const COPIES_DIFFER: LeaseReply = {
 const TOO_LATE: LeaseReply = { kind: "failed", message: "the log of leases did not answer in time" };
 
 /** Number of expiry checks per `ttlMs`. Sessions expire about one check interval late. */
-const LOOKS_PER_TTL = 50;
+const CHECKS_PER_TTL = 50;

@@ -1,5 +1,5 @@
 import { digestBytes } from "../../kernel/hash.ts";
-import { MARKS_KEPT } from "./limits.ts";
+import { MARK_HISTORY_SIZE } from "./limits.ts";
 
 /**
  * Identifies how much of the log a node has applied. Nodes with the same `epoch` and `count` must have the same `digest`.
@@ -30,7 +30,7 @@ export class MarkHistory {
   #mark = LOG_START;
   /** The lowest entry count whose digest is known. */
   #from = 0;
-  readonly #digests = new Float64Array(MARKS_KEPT);
+  readonly #digests = new Float64Array(MARK_HISTORY_SIZE);
   /** Scratch buffer for reading a timestamp as bytes. */
   readonly #writtenMs = new Float64Array(1);
   readonly #writtenBytes = new Uint8Array(this.#writtenMs.buffer);
@@ -46,14 +46,14 @@ export class MarkHistory {
   load(mark: LogMark): void {
     this.#mark = mark;
     this.#from = mark.count;
-    this.#digests[mark.count % MARKS_KEPT] = mark.digest;
+    this.#digests[mark.count % MARK_HISTORY_SIZE] = mark.digest;
   }
 
   /** Advances the mark by one applied entry. */
   extend(data: Uint8Array, writtenMs: number): void {
     const { count, digest, epoch } = this.#mark;
     this.#mark = { epoch, count: count + 1, digest: this.#digestOf(data, writtenMs, digest) };
-    this.#digests[this.#mark.count % MARKS_KEPT] = this.#mark.digest;
+    this.#digests[this.#mark.count % MARK_HISTORY_SIZE] = this.#mark.digest;
   }
 
   /** Starts a new epoch. The digest chain, like the state, restarts from this entry alone. */
@@ -67,8 +67,8 @@ export class MarkHistory {
     if (epoch < own.epoch) return "older";
     // The other node has read a `lost` note that this log lacks, or more entries than this log has before this one.
     if (epoch > own.epoch || count > own.count) return "different";
-    if (count < this.#from || count <= own.count - MARKS_KEPT) return "unknown";
-    return this.#digests[count % MARKS_KEPT] === digest ? "same" : "different";
+    if (count < this.#from || count <= own.count - MARK_HISTORY_SIZE) return "unknown";
+    return this.#digests[count % MARK_HISTORY_SIZE] === digest ? "same" : "different";
   }
 
   #digestOf(data: Uint8Array, writtenMs: number, before: number): number {

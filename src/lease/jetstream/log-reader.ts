@@ -6,15 +6,15 @@ import {
   ENTRIES_PER_SNAPSHOT,
   ENTRIES_PER_URGENT_SNAPSHOT,
   MAX_BUFFERED,
-  SNAPSHOTS_PER_ROOM,
+  SNAPSHOTS_PER_STREAM,
 } from "./limits.ts";
 import { type LogMark, MarkHistory } from "./log-mark.ts";
-import { epochReach, tokenReach } from "./reach.ts";
-import type { LeaseReplica, LogPlace } from "./replica.ts";
-import { type Snapshot, SnapshotAssembly, type WholeSnapshot } from "./snapshot.ts";
+import { maxNextEpoch, maxNextToken } from "./reach.ts";
+import type { LeaseReplica, LogPosition } from "./replica.ts";
+import { type Snapshot, SnapshotAssembler, type WholeSnapshot } from "./snapshot.ts";
 
 /** One message of the stream. */
-export interface LogMessage extends LogPlace {
+export interface LogMessage extends LogPosition {
   readonly kind: "entry" | "part";
   readonly data: Uint8Array;
   /** The sequence number of the previous message, set if it is not `at - 1` because of a hole that all readers skip. */
@@ -36,10 +36,10 @@ export type ReadResult =
   | { readonly kind: "gap" };
 
 /** A decoded entry, its raw bytes, and its position in the stream. */
-interface Written {
+interface StoredEntry {
   readonly entry: LogEntry;
   readonly data: Uint8Array;
-  readonly place: LogPlace;
+  readonly place: LogPosition;
 }
 
 /**
@@ -52,16 +52,16 @@ interface Written {
  */
 export class LogReader {
   readonly #replica: LeaseReplica;
-  readonly #snapshots = new SnapshotAssembly();
+  readonly #snapshots = new SnapshotAssembler();
   /** The stream's size limit in bytes. */
-  room = Number.POSITIVE_INFINITY;
+  maxStreamBytes = Number.POSITIVE_INFINITY;
   readonly #first: number;
   /** The sequence number from which the log has been read without a gap. */
-  #from: number;
+  #contiguousFrom: number;
   #position: number;
   #lastWrittenMs = 0;
-  #isKnown: boolean;
-  #buffer: Written[] = [];
+  #hasFullState: boolean;
+  #buffer: StoredEntry[] = [];
   #snapshotAt = 0;
   #snapshotBytes = 0;
   /** How many more snapshots are needed before the last hole can be deleted. */
@@ -78,19 +78,19 @@ export class LogReader {
   constructor(replica: LeaseReplica, first: number) {
     this.#replica = replica;
     this.#first = first;
-    this.#from = first;
+    this.#contiguousFrom = first;
     this.#position = first - 1;
-    this.#isKnown = first <= 1;
+    this.#hasFullState = first <= 1;
   }
 
   /** The last message that was read. */
-  get last(): LogPlace {
+  get last(): LogPosition {
     return { at: this.#position, writtenMs: this.#lastWrittenMs };
   }
 
   /** True if the replica has the full state, because the log was read from its beginning or from a snapshot. */
-  get isKnown(): boolean {
-    return this.#isKnown;
+  get hasFullState(): boolean {
+    return this.#hasFullState;
   }
 
   /** Identifies how much of the log the replica has applied. */
@@ -109,8 +109,8 @@ export class LogReader {
   }
 
   /** The highest token that a `lost` note may report now. */
-  get tokenReach(): number {
-    return tokenReach(this.#replica.maxToken);
+  get maxReportableToken(): number {
+    return maxNextToken(this.#replica.maxToken);
   }
 
   /** The highest epoch ever seen in the log, even if its `lost` note is missing here. Capped at a plausible value. */
@@ -126,22 +126,22 @@ export class LogReader {
   /** True if the author of the last entry should write the next snapshot. All readers compute the same answer. */
   get isSnapshotDue(): boolean {
     // Snapshot sooner if there is a hole: nodes of an earlier version cannot skip it, and wait until it is deleted.
-    const least = this.#holeSnapshots > 0 ? ENTRIES_PER_URGENT_SNAPSHOT : ENTRIES_PER_SNAPSHOT;
-    const every = Math.max(least, 2 ** Math.ceil(Math.log2(2 * this.#replica.size + 1)));
+    const minEntries = this.#holeSnapshots > 0 ? ENTRIES_PER_URGENT_SNAPSHOT : ENTRIES_PER_SNAPSHOT;
+    const every = Math.max(minEntries, 2 ** Math.ceil(Math.log2(2 * this.#replica.size + 1)));
     const bytes = Math.max(BYTES_PER_SNAPSHOT, 2 * this.#snapshotBytes);
-    const everyBytes = Math.min(bytes, this.room / SNAPSHOTS_PER_ROOM);
+    const everyBytes = Math.min(bytes, this.maxStreamBytes / SNAPSHOTS_PER_STREAM);
     // Many entries may arrive before the first snapshot does. Trigger only one early snapshot: a second would truncate the log up
     // to the first, and any node that was briefly disconnected would have to start over.
     const from = this.#snapshotAt === 0 ? ENTRIES_PER_URGENT_SNAPSHOT : this.#snapshotAt;
     const isLong = (this.#position - from) % every === 0;
     // Trigger again only at each doubling of the size, because large entries come in bursts while the snapshot is in flight.
-    const times = (bytes: number): number => Math.floor(Math.log2(Math.max(0.5, bytes / everyBytes)));
-    const isLarge = times(this.#entryBytes) > times(this.#entryBytesBefore);
-    return this.#isKnown && (isLong || isLarge);
+    const doublings = (bytes: number): number => Math.floor(Math.log2(Math.max(0.5, bytes / everyBytes)));
+    const isLarge = doublings(this.#entryBytes) > doublings(this.#entryBytesBefore);
+    return this.#hasFullState && (isLong || isLarge);
   }
 
   /** Marks the log as forked, when evidence other than marks shows that this node has read something that others have not. */
-  doubt(): void {
+  markForked(): void {
     this.#isForked = true;
   }
 
@@ -150,11 +150,11 @@ export class LogReader {
    * the log is treated as forked until a node writes a `lost` note.
    * @returns false if the log was truncated during the read and must be read again
    */
-  beginWithoutBeginning(): boolean {
-    if (this.#from !== this.#first) return false;
-    this.#isKnown = true;
+  startWithoutHistory(): boolean {
+    if (this.#contiguousFrom !== this.#first) return false;
+    this.#hasFullState = true;
     this.#isForked = true;
-    this.#carryOutBuffered(0);
+    this.#applyBuffered(0);
     return true;
   }
 
@@ -166,8 +166,8 @@ export class LogReader {
     const { at, follows = at - 1, kind, writtenMs } = message;
     if (at <= this.#position) return { kind: "none" };
     if (follows > this.#position) {
-      if (this.#isKnown) return { kind: "gap" };
-      this.#from = at;
+      if (this.#hasFullState) return { kind: "gap" };
+      this.#contiguousFrom = at;
       this.#buffer = [];
     }
     if (follows < at - 1) this.#holeSnapshots = 2;
@@ -186,21 +186,22 @@ export class LogReader {
     this.#entryBytesBefore = this.#entryBytes;
     this.#entryBytes += data.length;
     const written = { entry: decodeEntry(data), data, place: { at, writtenMs } };
-    if (this.#isKnown) return this.#carryOut(written);
+    if (this.#hasFullState) return this.#apply(written);
     if (this.#buffer.length >= MAX_BUFFERED) return { kind: "gap" };
     // Copy the data, because it is a view into a larger socket buffer.
     this.#buffer.push({ ...written, data: new Uint8Array(data) });
     return { kind: "none" };
   }
 
-  #carryOut({ data, entry, place: { writtenMs } }: Written): ReadResult {
+  #apply({ data, entry, place: { writtenMs } }: StoredEntry): ReadResult {
     const { configuration, mark, request } = entry;
     const marks = this.#marks;
     // An entry with a different configuration is refused, and its epochs are ignored.
     const isOurs = this.#replica.accepts(configuration);
-    if (isOurs && request.kind === "lost" && request.maxToken > this.tokenReach) return { kind: "none" };
+    if (isOurs && request.kind === "lost" && request.maxToken > this.maxReportableToken)
+      return { kind: "none" };
     if (isOurs) this.#learnEpochs(entry);
-    if (isOurs && request.kind === "lost" && this.#isNext(request.epoch)) {
+    if (isOurs && request.kind === "lost" && this.#isValidNextEpoch(request.epoch)) {
       this.#highestToken = this.highestToken;
       this.#isForked = false;
       marks.restart(request.epoch, data, writtenMs);
@@ -214,14 +215,17 @@ export class LogReader {
     return { kind: "applied", entry, reply };
   }
 
-  #isNext(epoch: number): boolean {
+  #isValidNextEpoch(epoch: number): boolean {
     const own = this.#marks.mark.epoch;
-    return epoch > own && epoch <= epochReach(own);
+    return epoch > own && epoch <= maxNextEpoch(own);
   }
 
   #learnEpochs({ mark, request }: LogEntry): void {
-    const told = Math.max(mark.epoch, request.kind === "lost" ? request.epoch : 0);
-    this.#highestEpoch = Math.max(this.#highestEpoch, Math.min(told, epochReach(this.#marks.mark.epoch)));
+    const reportedEpoch = Math.max(mark.epoch, request.kind === "lost" ? request.epoch : 0);
+    this.#highestEpoch = Math.max(
+      this.#highestEpoch,
+      Math.min(reportedEpoch, maxNextEpoch(this.#marks.mark.epoch)),
+    );
   }
 
   /** @returns true if the mark proves that its author has read the same log */
@@ -234,38 +238,38 @@ export class LogReader {
   #takePart({ data }: LogMessage): ReadResult {
     const snapshot = this.#snapshots.take(data);
     if (snapshot === undefined || snapshot.at < this.#snapshotAt) return { kind: "none" };
-    if (!this.#isKnown) return this.#begin(snapshot);
+    if (!this.#hasFullState) return this.#loadSnapshot(snapshot);
     const { configuration } = snapshot.dump.data;
     if (configuration !== undefined && !this.#replica.accepts(configuration)) return { kind: "none" };
     // A snapshot from before a `lost` note is valid, but a reader could not start from it once that note is deleted, so ignore
     // it.
     if (!this.#compare(snapshot.mark)) return { kind: "none" };
     const before = this.#snapshotAt;
-    this.#hasSnapshot(snapshot);
+    this.#recordSnapshot(snapshot);
     return before === 0 ? { kind: "none" } : { kind: "snapshot", at: before };
   }
 
-  #begin(snapshot: WholeSnapshot): ReadResult {
+  #loadSnapshot(snapshot: WholeSnapshot): ReadResult {
     const { at, dump, mark } = snapshot;
-    if (at < this.#from - 1) return { kind: "none" };
+    if (at < this.#contiguousFrom - 1) return { kind: "none" };
     this.#replica.load(dump);
     this.#marks.load(mark);
     this.#highestEpoch = Math.max(this.#highestEpoch, mark.epoch);
-    this.#isKnown = true;
-    this.#hasSnapshot(snapshot);
-    this.#carryOutBuffered(at);
+    this.#hasFullState = true;
+    this.#recordSnapshot(snapshot);
+    this.#applyBuffered(at);
     return { kind: "none" };
   }
 
-  #hasSnapshot({ at, bytes }: WholeSnapshot): void {
+  #recordSnapshot({ at, bytes }: WholeSnapshot): void {
     this.#snapshotAt = at;
     this.#snapshotBytes = bytes;
     this.#entryBytes = 0;
     this.#holeSnapshots = Math.max(0, this.#holeSnapshots - 1);
   }
 
-  #carryOutBuffered(after: number): void {
-    for (const written of this.#buffer) if (written.place.at > after) this.#carryOut(written);
+  #applyBuffered(after: number): void {
+    for (const written of this.#buffer) if (written.place.at > after) this.#apply(written);
     this.#buffer = [];
   }
 }

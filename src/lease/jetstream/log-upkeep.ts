@@ -1,16 +1,16 @@
-import type { Complaints } from "./complaints.ts";
+import type { LogWarnings } from "./complaints.ts";
 import type { JetstreamConnection } from "./connection.ts";
 import type { LogReader } from "./log-reader.ts";
-import { type Refusal, refusalOf, remedyFor, STORE_FAILED } from "./remedies.ts";
+import { type JetstreamFailure, refusalOf, remedyFor, STORE_FAILED } from "./remedies.ts";
 import { encodeSnapshot } from "./snapshot.ts";
-import type { StreamPlan } from "./stream.ts";
+import type { StreamSpec } from "./stream.ts";
 
-interface LogUpkeepOptions {
+interface LogCompactorOptions {
   readonly connection: JetstreamConnection;
   /** The author id of entries written on this connection. */
   readonly author: string;
-  readonly plan: StreamPlan;
-  readonly complaints: Complaints;
+  readonly plan: StreamSpec;
+  readonly warnings: LogWarnings;
   /** True if this connection is in use and its log is believed to match what all other nodes have read. */
   isTrusted(): boolean;
   /** True if requests on this connection have gone unanswered for too long. */
@@ -18,16 +18,16 @@ interface LogUpkeepOptions {
 }
 
 /** Compacts the lease log over one connection: writes snapshots, and deletes the entries that they cover. */
-export class LogUpkeep {
-  readonly #options: LogUpkeepOptions;
+export class LogCompactor {
+  readonly #options: LogCompactorOptions;
   #isMakingRoom = false;
 
-  constructor(options: LogUpkeepOptions) {
+  constructor(options: LogCompactorOptions) {
     this.#options = options;
   }
 
   writeSnapshot(reader: LogReader): void {
-    const { author, complaints, connection } = this.#options;
+    const { author, warnings: complaints, connection } = this.#options;
     const parts = encodeSnapshot(reader.snapshot(), author);
     if (parts === undefined)
       complaints.warn("There are too many leases for a snapshot. The log of leases keeps growing.");
@@ -40,8 +40,8 @@ export class LogUpkeep {
    *
    * @returns the number of deleted messages
    */
-  async shorten(at: number): Promise<number> {
-    const { complaints, connection, isTrusted, plan } = this.#options;
+  async truncate(at: number): Promise<number> {
+    const { warnings: complaints, connection, isTrusted, plan } = this.#options;
     if (!isTrusted()) return 0;
     try {
       return await connection.purgeBefore(at);
@@ -49,7 +49,7 @@ export class LogUpkeep {
       const refusal = refusalOf(error);
       if (isTrusted())
         complaints.warn(
-          `Cannot delete old entries of the log of leases: ${refusal.words}. ${remedyFor(refusal, plan)}.`,
+          `Cannot delete old entries of the log of leases: ${refusal.description}. ${remedyFor(refusal, plan)}.`,
         );
       return 0;
     }
@@ -59,12 +59,12 @@ export class LogUpkeep {
    * Frees space when the stream is too full for a new snapshot. Deletes the entries that the latest snapshot covers, so readers
    * that still need them must start over. The freed space is used for a snapshot first.
    */
-  async makeRoom(reader: LogReader, { code }: Refusal): Promise<void> {
+  async makeRoom(reader: LogReader, { code }: JetstreamFailure): Promise<void> {
     if (this.#isMakingRoom) return;
     this.#isMakingRoom = true;
     const { at } = reader.last;
-    let deleted = reader.snapshotAt > 0 ? await this.shorten(reader.snapshotAt) : 0;
-    if (deleted === 0 && code === STORE_FAILED && this.#isStuck(reader)) deleted = await this.shorten(at);
+    let deleted = reader.snapshotAt > 0 ? await this.truncate(reader.snapshotAt) : 0;
+    if (deleted === 0 && code === STORE_FAILED && this.#isStuck(reader)) deleted = await this.truncate(at);
     this.#isMakingRoom = false;
     if (deleted > 0 && this.#options.isTrusted()) this.writeSnapshot(reader);
   }
@@ -74,8 +74,8 @@ export class LogUpkeep {
    * the end, so a snapshot can replace the log, if it fits. A node that starts reading in between treats the log as lost.
    */
   #isStuck(reader: LogReader): boolean {
-    if (!Number.isFinite(reader.room) || !this.#options.isHanging()) return false;
+    if (!Number.isFinite(reader.maxStreamBytes) || !this.#options.isHanging()) return false;
     const bytes = Buffer.concat(encodeSnapshot(reader.snapshot(), this.#options.author) ?? []).length;
-    return bytes > 0 && bytes < reader.room / 2;
+    return bytes > 0 && bytes < reader.maxStreamBytes / 2;
   }
 }

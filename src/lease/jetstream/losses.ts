@@ -2,32 +2,32 @@ import { fraction, type Random } from "../../kernel/random.ts";
 import type { LogNote } from "./entry.ts";
 import { EPOCH_STEP } from "./limits.ts";
 import type { LogReader } from "./log-reader.ts";
-import { epochReach } from "./reach.ts";
+import { maxNextEpoch } from "./reach.ts";
 
 /** Tracks lost or forked logs that this node must report to the others. Outlives readers and replicas. */
-export class Losses {
+export class LogLossTracker {
   readonly #random: Random;
-  readonly #againMs: number;
+  readonly #repeatMs: number;
   /** Logs of this epoch or an earlier one are not trusted. */
   #lostEpoch = -1;
   #highestToken = 0;
   #highestEpoch = 0;
-  #saidMs = Number.NEGATIVE_INFINITY;
+  #reportedMs = Number.NEGATIVE_INFINITY;
 
-  /** @param againMs minimum interval between `lost` notes, so that a log that keeps diverging causes no message storm */
-  constructor(random: Random, againMs: number) {
+  /** @param repeatMs minimum interval between `lost` notes, so that a log that keeps diverging causes no message storm */
+  constructor(random: Random, repeatMs: number) {
     this.#random = random;
-    this.#againMs = againMs;
+    this.#repeatMs = repeatMs;
   }
 
   /** Records that the reader's log no longer exists. Nothing is trusted until the current log has a `lost` note. */
-  give(reader: LogReader): void {
-    this.learn(reader);
+  markLost(reader: LogReader): void {
+    this.rememberHighest(reader);
     this.#lostEpoch = Math.max(this.#lostEpoch, reader.mark.epoch);
   }
 
   /** Remembers the reader's highest token and epoch. Call this before discarding a reader. */
-  learn({ highestEpoch, highestToken }: LogReader): void {
+  rememberHighest({ highestEpoch, highestToken }: LogReader): void {
     this.#highestToken = Math.max(this.#highestToken, highestToken);
     this.#highestEpoch = Math.max(this.#highestEpoch, highestEpoch);
   }
@@ -43,15 +43,15 @@ export class Losses {
    * values in several steps.
    * @returns undefined if a recent note may still be in flight, or if there is no higher epoch
    */
-  note(reader: LogReader, nowMs: number): LogNote | undefined {
-    if (nowMs < this.#saidMs + this.#againMs) return undefined;
-    this.#saidMs = nowMs;
-    this.learn(reader);
+  lostNote(reader: LogReader, nowMs: number): LogNote | undefined {
+    if (nowMs < this.#reportedMs + this.#repeatMs) return undefined;
+    this.#reportedMs = nowMs;
+    this.rememberHighest(reader);
     const own = reader.mark.epoch;
-    const last = Math.floor(epochReach(own) / EPOCH_STEP) - 1;
+    const last = Math.floor(maxNextEpoch(own) / EPOCH_STEP) - 1;
     const next = Math.min(last, Math.floor(this.#highestEpoch / EPOCH_STEP) + 1);
     const epoch = next * EPOCH_STEP + Math.floor(fraction(this.#random) * EPOCH_STEP);
     if (epoch <= own) return undefined;
-    return { kind: "lost", epoch, maxToken: Math.min(this.#highestToken, reader.tokenReach) };
+    return { kind: "lost", epoch, maxToken: Math.min(this.#highestToken, reader.maxReportableToken) };
   }
 }

@@ -1,14 +1,14 @@
 import { z } from "zod";
 import {
-  TAKES as BUS_TAKES,
+  EXPECTED as BUS_TAKES,
   checkNatsOptions,
   type NatsBusOptions,
   type NatsSettings,
-  SECRET,
+  SECRET_OPTIONS,
 } from "../../clients/nats/options.ts";
 import { checkBusOptions } from "../../clients/options.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../settings.ts";
-import { LEAST_ROOM } from "./limits.ts";
+import { MIN_STREAM_BYTES } from "./limits.ts";
 
 /**
  * Options of `jetstreamLeases`. The connection options are those of `natsBus`. All nodes that share a bucket must use the same
@@ -47,22 +47,22 @@ export interface JetstreamLeasesSettings {
   readonly maxBytes: number | undefined;
 }
 
-const OWNER = "jetstreamLeases";
+const FUNCTION_NAME = "jetstreamLeases";
 const DEFAULT_BUCKET = "default";
 const DEFAULT_TTL_MS = 30_000;
 
 /** `natsBus` has two more options, which do not apply here. */
 const { advisories, connection, ...reaching } = BUS_TAKES;
-const TAKES = {
+const EXPECTED = {
   ...reaching,
   replicas: "1, 3 or 5",
   ttlMs: "a whole number of milliseconds from 50 to 600000",
   clockRateBound: "a number from 0 to 0.2",
   bucket: "1 to 64 letters, digits, dashes and underscores",
-  maxBytes: `a whole number of bytes from ${LEAST_ROOM}`,
+  maxBytes: `a whole number of bytes from ${MIN_STREAM_BYTES}`,
 };
 /** Only the lease options. The connection options are validated as for `natsBus`. */
-const own = z.looseObject({
+const leaseSchema = z.looseObject({
   replicas: z.union([z.literal(1), z.literal(3), z.literal(5)]).optional(),
   ttlMs: z.int().optional(),
   clockRateBound: z.number().optional(),
@@ -70,20 +70,21 @@ const own = z.looseObject({
     .string()
     .regex(/^[A-Za-z0-9_-]{1,64}$/)
     .optional(),
-  maxBytes: z.int().min(LEAST_ROOM).optional(),
+  maxBytes: z.int().min(MIN_STREAM_BYTES).optional(),
 });
 
 /** @throws InvalidArgumentError for the first invalid option */
 export function checkJetstreamLeases(input: unknown): JetstreamLeasesSettings {
   const { bucket, clockRateBound, maxBytes, replicas, ttlMs, ...rest } = checkBusOptions(
-    OWNER,
-    own,
+    FUNCTION_NAME,
+    leaseSchema,
     input,
-    TAKES,
-    SECRET,
+    EXPECTED,
+    SECRET_OPTIONS,
   );
-  const foreign = Object.keys(rest).find((name) => !(name in TAKES));
-  if (foreign !== undefined) checkBusOptions(OWNER, z.strictObject({}), { [foreign]: rest[foreign] }, TAKES);
+  const unknownOption = Object.keys(rest).find((name) => !(name in EXPECTED));
+  if (unknownOption !== undefined)
+    checkBusOptions(FUNCTION_NAME, z.strictObject({}), { [unknownOption]: rest[unknownOption] }, EXPECTED);
   const lease = {
     ttlMs: ttlMs ?? DEFAULT_TTL_MS,
     clockRateBound: clockRateBound ?? DEFAULT_LEASE_SETTINGS.clockRateBound,
@@ -92,7 +93,7 @@ export function checkJetstreamLeases(input: unknown): JetstreamLeasesSettings {
   };
   leaseTimes(lease);
   return {
-    nats: checkNatsOptions(rest, OWNER),
+    nats: checkNatsOptions(rest, FUNCTION_NAME),
     lease,
     replicas,
     bucket: bucket ?? DEFAULT_BUCKET,

@@ -3,25 +3,25 @@
  * it applies them when it rejoins, but only to its own copy, and so answers old requests. So after a period without replies, all
  * requests sent until then count as late. Later requests are seen by all nodes.
  */
-export class Patience {
-  readonly #mostMs: number;
+export class StaleReplyFilter {
+  readonly #timeoutMs: number;
   /** When the current wait without any reply began. */
   #sinceMs: number | undefined;
-  #last = 0;
+  #lastSent = 0;
   #lateUpTo = 0;
 
-  constructor(mostMs: number) {
-    this.#mostMs = mostMs;
+  constructor(timeoutMs: number) {
+    this.#timeoutMs = timeoutMs;
   }
 
-  asked(number: number, nowMs: number): void {
-    this.#last = number;
+  onSent(number: number, nowMs: number): void {
+    this.#lastSent = number;
     this.#sinceMs ??= nowMs;
   }
 
   /** True if a request has been pending for too long without any reply. */
-  isOver(nowMs: number): boolean {
-    return this.#sinceMs !== undefined && nowMs - this.#sinceMs > this.#mostMs;
+  hasTimedOut(nowMs: number): boolean {
+    return this.#sinceMs !== undefined && nowMs - this.#sinceMs > this.#timeoutMs;
   }
 
   /**
@@ -29,8 +29,8 @@ export class Patience {
    * @returns true if it came too late
    */
   isLate(number: number, nowMs: number): boolean {
-    if (this.isOver(nowMs)) this.#lateUpTo = this.#last;
-    this.#sinceMs = number < this.#last ? nowMs : undefined;
+    if (this.hasTimedOut(nowMs)) this.#lateUpTo = this.#lastSent;
+    this.#sinceMs = number < this.#lastSent ? nowMs : undefined;
     return number <= this.#lateUpTo;
   }
 }

@@ -1,58 +1,61 @@
 import { ErrorCode, NatsError } from "nats";
 import { messageOf } from "../../kernel/errors.ts";
-import type { StreamPlan } from "./stream.ts";
+import type { StreamSpec } from "./stream.ts";
 
 /** Why a JetStream operation failed, with the server's own message. */
-export interface Refusal {
-  readonly words: string;
+export interface JetstreamFailure {
+  readonly description: string;
   /** The more specific of the two codes that JetStream gives most errors, or else the client's error code. */
   readonly code: number | string | undefined;
 }
 
 /** The NATS status "no responders". */
-export const NOBODY = 503;
-export const NO_ANSWER: Refusal = { words: "JetStream does not answer", code: ErrorCode.Timeout };
+export const NO_RESPONDERS = 503;
+export const NO_ANSWER: JetstreamFailure = {
+  description: "JetStream does not answer",
+  code: ErrorCode.Timeout,
+};
 /** The error code for a stream that has reached its own size limit. */
 export const STORE_FAILED = 10_077;
 const ACCOUNT_FULL = 10_002;
-const SERVER_FULL: ReadonlySet<Refusal["code"]> = new Set([10_023, 10_028, 10_047]);
+const SERVER_FULL: ReadonlySet<JetstreamFailure["code"]> = new Set([10_023, 10_028, 10_047]);
 
 /** True if the error means that storage is full. Truncating the log may help. */
-export function isFull({ code }: Refusal): boolean {
+export function isFull({ code }: JetstreamFailure): boolean {
   return code === STORE_FAILED || code === ACCOUNT_FULL || SERVER_FULL.has(code);
 }
 
-export function refusalOf(error: unknown): Refusal {
+export function refusalOf(error: unknown): JetstreamFailure {
   const words = messageOf(error);
-  if (!(error instanceof NatsError)) return { words, code: undefined };
+  if (!(error instanceof NatsError)) return { description: words, code: undefined };
   const { api_error, code } = error;
   if (api_error !== undefined) {
-    return { words: api_error.description, code: api_error.err_code ?? api_error.code };
+    return { description: api_error.description, code: api_error.err_code ?? api_error.code };
   }
-  if (code === "503") return { words: "no server answers for JetStream", code: NOBODY };
-  return code === NO_ANSWER.code ? NO_ANSWER : { words, code };
+  if (code === "503") return { description: "no server answers for JetStream", code: NO_RESPONDERS };
+  return code === NO_ANSWER.code ? NO_ANSWER : { description: words, code };
 }
 
 /**
  * @param answer the stream's reply to a publish
  * @returns undefined if the message was accepted
  */
-export function readAcknowledgement(answer: string): Refusal | undefined {
+export function readAcknowledgement(answer: string): JetstreamFailure | undefined {
   if (!answer.includes('"error"')) return undefined;
   try {
     const { error } = JSON.parse(answer) as { error?: { description?: unknown; err_code?: unknown } };
     const code = typeof error?.err_code === "number" ? error.err_code : undefined;
-    return { words: typeof error?.description === "string" ? error.description : answer, code };
+    return { description: typeof error?.description === "string" ? error.description : answer, code };
   } catch {
-    return { words: answer, code: undefined };
+    return { description: answer, code: undefined };
   }
 }
 
 /** Returns advice for the operator on how to fix the error. */
-export function remedyFor({ code }: Refusal, { replicas, stream }: StreamPlan): string {
+export function remedyFor({ code }: JetstreamFailure, { replicas, stream }: StreamSpec): string {
   if (SERVER_FULL.has(code)) return "Free disk space on the servers, or raise max_file_store";
   switch (code) {
-    case NOBODY:
+    case NO_RESPONDERS:
     case 10_039:
     case 10_076:
       return "Enable JetStream on the servers and for the account. A majority of the servers must be running. A server with a full disk disables JetStream until it is restarted";
@@ -89,7 +92,7 @@ export function remedyFor({ code }: Refusal, { replicas, stream }: StreamPlan): 
 }
 
 /** @param operation the server's term: `publish` or `subscription` */
-export function forbidden(operation: string, subject: string): string {
+export function permissionWarning(operation: string, subject: string): string {
   const what = operation === "publish" ? "publish to" : "subscribe to";
   return `The server does not allow this user to ${what} "${subject}", which strict names need. ${PERMISSIONS}.`;
 }

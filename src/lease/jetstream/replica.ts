@@ -5,16 +5,16 @@ import { type LeaseSettings, type LeaseTimes, leaseTimes } from "../settings.ts"
 import type { LogEntry, LogNote } from "./entry.ts";
 import type { ReplicaDump } from "./snapshot.ts";
 
-type Lost = Extract<LogNote, { readonly kind: "lost" }>;
+type LostNote = Extract<LogNote, { readonly kind: "lost" }>;
 
 /** The latest activity of a session. */
-interface Use {
+interface SessionActivity {
   /** The log position of the entry that last renewed the session. */
   keptAt: number;
   /** When this node read that entry, on its own monotonic clock. */
   readMs: number;
   /** The earliest time at which this node may report the session as expired again. */
-  reportedMs: number;
+  nextReportMs: number;
   author: string;
   number: number;
 }
@@ -34,19 +34,19 @@ class ReplicaData extends ServerData {
 }
 
 /** A position in the log, and the stream leader's wall-clock time when it stored the message there. */
-export interface LogPlace {
+export interface LogPosition {
   readonly at: number;
   readonly writtenMs: number;
 }
 
 /** The position at which an entry is applied. */
-interface EntryPlace extends LogPlace {
+interface EntryPosition extends LogPosition {
   /** True if the entry's author was in the current epoch, so that its request is based on the same history as this state. */
   readonly isCurrent: boolean;
 }
 
 /** The reply to a request from another epoch. */
-const OF_ANOTHER_LOG: LeaseReply = { kind: "failed", message: "the log of leases was lost meanwhile" };
+const WRONG_EPOCH_REPLY: LeaseReply = { kind: "failed", message: "the log of leases was lost meanwhile" };
 
 /**
  * Applies the rules of `LeaseStore` to a log. Every node has a replica and feeds it the same entries in the same order, so all
@@ -59,8 +59,8 @@ export class LeaseReplica {
   readonly #nowMs: () => number;
   #data = this.#makeData();
   /** Least recently renewed first. */
-  #uses = new Map<SessionId, Use>();
-  #guard: { readonly id: string; readMs: number; reportedMs: number } | undefined;
+  #activity = new Map<SessionId, SessionActivity>();
+  #guard: { readonly id: string; readMs: number; nextReportMs: number } | undefined;
 
   /** @param nowMs this node's monotonic clock, in milliseconds */
   constructor(settings: LeaseSettings, nowMs: () => number) {
@@ -87,7 +87,7 @@ export class LeaseReplica {
    * @param place counted from the last `lost` note
    * @returns the reply, or undefined for a note or an out-of-order request
    */
-  apply(entry: LogEntry, { at, isCurrent, writtenMs }: EntryPlace): LeaseReply | undefined {
+  apply(entry: LogEntry, { at, isCurrent, writtenMs }: EntryPosition): LeaseReply | undefined {
     const data = this.#data;
     const { configuration, request } = entry;
     // A new leader's wall clock may be behind. Only reservations depend on this time.
@@ -97,15 +97,15 @@ export class LeaseReplica {
     switch (request.kind) {
       case "expire":
       case "endGuard":
-        if (isCurrent) this.#note(request);
+        if (isCurrent) this.#applyNote(request);
         return undefined;
       case "lost":
         // A valid `lost` note is handled by `restart` instead.
         return undefined;
     }
-    const guarded = this.#guarded();
+    const guarded = this.#guardedReply();
     if (guarded !== undefined) return guarded;
-    if (!isCurrent) return OF_ANOTHER_LOG;
+    if (!isCurrent) return WRONG_EPOCH_REPLY;
     switch (request.kind) {
       case "status":
       case "recover":
@@ -113,7 +113,7 @@ export class LeaseReplica {
       case "read":
         return { kind: "read", items: request.names.map((name) => read(data, name)) };
       default:
-        return this.#inSession(entry, request, at);
+        return this.#applyInSession(entry, request, at);
     }
   }
 
@@ -121,33 +121,33 @@ export class LeaseReplica {
    * Resets all state, so that diverged replicas are identical again. Sessions known here may be unknown elsewhere, or may have
    * lost renewals. So all must be reopened, after a guard period in which every node gives up its leases.
    */
-  restart(configuration: string, { epoch, maxToken }: Lost): void {
-    this.#uses = new Map();
+  restart(configuration: string, { epoch, maxToken }: LostNote): void {
+    this.#activity = new Map();
     this.#data = this.#makeData();
     Object.assign(this.#data, { configuration, maxToken, floor: maxToken });
-    this.#guard = { id: `${epoch}`, readMs: this.#nowMs(), reportedMs: 0 };
+    this.#guard = { id: `${epoch}`, readMs: this.#nowMs(), nextReportMs: 0 };
   }
 
-  /** Returns notes for expired sessions and a finished guard period. Each note is repeated at most every `againMs`. */
-  overdue(againMs: number, atOnce: number): readonly LogNote[] {
+  /** Returns notes for expired sessions and a finished guard period. Each note is repeated at most every `repeatMs`. */
+  dueNotes(repeatMs: number, maxNotes: number): readonly LogNote[] {
     const nowMs = this.#nowMs();
     const notes: LogNote[] = [];
     const guard = this.#guard;
-    if (guard !== undefined && nowMs >= Math.max(guard.readMs + this.#times.guardMs, guard.reportedMs)) {
-      guard.reportedMs = nowMs + againMs;
+    if (guard !== undefined && nowMs >= Math.max(guard.readMs + this.#times.guardMs, guard.nextReportMs)) {
+      guard.nextReportMs = nowMs + repeatMs;
       notes.push({ kind: "endGuard", guard: guard.id });
     }
-    for (const [session, use] of this.#uses) {
-      if (use.readMs + this.#settings.ttlMs > nowMs || notes.length >= atOnce) break;
-      if (use.reportedMs > nowMs) continue;
-      use.reportedMs = nowMs + againMs;
+    for (const [session, use] of this.#activity) {
+      if (use.readMs + this.#settings.ttlMs > nowMs || notes.length >= maxNotes) break;
+      if (use.nextReportMs > nowMs) continue;
+      use.nextReportMs = nowMs + repeatMs;
       notes.push({ kind: "expire", session, keptAt: use.keptAt });
     }
     return notes;
   }
 
   dump(): ReplicaDump {
-    const uses = [...this.#uses].map(([session, { author, keptAt, number }]) => ({
+    const uses = [...this.#activity].map(([session, { author, keptAt, number }]) => ({
       ...{ session, author, keptAt, number },
     }));
     return { data: this.#data.dump(), uses, guard: this.#guard?.id };
@@ -158,21 +158,23 @@ export class LeaseReplica {
     this.#data.load(data);
     // A node that learns of a session from a snapshot must wait a full TTL from now.
     const readMs = this.#nowMs();
-    this.#uses = new Map(uses.map(({ session, ...use }) => [session, { ...use, readMs, reportedMs: 0 }]));
-    this.#guard = guard === undefined ? undefined : { id: guard, readMs, reportedMs: 0 };
+    this.#activity = new Map(
+      uses.map(({ session, ...use }) => [session, { ...use, readMs, nextReportMs: 0 }]),
+    );
+    this.#guard = guard === undefined ? undefined : { id: guard, readMs, nextReportMs: 0 };
   }
 
   #makeData(): ReplicaData {
     return new ReplicaData((session) => {
-      const use = this.#uses.get(session);
+      const use = this.#activity.get(session);
       return use === undefined ? 0 : Math.max(0, use.readMs + this.#settings.ttlMs - this.#nowMs());
     });
   }
 
-  #note(note: Exclude<LogNote, Lost>): void {
+  #applyNote(note: Exclude<LogNote, LostNote>): void {
     switch (note.kind) {
       case "expire":
-        if (this.#uses.get(note.session)?.keptAt === note.keptAt) this.#end(note.session);
+        if (this.#activity.get(note.session)?.keptAt === note.keptAt) this.#end(note.session);
         return;
       case "endGuard":
         if (this.#guard?.id === note.guard) this.#guard = undefined;
@@ -180,7 +182,7 @@ export class LeaseReplica {
     }
   }
 
-  #guarded(): LeaseReply | undefined {
+  #guardedReply(): LeaseReply | undefined {
     if (this.#guard === undefined) return undefined;
     const { id: guard, readMs } = this.#guard;
     const waitMs = Math.max(0, readMs + this.#times.guardMs - this.#nowMs());
@@ -195,14 +197,14 @@ export class LeaseReplica {
     };
   }
 
-  #inSession(
+  #applyInSession(
     { author, number }: LogEntry,
     request: Exclude<LeaseRequest, { kind: "status" | "recover" | "read" }>,
     at: number,
   ): LeaseReply | undefined {
     const data = this.#data;
     const { connection, session: id } = request;
-    const use = this.#uses.get(id) ?? { keptAt: at, readMs: 0, reportedMs: 0, author, number: -1 };
+    const use = this.#activity.get(id) ?? { keptAt: at, readMs: 0, nextReportMs: 0, author, number: -1 };
     if (request.kind !== "open") {
       const session = data.session(id);
       if (session === undefined) return { kind: "noSession" };
@@ -217,16 +219,16 @@ export class LeaseReplica {
     switch (request.kind) {
       case "open":
         data.setSession(id, { connection, expiresMs: Number.POSITIVE_INFINITY });
-        return this.#keep(id, use, at);
+        return this.#extendSession(id, use, at);
       case "renew":
-        return this.#keep(id, use, at);
+        return this.#extendSession(id, use, at);
       case "acquire":
-        this.#keep(id, use, at);
+        this.#extendSession(id, use, at);
         return { kind: "acquired", items: request.items.map((item) => acquire(data, id, item)) };
       case "confirm":
         return { kind: "confirmed", items: request.items.map((item) => confirm(data, id, item)) };
       case "attach":
-        this.#keep(id, use, at);
+        this.#extendSession(id, use, at);
         return { kind: "confirmed", items: request.items.map((item) => attach(data, id, item)) };
       case "release":
         return { kind: "released", items: request.items.map((item) => release(data, id, item)) };
@@ -236,17 +238,17 @@ export class LeaseReplica {
     }
   }
 
-  #keep(session: SessionId, use: Use, at: number): LeaseReply {
+  #extendSession(session: SessionId, use: SessionActivity, at: number): LeaseReply {
     use.keptAt = at;
     use.readMs = this.#nowMs();
-    use.reportedMs = 0;
-    this.#uses.delete(session);
-    this.#uses.set(session, use);
+    use.nextReportMs = 0;
+    this.#activity.delete(session);
+    this.#activity.set(session, use);
     return { kind: "kept", serverMs: use.readMs, maxToken: this.#data.maxToken };
   }
 
   #end(session: SessionId): void {
-    this.#uses.delete(session);
+    this.#activity.delete(session);
     this.#data.closeSession(session);
   }
 }

@@ -13,7 +13,7 @@ export class ServerFinder {
   readonly #random: Random;
   /** Oldest failure first. Such a server may send a greeting but reject the login, or be partitioned from the others. */
   readonly #failed = new Set<ServerAddress>();
-  #asking = new AbortController();
+  #search = new AbortController();
 
   constructor(nats: NatsSettings, clock: Clock, random: Random) {
     this.#nats = nats;
@@ -30,7 +30,7 @@ export class ServerFinder {
   }
 
   stop(): void {
-    this.#asking.abort();
+    this.#search.abort();
   }
 
   async find(): Promise<GreetedServer> {
@@ -43,16 +43,16 @@ export class ServerFinder {
         info: undefined,
       };
     }
-    this.#asking.abort();
-    const asking = new AbortController();
-    this.#asking = asking;
+    this.#search.abort();
+    const search = new AbortController();
+    this.#search = search;
     const failures: string[] = [];
     const found = await new Promise<GreetedServer | undefined>((resolve) => {
       const fallbacks = new Map<ServerAddress, GreetedServer>();
       let left = servers.length;
       for (const address of servers) {
         const { host, port, text } = address;
-        const asked = { host, port, timeoutMs, clock: this.#clock, signal: asking.signal };
+        const asked = { host, port, timeoutMs, clock: this.#clock, signal: search.signal };
         void readGreeting(asked).then((greeting) => {
           left -= 1;
           if (greeting.kind !== "greeted") failures.push(`${text} (${greeting.error.message})`);
@@ -62,7 +62,7 @@ export class ServerFinder {
         });
       }
     });
-    asking.abort();
+    search.abort();
     if (found === undefined) throw new Error(`no server answers: ${failures.join(", ")}`);
     return found;
   }

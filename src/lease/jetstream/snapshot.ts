@@ -1,12 +1,12 @@
-import { forgetOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/forget-oldest.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
 import { pack, unpack } from "../../kernel/msgpack.ts";
 import type { DataDump } from "../memory/data.ts";
 import type { QueueDump } from "../memory/queue.ts";
 import type { SessionId, Vote } from "../requests.ts";
 import { markFields, readMark } from "./entry.ts";
-import { bytes, finite, list, text, whole } from "./fields.ts";
-import { OPEN_SNAPSHOTS, SNAPSHOT_PART_BYTES, SNAPSHOT_PARTS } from "./limits.ts";
+import { bytes, finite, integer, list, text } from "./fields.ts";
+import { MAX_PARTIAL_SNAPSHOTS, MAX_SNAPSHOT_PARTS, SNAPSHOT_PART_BYTES } from "./limits.ts";
 import type { LogMark } from "./log-mark.ts";
 
 /** The complete state of a replica at one log position. */
@@ -52,7 +52,7 @@ export function encodeSnapshot(
     ...markFields(mark),
   ]);
   const count = Math.ceil(body.length / SNAPSHOT_PART_BYTES);
-  if (count > SNAPSHOT_PARTS) return undefined;
+  if (count > MAX_SNAPSHOT_PARTS) return undefined;
   return Array.from({ length: count }, (_, index) => {
     const part = body.subarray(index * SNAPSHOT_PART_BYTES, (index + 1) * SNAPSHOT_PART_BYTES);
     return pack([`${author} ${at}`, at, index, count, part]);
@@ -67,8 +67,8 @@ interface Parts {
 /**
  * Reassembles snapshots from their parts. Parts from several authors may be interleaved. A missing part invalidates its snapshot.
  */
-export class SnapshotAssembly {
-  readonly #open = new Map<string, Parts>();
+export class SnapshotAssembler {
+  readonly #partial = new Map<string, Parts>();
 
   /**
    * @returns the snapshot if this part completes it
@@ -77,19 +77,21 @@ export class SnapshotAssembly {
   take(message: Uint8Array): WholeSnapshot | undefined {
     const [id, at, index, count, part] = list(unpack(message));
     const key = text(id);
-    const parts = this.#open.get(key) ?? { count: whole(count), parts: [] };
-    this.#open.delete(key);
-    if (whole(index) !== parts.parts.length || parts.count !== whole(count)) {
-      throw new MalformedError(`part ${whole(index)} of a snapshot of which ${parts.parts.length} are there`);
+    const parts = this.#partial.get(key) ?? { count: integer(count), parts: [] };
+    this.#partial.delete(key);
+    if (integer(index) !== parts.parts.length || parts.count !== integer(count)) {
+      throw new MalformedError(
+        `part ${integer(index)} of a snapshot of which ${parts.parts.length} are there`,
+      );
     }
-    if (parts.count > SNAPSHOT_PARTS) throw new MalformedError(`a snapshot of ${parts.count} parts`);
+    if (parts.count > MAX_SNAPSHOT_PARTS) throw new MalformedError(`a snapshot of ${parts.count} parts`);
     parts.parts.push(bytes(part));
     if (parts.parts.length === parts.count) {
       const body = Buffer.concat(parts.parts);
-      return { ...readSnapshot(whole(at), list(unpack(body))), bytes: body.length };
+      return { ...readSnapshot(integer(at), list(unpack(body))), bytes: body.length };
     }
-    this.#open.set(key, parts);
-    forgetOldest(this.#open, OPEN_SNAPSHOTS);
+    this.#partial.set(key, parts);
+    evictOldest(this.#partial, MAX_PARTIAL_SNAPSHOTS);
     return undefined;
   }
 }
@@ -104,19 +106,19 @@ function readSnapshot(at: number, fields: readonly unknown[]): Snapshot {
       return {
         session: text(session) as SessionId,
         author: text(author),
-        keptAt: whole(keptAt),
-        number: whole(number),
+        keptAt: integer(keptAt),
+        number: integer(number),
       };
     }),
     data: {
       configuration: configuration === null ? undefined : text(configuration),
-      floor: whole(floor),
-      maxToken: whole(maxToken),
+      floor: integer(floor),
+      maxToken: integer(maxToken),
       seenMs: finite(seenMs),
-      sweepAt: whole(sweepAt),
+      sweepAt: integer(sweepAt),
       sessions: list(sessions).map((session) => {
         const [id, connection] = list(session);
-        return [text(id) as SessionId, whole(connection), Number.POSITIVE_INFINITY] as const;
+        return [text(id) as SessionId, integer(connection), Number.POSITIVE_INFINITY] as const;
       }),
       votes: list(votes).map(readVote),
       queues: list(queues).map(readQueue),
@@ -133,8 +135,8 @@ export function readVote(item: unknown): readonly [string, Vote] {
   const [name, session, claim, token, value] = list(item);
   const vote = {
     session: text(session) as SessionId,
-    claim: whole(claim),
-    token: whole(token),
+    claim: integer(claim),
+    token: integer(token),
     value: bytes(value),
   };
   return [text(name), vote];
@@ -147,10 +149,10 @@ export function queueFields([name, { kept, waiters }]: readonly [string, QueueDu
 
 export function readQueue(item: unknown): readonly [string, QueueDump] {
   const [name, index, untilMs, waiters] = list(item);
-  const kept = index === null ? undefined : { index: whole(index), untilMs: finite(untilMs) };
+  const kept = index === null ? undefined : { index: integer(index), untilMs: finite(untilMs) };
   const read = list(waiters).map((waiter) => {
     const [session, claim, ticket] = list(waiter);
-    return { session: text(session) as SessionId, claim: whole(claim), ticket: whole(ticket) };
+    return { session: text(session) as SessionId, claim: integer(claim), ticket: integer(ticket) };
   });
   return [text(name), { kept, waiters: read }];
 }

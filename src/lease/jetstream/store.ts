@@ -1,17 +1,17 @@
-import { uniqueText } from "../../kernel/random.ts";
+import { randomId } from "../../kernel/random.ts";
 import { handlersOf } from "../link.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../port.ts";
 import type { LeaseRequest } from "../requests.ts";
 import type { LeaseSettings } from "../settings.ts";
-import { SILENT_MS } from "./limits.ts";
+import { SILENCE_TIMEOUT_MS } from "./limits.ts";
 import { JetstreamLink } from "./link.ts";
 import type { JetstreamLeasesSettings } from "./options.ts";
 
 /** Version of the format and semantics of entries and snapshots. Changes when older nodes would compute different replies. */
-const LAYOUT = 3;
+const LAYOUT_VERSION = 3;
 
 /** The stream counts as a single lease server, however many NATS servers replicate it. */
-const SERVER = 0;
+const SERVER_INDEX = 0;
 
 export class JetstreamLeaseStore implements LeaseStore {
   readonly kind = "jetstream";
@@ -31,12 +31,12 @@ export class JetstreamLeaseStore implements LeaseStore {
     const link = new JetstreamLink(
       {
         jetstream: this.#jetstream,
-        configuration: JSON.stringify({ layout: LAYOUT, ttlMs, clockRateBound }),
-        nonce: uniqueText(options.random),
-        silentMs: Math.min(SILENT_MS.most, Math.max(SILENT_MS.least, ttlMs / 3)),
+        configuration: JSON.stringify({ layout: LAYOUT_VERSION, ttlMs, clockRateBound }),
+        nonce: randomId(options.random),
+        silentMs: Math.min(SILENCE_TIMEOUT_MS.max, Math.max(SILENCE_TIMEOUT_MS.min, ttlMs / 3)),
       },
       options,
-      handlersOf(SERVER, options),
+      handlersOf(SERVER_INDEX, options),
     );
     return new JetstreamLinks(link);
   }
@@ -51,7 +51,7 @@ class JetstreamLinks implements LeaseLinks {
   }
 
   send(server: number, id: number, request: LeaseRequest): void {
-    if (server === SERVER) this.#link.send(id, request);
+    if (server === SERVER_INDEX) this.#link.send(id, request);
   }
 
   close(): Promise<void> {

@@ -10,17 +10,17 @@ import {
 import { refusalOf, remedyFor } from "./remedies.ts";
 
 /** The result of checking the server and the stream on a new connection. */
-export type Greeting =
+export type StreamCheck =
   | { readonly kind: "ready"; readonly info: StreamInfo; readonly warnings: readonly string[] }
   /** The stream is not usable now. Usually an operator must act, and the message says how. */
   | { readonly kind: "refused"; readonly message: string };
 
-export interface StreamPlan {
+export interface StreamSpec {
   readonly stream: string;
   readonly subjects: string;
   readonly replicas: number;
   /** True if the user set `replicas`. Otherwise one replica is used if the server is not in a cluster. */
-  readonly insists: boolean;
+  readonly hasExplicitReplicas: boolean;
   /** The size limit for a newly created stream, or undefined for no limit. */
   readonly maxBytes: number | undefined;
 }
@@ -28,19 +28,19 @@ export interface StreamPlan {
 const DEFAULT_REPLICAS = 3;
 
 /** @param replicas if undefined: three, or one if the server is not in a cluster */
-export function planOf(bucket: string, replicas?: number, maxBytes?: number): StreamPlan {
+export function planOf(bucket: string, replicas?: number, maxBytes?: number): StreamSpec {
   return {
     stream: `rollcall-lease-${bucket}`,
     subjects: `rollcall-lease.${bucket}.>`,
     replicas: replicas ?? DEFAULT_REPLICAS,
-    insists: replicas !== undefined,
+    hasExplicitReplicas: replicas !== undefined,
     maxBytes,
   };
 }
 
 /** @param cluster the cluster name from the server's INFO, if any */
-export function planFor(plan: StreamPlan, cluster: string | undefined): StreamPlan {
-  return plan.insists || cluster !== undefined ? plan : { ...plan, replicas: 1 };
+export function planFor(plan: StreamSpec, cluster: string | undefined): StreamSpec {
+  return plan.hasExplicitReplicas || cluster !== undefined ? plan : { ...plan, replicas: 1 };
 }
 
 /** The version that introduced single-replica in-memory consumers with idle heartbeats. */
@@ -49,11 +49,11 @@ const OLDEST_VERSION = [2, 9] as const;
 const STREAM_NOT_FOUND = 10_059;
 const STREAM_DIFFERS = 10_058;
 
-const ONE_REPLICA =
+const SINGLE_REPLICA_WARNING =
   "The leases are stored on only one NATS server. If it goes down, all strict names are lost. Use three servers and replicas: 3 in production.";
 
 /** The first version with neither of the known faults below. */
-const SOUND_VERSION = "2.10.23";
+const RECOMMENDED_VERSION = "2.10.23";
 
 /** @returns a warning for the operator if this version is usable but has known faults */
 export function warnOfVersion(version: string, replicas: number): string | undefined {
@@ -63,11 +63,11 @@ export function warnOfVersion(version: string, replicas: number): string | undef
     minor === 9
       ? "After a network split between the servers, two processes may hold a strict name for a while"
       : "If servers of this version crash, they may lose all strict names";
-  return `The server runs nats-server ${version}. ${fault}. Upgrade it to ${SOUND_VERSION} or later with sync_interval: always, or use rollcall/redis.`;
+  return `The server runs nats-server ${version}. ${fault}. Upgrade it to ${RECOMMENDED_VERSION} or later with sync_interval: always, or use rollcall/redis.`;
 }
 
 /** Returns an error message if the version that the server reports is too old. */
-export function judgeVersion(version: string): string | undefined {
+export function checkVersion(version: string): string | undefined {
   const [major = 0, minor = 0] = version.split(".").map(Number);
   const [oldestMajor, oldestMinor] = OLDEST_VERSION;
   if (major > oldestMajor || (major === oldestMajor && minor >= oldestMinor)) return undefined;
@@ -76,20 +76,20 @@ export function judgeVersion(version: string): string | undefined {
 }
 
 /** Finds or creates the stream, and checks that its configuration cannot lose entries. */
-export async function findStream(manager: JetStreamManager, plan: StreamPlan): Promise<Greeting> {
+export async function findStream(manager: JetStreamManager, plan: StreamSpec): Promise<StreamCheck> {
   try {
-    const info = await findOrMake(manager, plan);
-    const fault = judgeStream(info.config, plan);
+    const info = await findOrCreate(manager, plan);
+    const fault = checkStreamConfig(info.config, plan);
     if (fault !== undefined) return { kind: "refused", message: `The stream ${plan.stream} ${fault}.` };
-    return { kind: "ready", info, warnings: plan.replicas === 1 ? [ONE_REPLICA] : [] };
+    return { kind: "ready", info, warnings: plan.replicas === 1 ? [SINGLE_REPLICA_WARNING] : [] };
   } catch (error) {
     const refusal = refusalOf(error);
-    const message = `Cannot use the stream ${plan.stream}: ${refusal.words}. ${remedyFor(refusal, plan)}.`;
+    const message = `Cannot use the stream ${plan.stream}: ${refusal.description}. ${remedyFor(refusal, plan)}.`;
     return { kind: "refused", message };
   }
 }
 
-async function findOrMake(manager: JetStreamManager, plan: StreamPlan): Promise<StreamInfo> {
+async function findOrCreate(manager: JetStreamManager, plan: StreamSpec): Promise<StreamInfo> {
   const find = (): Promise<StreamInfo> => manager.streams.info(plan.stream, { deleted_details: true });
   try {
     return await find();
@@ -106,14 +106,14 @@ async function findOrMake(manager: JetStreamManager, plan: StreamPlan): Promise<
 }
 
 /** Returns the sequence number of the last readable message. Later ones may have been deleted. */
-export function lastStanding({ deleted = [], last_seq }: StreamInfo["state"]): number {
+export function lastReadableSequence({ deleted = [], last_seq }: StreamInfo["state"]): number {
   const gone = new Set(deleted);
   let last = last_seq;
   while (gone.has(last)) last -= 1;
   return last;
 }
 
-function configOf({ maxBytes, replicas, stream, subjects }: StreamPlan): Partial<StreamConfig> {
+function configOf({ maxBytes, replicas, stream, subjects }: StreamSpec): Partial<StreamConfig> {
   return {
     name: stream,
     subjects: [subjects],
@@ -132,7 +132,7 @@ function configOf({ maxBytes, replicas, stream, subjects }: StreamPlan): Partial
 }
 
 /** @returns what is wrong with the stream and how to fix it, or undefined if nothing is */
-export function judgeStream(config: StreamConfig, plan: StreamPlan): string | undefined {
+export function checkStreamConfig(config: StreamConfig, plan: StreamSpec): string | undefined {
   const remake = "Stop all nodes and delete it, then start them again. Or use another bucket";
   if (config.subjects.length !== 1 || config.subjects[0] !== plan.subjects) {
     return `has the subjects ${config.subjects.join(", ")} instead of ${plan.subjects}. ${remake}`;

@@ -23,7 +23,7 @@ export interface DataDump {
  * Dead votes, sessions and waiters are swept once there are this many sessions, votes and queues in total. Later sweeps run at
  * twice the number that survived the previous one.
  */
-const LEAST_SWEEP = 1_024;
+const MIN_SWEEP_THRESHOLD = 1_024;
 
 /** The stored state of one lease server. */
 export class ServerData {
@@ -40,7 +40,7 @@ export class ServerData {
   #sessions = new Map<SessionId, Session>();
   #votes = new Map<string, Vote>();
   #queues = new Map<string, WaiterQueue>();
-  #sweepAt = LEAST_SWEEP;
+  #sweepAt = MIN_SWEEP_THRESHOLD;
 
   /** Returns a copy of what a server would have on disk now. Queues are not included. */
   copy(): ServerData {
@@ -66,20 +66,20 @@ export class ServerData {
   /**
    * Replaces the current data.
    *
-   * @param laterMs added to all timestamps in the dump
+   * @param offsetMs added to all timestamps in the dump
    */
-  load(dump: DataDump, laterMs = 0): void {
+  load(dump: DataDump, offsetMs = 0): void {
     const { configuration, floor, maxToken, queues, seenMs, sessions, sweepAt, votes } = dump;
-    Object.assign(this, { configuration, floor, maxToken, seenMs: seenMs + laterMs });
+    Object.assign(this, { configuration, floor, maxToken, seenMs: seenMs + offsetMs });
     this.#sweepAt = sweepAt;
     this.#sessions = new Map(
-      sessions.map(([id, connection, expiresMs]) => [id, { connection, expiresMs: expiresMs + laterMs }]),
+      sessions.map(([id, connection, expiresMs]) => [id, { connection, expiresMs: expiresMs + offsetMs }]),
     );
     this.#votes = new Map(votes);
     this.#queues = new Map();
-    for (const [name, line] of queues) {
+    for (const [name, queueDump] of queues) {
       const queue = this.#makeQueue();
-      queue.load(line, laterMs);
+      queue.load(queueDump, offsetMs);
       this.#queues.set(name, queue);
     }
   }
@@ -118,20 +118,20 @@ export class ServerData {
   }
 
   /** Returns the value that the next token for this name must exceed. */
-  bound(name: string): number {
+  tokenBound(name: string): number {
     return Math.max(this.floor, this.#votes.get(name)?.token ?? 0);
   }
 
   /** Replaces the name's vote. If the old token is higher, the floor is raised to it, so that the bound never decreases. */
   setVote(name: string, vote: Vote): void {
-    if (this.bound(name) > vote.token) this.deleteVote(name);
+    if (this.tokenBound(name) > vote.token) this.deleteVote(name);
     this.#votes.set(name, vote);
     this.maxToken = Math.max(this.maxToken, vote.token);
     this.#sweep();
   }
 
   deleteVote(name: string): void {
-    this.floor = this.bound(name);
+    this.floor = this.tokenBound(name);
     this.#votes.delete(name);
   }
 
@@ -139,7 +139,7 @@ export class ServerData {
     return this.#queues.get(name);
   }
 
-  queueToEnter(name: string): WaiterQueue {
+  getOrCreateQueue(name: string): WaiterQueue {
     const known = this.#queues.get(name);
     if (known !== undefined) return known;
     // Sweep first, because a sweep would delete the new, empty queue.
@@ -150,7 +150,7 @@ export class ServerData {
   }
 
   /** Deletes the name's queue if it is empty. */
-  tidyQueue(name: string): void {
+  deleteQueueIfEmpty(name: string): void {
     if (this.#queues.get(name)?.size === 0) this.#queues.delete(name);
   }
 
@@ -158,7 +158,7 @@ export class ServerData {
     return new WaiterQueue((session) => this.session(session) !== undefined);
   }
 
-  get #entries(): number {
+  get #entryCount(): number {
     return this.#sessions.size + this.#votes.size + this.#queues.size;
   }
 
@@ -168,13 +168,13 @@ export class ServerData {
    * waiters died.
    */
   #sweep(): void {
-    if (this.#entries < this.#sweepAt) return;
+    if (this.#entryCount < this.#sweepAt) return;
     for (const id of this.#sessions.keys()) if (this.session(id) === undefined) this.#sessions.delete(id);
     for (const name of this.#votes.keys()) if (this.liveVote(name) === undefined) this.deleteVote(name);
     for (const [name, queue] of this.#queues) {
       queue.dropDead();
-      this.tidyQueue(name);
+      this.deleteQueueIfEmpty(name);
     }
-    this.#sweepAt = Math.max(LEAST_SWEEP, 2 * this.#entries);
+    this.#sweepAt = Math.max(MIN_SWEEP_THRESHOLD, 2 * this.#entryCount);
   }
 }

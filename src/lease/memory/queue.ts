@@ -1,6 +1,6 @@
 import { compareText } from "../../kernel/ids.ts";
 import { RESERVATION_MS, WAITERS_PER_NAME } from "../limits.ts";
-import type { Place, SessionId } from "../requests.ts";
+import type { QueuePosition, SessionId } from "../requests.ts";
 
 interface Waiter {
   readonly session: SessionId;
@@ -19,7 +19,7 @@ export interface QueueDump {
 export class WaiterQueue {
   readonly #isLive: (session: SessionId) => boolean;
   #waiters: Waiter[] = [];
-  #kept: { readonly waiter: Waiter; readonly untilMs: number } | undefined;
+  #reservation: { readonly waiter: Waiter; readonly untilMs: number } | undefined;
 
   constructor(isLive: (session: SessionId) => boolean) {
     this.#isLive = isLive;
@@ -30,7 +30,7 @@ export class WaiterQueue {
   }
 
   dump(): QueueDump {
-    const kept = this.#kept;
+    const kept = this.#reservation;
     return {
       waiters: this.#waiters.map((waiter) => ({ ...waiter })),
       kept:
@@ -38,11 +38,11 @@ export class WaiterQueue {
     };
   }
 
-  load({ kept, waiters }: QueueDump, laterMs: number): void {
+  load({ kept, waiters }: QueueDump, offsetMs: number): void {
     this.#waiters = waiters.map((waiter) => ({ ...waiter }));
     const waiter = kept === undefined ? undefined : this.#waiters[kept.index];
-    this.#kept =
-      kept === undefined || waiter === undefined ? undefined : { waiter, untilMs: kept.untilMs + laterMs };
+    this.#reservation =
+      kept === undefined || waiter === undefined ? undefined : { waiter, untilMs: kept.untilMs + offsetMs };
   }
 
   /** Adds the waiter, or raises its ticket if it is already queued. */
@@ -56,7 +56,7 @@ export class WaiterQueue {
       const next = (this.#waiters.at(-1)?.ticket ?? 0) + 1;
       this.#waiters.push({ session, claim, ticket: ticket > 0 ? ticket : next });
     }
-    this.#waiters.sort(inLine);
+    this.#waiters.sort(compareWaiters);
   }
 
   /** Removes waiters whose session has ended. */
@@ -68,7 +68,7 @@ export class WaiterQueue {
     this.#remove((waiter) => waiter.session === session && waiter.claim === claim);
   }
 
-  place(session: SessionId, claim: number): Place {
+  position(session: SessionId, claim: number): QueuePosition {
     const index = this.#waiters.findIndex((waiter) => waiter.session === session && waiter.claim === claim);
     const waiter = this.#waiters[index];
     return waiter === undefined
@@ -77,15 +77,16 @@ export class WaiterQueue {
   }
 
   /** Returns the waiter that the free name is reserved for, and the time left on the reservation. */
-  turn(nowMs: number): { readonly waiter: Waiter; readonly leftMs: number } | undefined {
+  reserve(nowMs: number): { readonly waiter: Waiter; readonly leftMs: number } | undefined {
     this.dropDead();
     for (;;) {
       const waiter = this.#waiters[0];
       if (waiter === undefined) return undefined;
-      if (this.#kept?.waiter !== waiter) this.#kept = { waiter, untilMs: nowMs + RESERVATION_MS };
-      const leftMs = this.#kept.untilMs - nowMs;
+      if (this.#reservation?.waiter !== waiter)
+        this.#reservation = { waiter, untilMs: nowMs + RESERVATION_MS };
+      const leftMs = this.#reservation.untilMs - nowMs;
       if (leftMs > 0) return { waiter, leftMs };
-      this.#passOver(waiter.session);
+      this.#skipSession(waiter.session);
     }
   }
 
@@ -93,7 +94,7 @@ export class WaiterQueue {
    * Removes a waiter that missed its reservation, and the waiters of the same session directly behind it. Their node has usually
    * died, and the others would otherwise wait for each of them in turn. A waiter that is still alive returns with its ticket.
    */
-  #passOver(session: SessionId): void {
+  #skipSession(session: SessionId): void {
     for (let first = this.#waiters[0]; first?.session === session; first = this.#waiters[0]) {
       this.leave(session, first.claim);
     }
@@ -102,7 +103,7 @@ export class WaiterQueue {
   #remove(isGone: (waiter: Waiter) => boolean): void {
     if (!this.#waiters.some(isGone)) return;
     this.#waiters = this.#waiters.filter((waiter) => !isGone(waiter));
-    if (this.#kept !== undefined && isGone(this.#kept.waiter)) this.#kept = undefined;
+    if (this.#reservation !== undefined && isGone(this.#reservation.waiter)) this.#reservation = undefined;
   }
 
   #find(session: SessionId, claim: number): Waiter | undefined {
@@ -110,6 +111,6 @@ export class WaiterQueue {
   }
 }
 
-function inLine(left: Waiter, right: Waiter): number {
+function compareWaiters(left: Waiter, right: Waiter): number {
   return left.ticket - right.ticket || compareText(left.session, right.session) || left.claim - right.claim;
 }

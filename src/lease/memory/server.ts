@@ -24,7 +24,7 @@ export class MemoryLeaseServer {
   readonly #sharesClock: boolean;
   #startedMs: number;
   #run = 1;
-  #guards = 0;
+  #guardCount = 0;
   #data: ServerData | undefined;
   /** True if the data was wiped during the current run. */
   #wasWiped = false;
@@ -40,7 +40,9 @@ export class MemoryLeaseServer {
   /** True if the server serves requests: as far as it knows, it is not in a guard period. */
   get isReady(): boolean {
     return (
-      this.#data !== undefined && this.#data.run === `${this.#run}` && this.#guarded(this.#data) === undefined
+      this.#data !== undefined &&
+      this.#data.run === `${this.#run}` &&
+      this.#guardedReply(this.#data) === undefined
     );
   }
 
@@ -54,7 +56,7 @@ export class MemoryLeaseServer {
    * Takes over the state of another server. That server had a different clock, so the time that was left on each session is
    * counted from now. No session ends earlier than it would have.
    */
-  succeed(dump: DataDump): void {
+  takeOver(dump: DataDump): void {
     this.#data = new ServerData();
     this.#data.load(dump, this.#now() - dump.seenMs);
     Object.assign(this.#data, { run: `${this.#run}`, needsFloor: false, guardUntilMs: this.#data.seenMs });
@@ -81,12 +83,12 @@ export class MemoryLeaseServer {
 
   /** @param configuration the configuration of the store that sent the request */
   execute(request: LeaseRequest, configuration: string): LeaseReply {
-    const data = this.#look();
+    const data = this.#checkForDataLoss();
     if (data.configuration !== undefined && data.configuration !== configuration) {
       return { kind: "misconfigured", theirs: data.configuration };
     }
     if (request.kind === "recover") return this.#recover(data, request, configuration);
-    const guarded = this.#guarded(data);
+    const guarded = this.#guardedReply(data);
     if (guarded !== undefined) return guarded;
     switch (request.kind) {
       case "status":
@@ -94,30 +96,30 @@ export class MemoryLeaseServer {
       case "read":
         return { kind: "read", items: request.names.map((name) => read(data, name)) };
       default:
-        return this.#inSession(data, request);
+        return this.#executeInSession(data, request);
     }
   }
 
   /** Runs on every request. Starts a guard period if the server may have forgotten state since the previous request. */
-  #look(): ServerData {
+  #checkForDataLoss(): ServerData {
     const nowMs = this.#now();
     const run = `${this.#run}`;
     const data = this.#data ?? new ServerData();
     this.#data = data;
-    const steppedOrStood =
+    const jumpedOrStalled =
       !this.#sharesClock && (nowMs < data.seenMs || nowMs - data.seenMs > this.#settings.ttlMs / 2);
-    if (data.run !== run || steppedOrStood) {
+    if (data.run !== run || jumpedOrStalled) {
       if (data.run !== run) data.needsFloor = true;
       data.run = run;
-      this.#guards += 1;
-      data.guard = `${run}.${this.#guards}`;
+      this.#guardCount += 1;
+      data.guard = `${run}.${this.#guardCount}`;
       data.guardUntilMs = nowMs + this.#times.guardMs;
     }
     data.seenMs = nowMs;
     return data;
   }
 
-  #guarded(data: ServerData): Guarded | undefined {
+  #guardedReply(data: ServerData): Guarded | undefined {
     const waitMs = Math.max(0, data.guardUntilMs - data.seenMs);
     if (waitMs === 0 && !data.needsFloor) return undefined;
     const { guard, isEmpty: empty, needsFloor } = data;
@@ -139,29 +141,29 @@ export class MemoryLeaseServer {
       data.guardUntilMs = data.seenMs;
       data.configuration = configuration;
     }
-    return this.#guarded(data) ?? { kind: "ready", maxToken: data.maxToken };
+    return this.#guardedReply(data) ?? { kind: "ready", maxToken: data.maxToken };
   }
 
-  #inSession(
+  #executeInSession(
     data: ServerData,
     request: Exclude<LeaseRequest, { kind: "status" | "recover" | "read" }>,
   ): LeaseReply {
     const { connection, session: id } = request;
-    if (request.kind === "open") return this.#keep(data, id, connection);
+    if (request.kind === "open") return this.#extendSession(data, id, connection);
     const session = data.session(id);
     if (session === undefined) return { kind: "noSession" };
     if (connection < session.connection) return { kind: "stale" };
     session.connection = connection;
     switch (request.kind) {
       case "renew":
-        return this.#keep(data, id, connection);
+        return this.#extendSession(data, id, connection);
       case "acquire":
-        this.#keep(data, id, connection);
+        this.#extendSession(data, id, connection);
         return { kind: "acquired", items: request.items.map((item) => acquire(data, id, item)) };
       case "confirm":
         return { kind: "confirmed", items: request.items.map((item) => confirm(data, id, item)) };
       case "attach":
-        this.#keep(data, id, connection);
+        this.#extendSession(data, id, connection);
         return { kind: "confirmed", items: request.items.map((item) => attach(data, id, item)) };
       case "release":
         return { kind: "released", items: request.items.map((item) => release(data, id, item)) };
@@ -171,7 +173,7 @@ export class MemoryLeaseServer {
     }
   }
 
-  #keep(data: ServerData, session: SessionId, connection: number): LeaseReply {
+  #extendSession(data: ServerData, session: SessionId, connection: number): LeaseReply {
     data.setSession(session, { connection, expiresMs: data.seenMs + this.#settings.ttlMs });
     return { kind: "kept", serverMs: data.seenMs, maxToken: data.maxToken };
   }

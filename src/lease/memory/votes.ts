@@ -16,15 +16,15 @@ export function acquire(data: ServerData, session: SessionId, item: AcquireItem)
   const { name, claim, proposal, value, ticket } = item;
   const vote = data.liveVote(name);
   const isOwn = vote?.session === session && vote.claim === claim;
-  if (ticket !== undefined && !isOwn) data.queueToEnter(name).enter(session, claim, ticket);
+  if (ticket !== undefined && !isOwn) data.getOrCreateQueue(name).enter(session, claim, ticket);
   const queue = data.queue(name);
-  const place = queue?.place(session, claim) ?? { ticket: undefined, ahead: 0 };
+  const place = queue?.position(session, claim) ?? { ticket: undefined, ahead: 0 };
   if (vote !== undefined && !isOwn) {
     return { kind: "held", vote, leftMs: data.leftMs(vote.session), ...place };
   }
   // The first waiter is served even if its reservation has expired.
   const isFirst = isOwn || (place.ticket !== undefined && place.ahead === 0);
-  const turn = isFirst ? undefined : queue?.turn(data.seenMs);
+  const turn = isFirst ? undefined : queue?.reserve(data.seenMs);
   if (
     queue !== undefined &&
     turn !== undefined &&
@@ -34,12 +34,12 @@ export function acquire(data: ServerData, session: SessionId, item: AcquireItem)
       kind: "reserved",
       next: turn.waiter.session,
       leftMs: turn.leftMs,
-      ...queue.place(session, claim),
+      ...queue.position(session, claim),
     };
   }
-  const token = Math.max(proposal, data.bound(name) + 1);
+  const token = Math.max(proposal, data.tokenBound(name) + 1);
   if (token > MAX_TOKEN) return { kind: "exhausted" };
-  data.tidyQueue(name);
+  data.deleteQueueIfEmpty(name);
   data.setVote(name, { session, claim, token, value });
   return { kind: "granted", token };
 }
@@ -68,8 +68,8 @@ export function release(data: ServerData, session: SessionId, item: ReleaseItem)
   if (vote?.session === session && vote.claim === claim) data.deleteVote(name);
   const queue = data.queue(name);
   if (leave) queue?.leave(session, claim);
-  const next = data.liveVote(name) === undefined ? queue?.turn(data.seenMs)?.waiter.session : undefined;
-  data.tidyQueue(name);
+  const next = data.liveVote(name) === undefined ? queue?.reserve(data.seenMs)?.waiter.session : undefined;
+  data.deleteQueueIfEmpty(name);
   return { next };
 }
 

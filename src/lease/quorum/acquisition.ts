@@ -1,11 +1,11 @@
 import { hashText } from "../../kernel/hash.ts";
 import { POLL_MS } from "../limits.ts";
 import { type AcquireResult, ownerOf } from "../requests.ts";
-import { Ballot, type Won } from "./ballot.ts";
+import { Ballot, type BallotWin } from "./ballot.ts";
 import { Command, type CommandPort } from "./command.ts";
 import type { ServerLink } from "./server-link.ts";
 import { tallyOf } from "./tally.ts";
-import type { Turn } from "./window.ts";
+import type { BallotSlot } from "./window.ts";
 
 interface AcquisitionOptions {
   readonly command: number;
@@ -30,9 +30,9 @@ export class Acquisition extends Command {
   readonly #options: AcquisitionOptions;
   #ballot: Ballot | undefined;
   /** This command's slot in the ballot window. Set while it waits for a ballot or runs one. */
-  #turn: Turn | undefined;
+  #slot: BallotSlot | undefined;
   /** When the last ballot began. */
-  #begunMs = 0;
+  #ballotStartMs = 0;
   #tries = 0;
   #ticket = 0;
   #isMyTurn = false;
@@ -42,7 +42,7 @@ export class Acquisition extends Command {
     this.#claim = claim;
     this.#options = options;
     this.isWaiting = options.wait;
-    this.isPatient = options.wait;
+    this.waitsForQuorum = options.wait;
   }
 
   /** Called when the node that released the name reports that this node is next. */
@@ -50,34 +50,34 @@ export class Acquisition extends Command {
     if (this.hasEnded) return;
     this.#isMyTurn = true;
     this.#tries = 0;
-    this.#turn?.hurry();
-    if (this.#turn === undefined) this.attempt();
+    this.#slot?.prioritize();
+    if (this.#slot === undefined) this.attempt();
   }
 
   protected giveUp(): void {
     const claim = this.#claim;
     const { name, wait } = this.#options;
     this.#ballot?.giveUp(true);
-    this.#endTurn();
+    this.#releaseSlot();
     if (!wait) return;
-    for (const link of this.port.links) link.owe({ name, claim, leave: true });
+    for (const link of this.port.links) link.queueRelease({ name, claim, leave: true });
   }
 
   attempt(): void {
-    this.stayAwake();
+    this.cancelWake();
     const isUrgent = this.#isMyTurn || !this.#options.wait;
-    this.#turn ??= this.port.window.enter(() => this.#hold(), isUrgent);
+    this.#slot ??= this.port.window.enter(() => this.#startBallot(), isUrgent);
   }
 
-  #hold(): void {
+  #startBallot(): void {
     const { core } = this.port;
     const links = this.usable();
-    if (this.areTooFew(links.length)) {
-      this.#endTurn();
+    if (this.lacksQuorum(links.length)) {
+      this.#releaseSlot();
       return;
     }
     this.#isMyTurn = false;
-    this.#begunMs = core.now.monotonicMs;
+    this.#ballotStartMs = core.now.monotonicMs;
     this.#tries += 1;
     const claim = this.#claim;
     const { name, value, wait } = this.#options;
@@ -87,54 +87,54 @@ export class Acquisition extends Command {
     const ballot: Ballot = new Ballot({
       core,
       item: { name, claim, proposal: core.proposeToken(), value, ticket },
-      oneFirst,
-      links: oneFirst ? inOrderFor(name, links) : links,
-      onWon: (won) => this.#won(ballot, won),
-      onLost: () => this.#lost(ballot),
-      onLate: (link, session) => this.port.held.answered({ name, claim }, link, session),
+      askOneFirst: oneFirst,
+      links: oneFirst ? serverOrderFor(name, links) : links,
+      onWon: (won) => this.#onWon(ballot, won),
+      onLost: () => this.#onLost(ballot),
+      onLate: (link, session) => this.port.held.onLateReply({ name, claim }, link, session),
     });
     this.#ballot = ballot;
-    this.wakeAfter(core.times.requestMs, () => this.#lost(ballot));
+    this.wakeAfter(core.times.requestMs, () => this.#onLost(ballot));
     ballot.begin();
   }
 
-  #endTurn(): void {
+  #releaseSlot(): void {
     this.#ballot = undefined;
-    this.#turn?.end();
-    this.#turn = undefined;
+    this.#slot?.end();
+    this.#slot = undefined;
   }
 
-  #won(ballot: Ballot, { open, token, votes }: Won): void {
+  #onWon(ballot: Ballot, { pendingMask: open, token, votes }: BallotWin): void {
     const { core, held } = this.port;
     const mask = held.maskOf(votes);
     // The sessions may have expired since the requests were sent.
     if (held.leftMs(mask) <= 0) {
-      this.#lost(ballot);
+      this.#onLost(ballot);
       return;
     }
     const claim = this.#claim;
     const { name, value } = this.#options;
-    this.#endTurn();
+    this.#releaseSlot();
     this.end();
     held.hold({ name, claim, token, value }, mask, open);
     core.emit({ kind: "granted", command: this.id, name, claim, token });
   }
 
-  #lost(ballot: Ballot): void {
+  #onLost(ballot: Ballot): void {
     const { results } = ballot;
     // Cancel the ballot's timeout. Otherwise it could fire while the holder is being queried, and start a second attempt.
-    this.stayAwake();
+    this.cancelWake();
     ballot.giveUp(false);
-    this.#endTurn();
+    this.#releaseSlot();
     const full = results.filter((result) => result.kind === "full");
-    this.full = full[0] && { servers: full.length, reason: full[0].reason };
+    this.fullServers = full[0] && { servers: full.length, reason: full[0].reason };
     for (const result of results) if (result.kind === "held") this.port.core.sawToken(result.vote.token);
     if (results.some(({ kind }) => kind === "exhausted")) this.refuse({ kind: "exhausted" });
-    else if (this.#options.wait && results.length > 0) this.#standInLine(results);
-    else this.#whoHasIt(results);
+    else if (this.#options.wait && results.length > 0) this.#waitInQueue(results);
+    else this.#identifyHolder(results);
   }
 
-  #standInLine(results: readonly AcquireResult[]): void {
+  #waitInQueue(results: readonly AcquireResult[]): void {
     const refused = results.filter(isRefused);
     const tickets = refused.map(({ ticket }) => ticket ?? 0);
     this.#ticket = Math.max(this.#ticket, ...tickets);
@@ -142,44 +142,44 @@ export class Acquisition extends Command {
     const isInPlace = refused.length === results.length && tickets.every((ticket) => ticket === this.#ticket);
     const ahead = Math.max(0, ...refused.map((result) => result.ahead));
     const leftMs = Math.max(0, ...refused.map((result) => result.leftMs));
-    const inLineMs = Math.min(POLL_MS.next + ahead * POLL_MS.perPlace, this.port.core.times.renewEveryMs);
-    const pollMs = Math.max(inLineMs, this.port.waiters() * POLL_MS.perWaiter);
+    const queuePollMs = Math.min(POLL_MS.next + ahead * POLL_MS.perPlace, this.port.core.times.renewEveryMs);
+    const pollMs = Math.max(queuePollMs, this.port.waiters() * POLL_MS.perWaiter);
     // Notify the waiter that the name is reserved for. It may not know, because the queue has changed since the release.
     const next = refused.flatMap((result) => (result.kind === "reserved" ? [ownerOf(result.next)] : []));
-    for (const owner of new Set(next)) this.port.passOn(owner, this.name);
-    if (this.#isMyTurn || !isInPlace) this.#again();
+    for (const owner of new Set(next)) this.port.notifyWaiter(owner, this.name);
+    if (this.#isMyTurn || !isInPlace) this.#retry();
     else this.wakeAfter(Math.min(pollMs, leftMs + 1), () => this.attempt());
   }
 
-  #whoHasIt(results: readonly AcquireResult[]): void {
+  #identifyHolder(results: readonly AcquireResult[]): void {
     const { core, links } = this.port;
     const { leading, votes } = tallyOf(
       results.flatMap((result) => (result.kind === "held" ? [result.vote] : [])),
     );
-    if (leading !== undefined && votes >= core.needed) {
+    if (leading !== undefined && votes >= core.majority) {
       this.refuse({ kind: "taken", vote: leading });
       return;
     }
     const silent = links.length - results.length;
-    if (leading === undefined || votes + silent < core.needed) {
-      this.isUnclear = false;
-      this.#again();
+    if (leading === undefined || votes + silent < core.majority) {
+      this.isIndeterminate = false;
+      this.#retry();
       return;
     }
     // The leading claim may have a majority if the silent servers voted for it too, so ask its node.
-    this.isUnclear = true;
+    this.isIndeterminate = true;
     this.askHolder(leading, (holds) => {
       if (holds === true) this.refuse({ kind: "taken", vote: leading });
       else {
-        this.isUnclear = holds === undefined;
-        this.#again();
+        this.isIndeterminate = holds === undefined;
+        this.#retry();
       }
     });
   }
 
-  #again(): void {
+  #retry(): void {
     // Retry servers that reply with errors too, because nothing signals when they recover.
-    this.haveTooFewAnswered(this.#begunMs);
+    this.lacksQuorumOfReplies(this.#ballotStartMs);
     this.wakeAfter(this.port.core.backoffMs(this.#tries, `${this.#claim}`), () => this.attempt());
   }
 }
@@ -194,7 +194,7 @@ function isRefused(result: AcquireResult): result is Refused {
  * Sorts the servers in an order that is the same on all nodes for this name. Failing servers go last: asked first and alone, they
  * would keep the others from being asked.
  */
-function inOrderFor(name: string, links: readonly ServerLink[]): readonly ServerLink[] {
+function serverOrderFor(name: string, links: readonly ServerLink[]): readonly ServerLink[] {
   const weight = ({ failure, index }: ServerLink): number =>
     failure !== undefined ? -1 : hashText(name, hashText(`server ${index}`));
   return [...links].sort((left, right) => weight(right) - weight(left));

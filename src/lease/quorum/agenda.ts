@@ -1,21 +1,21 @@
 /** Cancels a scheduled task. Does nothing if the task has already run. */
-type Withdraw = () => void;
+type CancelTask = () => void;
 
-interface Item {
+interface Task {
   readonly atMs: number;
   readonly number: number;
   run: (() => void) | undefined;
 }
 
 /** A heap smaller than this is not worth compacting. */
-const COMPACT_FROM = 64;
+const MIN_COMPACT_SIZE = 64;
 
 /** Tasks scheduled on a state machine's monotonic clock. It uses no real timers, and only reports when the next task is due. */
-export class Agenda {
-  #heap: Item[] = [];
-  #numbers = 0;
+export class TaskSchedule {
+  #heap: Task[] = [];
+  #lastNumber = 0;
   /** Number of cancelled tasks still in the heap. */
-  #withdrawn = 0;
+  #cancelledCount = 0;
 
   /** Number of tasks in the heap, including cancelled ones. */
   get size(): number {
@@ -26,14 +26,14 @@ export class Agenda {
   get nextMs(): number {
     while (this.#heap[0] !== undefined && this.#heap[0].run === undefined) {
       this.#pop();
-      this.#withdrawn -= 1;
+      this.#cancelledCount -= 1;
     }
     return this.#heap[0]?.atMs ?? Number.POSITIVE_INFINITY;
   }
 
-  at(atMs: number, run: () => void): Withdraw {
-    this.#numbers += 1;
-    const item: Item = { atMs, number: this.#numbers, run };
+  at(atMs: number, run: () => void): CancelTask {
+    this.#lastNumber += 1;
+    const item: Task = { atMs, number: this.#lastNumber, run };
     this.#heap.push(item);
     for (let index = this.#heap.length - 1; index > 0; ) {
       const parent = (index - 1) >> 1;
@@ -43,7 +43,7 @@ export class Agenda {
     return () => {
       if (item.run === undefined) return;
       item.run = undefined;
-      this.#withdrawn += 1;
+      this.#cancelledCount += 1;
       this.#compact();
     };
   }
@@ -61,13 +61,13 @@ export class Agenda {
 
   /** Removes cancelled tasks. Commands usually finish long before their timeouts, which would otherwise pile up until due. */
   #compact(): void {
-    if (this.#heap.length < COMPACT_FROM || 2 * this.#withdrawn <= this.#heap.length) return;
+    if (this.#heap.length < MIN_COMPACT_SIZE || 2 * this.#cancelledCount <= this.#heap.length) return;
     // A sorted array is a valid heap.
     this.#heap = this.#heap.filter(({ run }) => run !== undefined).sort(byTime);
-    this.#withdrawn = 0;
+    this.#cancelledCount = 0;
   }
 
-  #pop(): Item | undefined {
+  #pop(): Task | undefined {
     const first = this.#heap[0];
     const last = this.#heap.pop();
     if (last === undefined || last === first) return first;
@@ -97,6 +97,6 @@ export class Agenda {
   }
 }
 
-function byTime(left: Item, right: Item): number {
+function byTime(left: Task, right: Task): number {
   return left.atMs - right.atMs || left.number - right.number;
 }

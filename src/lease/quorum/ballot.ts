@@ -9,11 +9,11 @@ export interface Voter {
 }
 
 /** The result of a won ballot: a majority's votes, and the session in which each was granted. */
-export interface Won {
+export interface BallotWin {
   readonly token: number;
   readonly votes: readonly Voter[];
   /** Bitmask of the servers that may still reply. See `onLate`. */
-  readonly open: number;
+  readonly pendingMask: number;
 }
 
 interface BallotOptions {
@@ -25,8 +25,8 @@ interface BallotOptions {
    * If true, asks only the first server, and the others after it has granted its vote. Only the contender that gets this vote
    * asks for more, so contenders do not split the votes.
    */
-  readonly oneFirst: boolean;
-  onWon(won: Won): void;
+  readonly askOneFirst: boolean;
+  onWon(won: BallotWin): void;
   /** Called when the ballot can no longer be won. Not called after `giveUp`. */
   onLost(): void;
   /**
@@ -36,12 +36,12 @@ interface BallotOptions {
   onLate(link: ServerLink, session: SessionId | undefined): void;
 }
 
-interface Asked extends Voter {
+interface VoteRequest extends Voter {
   /** Undefined until the server replies. `unknown` if no reply will come and the request may have been executed. */
   result: AcquireResult | { readonly kind: "unknown" } | undefined;
 }
 
-type Granted = Asked & { readonly result: Extract<AcquireResult, { readonly kind: "granted" }> };
+type Granted = VoteRequest & { readonly result: Extract<AcquireResult, { readonly kind: "granted" }> };
 
 /**
  * One attempt to get a majority's votes for a name. If a majority grants **the same token**, one round trip is enough. If the
@@ -50,23 +50,23 @@ type Granted = Asked & { readonly result: Extract<AcquireResult, { readonly kind
  */
 export class Ballot {
   readonly #options: BallotOptions;
-  readonly #asked: Asked[] = [];
-  #rest: readonly ServerLink[];
+  readonly #requests: VoteRequest[] = [];
+  #unaskedLinks: readonly ServerLink[];
   #state: "asking" | "confirming" | "won" | "over" = "asking";
   #token = 0;
 
   constructor(options: BallotOptions) {
     this.#options = options;
-    this.#rest = options.links;
+    this.#unaskedLinks = options.links;
   }
 
   begin(): void {
-    this.#askNext(this.#options.oneFirst ? 1 : this.#rest.length);
+    this.#askNext(this.#options.askOneFirst ? 1 : this.#unaskedLinks.length);
   }
 
   /** The results received so far. */
   get results(): readonly AcquireResult[] {
-    return this.#asked.flatMap(({ result }) =>
+    return this.#requests.flatMap(({ result }) =>
       result === undefined || result.kind === "unknown" ? [] : [result],
     );
   }
@@ -78,59 +78,59 @@ export class Ballot {
   giveUp(leave: boolean): void {
     this.#state = "over";
     const { claim, name } = this.#options.item;
-    for (const { link, result, session } of this.#asked) {
+    for (const { link, result, session } of this.#requests) {
       const mayHaveVoted = result === undefined || result.kind === "unknown" || result.kind === "granted";
       if (session !== link.session || !(mayHaveVoted || leave)) continue;
-      link.owe({ name, claim, leave });
+      link.queueRelease({ name, claim, leave });
     }
   }
 
   #askNext(count: number): void {
-    const links = this.#rest.slice(0, count);
-    this.#rest = this.#rest.slice(count);
-    const asked = links.map((link): Asked => ({ link, session: link.session, result: undefined }));
-    this.#asked.push(...asked);
+    const links = this.#unaskedLinks.slice(0, count);
+    this.#unaskedLinks = this.#unaskedLinks.slice(count);
+    const asked = links.map((link): VoteRequest => ({ link, session: link.session, result: undefined }));
+    this.#requests.push(...asked);
     for (const each of asked) {
       if (this.#state !== "asking") return;
       each.link.acquire(this.#options.item, (result) => {
         each.result = result ?? { kind: "unknown" };
         if (result?.kind === "granted") this.#options.core.sawToken(result.token);
-        if (this.#state === "asking") this.#judge();
+        if (this.#state === "asking") this.#countVotes();
         else if (this.#state === "won") this.#options.onLate(each.link, this.#sessionOf(each));
       });
     }
   }
 
-  #judge(): void {
+  #countVotes(): void {
     const { core } = this.#options;
-    const granted = this.#asked.filter(isGranted);
-    if (granted.length > 0 && this.#rest.length > 0) {
-      this.#askNext(this.#rest.length);
+    const granted = this.#requests.filter(isGranted);
+    if (granted.length > 0 && this.#unaskedLinks.length > 0) {
+      this.#askNext(this.#unaskedLinks.length);
       return;
     }
-    if (granted.length >= core.needed) {
+    if (granted.length >= core.majority) {
       this.#token = granted.reduce((highest, { result }) => Math.max(highest, result.token), 0);
       const same = granted.filter(({ result }) => result.token === this.#token);
-      if (same.length >= core.needed) this.#win(same);
+      if (same.length >= core.majority) this.#win(same);
       else this.#confirm(granted);
       return;
     }
-    const open = this.#asked.filter(({ result }) => result === undefined).length;
-    if (open === 0 || granted.length + open + this.#rest.length < core.needed) this.#lose();
+    const open = this.#requests.filter(({ result }) => result === undefined).length;
+    if (open === 0 || granted.length + open + this.#unaskedLinks.length < core.majority) this.#lose();
   }
 
-  #confirm(granted: readonly Asked[]): void {
+  #confirm(granted: readonly VoteRequest[]): void {
     this.#state = "confirming";
     const { claim, name, value } = this.#options.item;
-    const stored: Asked[] = [];
+    const stored: VoteRequest[] = [];
     let open = granted.length;
     for (const each of granted) {
       const answered = (isStored: boolean): void => {
         open -= 1;
         if (isStored) stored.push(each);
         if (this.#state !== "confirming") return;
-        if (stored.length >= this.#options.core.needed) this.#win(stored);
-        else if (stored.length + open < this.#options.core.needed) this.#lose();
+        if (stored.length >= this.#options.core.majority) this.#win(stored);
+        else if (stored.length + open < this.#options.core.majority) this.#lose();
       };
       // The vote ended with its session. Do not recreate it in the new session, because another node may have held the name in
       // between, with a higher token.
@@ -143,11 +143,11 @@ export class Ballot {
     }
   }
 
-  #win(voted: readonly Asked[]): void {
+  #win(voted: readonly VoteRequest[]): void {
     this.#state = "won";
     let open = 0;
-    for (const { link, result } of this.#asked) if (result === undefined) open |= link.bit;
-    this.#options.onWon({ token: this.#token, votes: voted, open });
+    for (const { link, result } of this.#requests) if (result === undefined) open |= link.bit;
+    this.#options.onWon({ token: this.#token, votes: voted, pendingMask: open });
   }
 
   #lose(): void {
@@ -155,11 +155,11 @@ export class Ballot {
     this.#options.onLost();
   }
 
-  #sessionOf({ result, session }: Asked): SessionId | undefined {
+  #sessionOf({ result, session }: VoteRequest): SessionId | undefined {
     return result?.kind === "granted" && result.token === this.#token ? session : undefined;
   }
 }
 
-function isGranted(asked: Asked): asked is Granted {
+function isGranted(asked: VoteRequest): asked is Granted {
   return asked.result?.kind === "granted";
 }

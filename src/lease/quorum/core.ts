@@ -1,9 +1,9 @@
 import type { Now } from "../../kernel/clock.ts";
 import { hashText } from "../../kernel/hash.ts";
-import { doubled } from "../../kernel/random.ts";
+import { exponentialBackoff } from "../../kernel/random.ts";
 import { BACKOFF_MS, MAX_TOKEN } from "../limits.ts";
 import { type LeaseSettings, type LeaseTimes, leaseTimes, majorityOf } from "../settings.ts";
-import { Agenda } from "./agenda.ts";
+import { TaskSchedule } from "./agenda.ts";
 import type { LeaseEffect } from "./types.ts";
 
 export interface QuorumOptions {
@@ -15,10 +15,10 @@ export interface QuorumOptions {
 }
 
 /** A wall clock beyond this value (the year 2112) is treated as broken, because it would use up the tokens of all nodes. */
-const SANE_WALL_MICROS = MAX_TOKEN / 2;
+const MAX_WALL_MICROS = MAX_TOKEN / 2;
 
 /** Tolerance for comparing two clocks, because one of them has only millisecond resolution. */
-const CLOCK_GRAIN_MS = 2;
+const CLOCK_RESOLUTION_MS = 2;
 
 /** State shared by all parts of the quorum machine. */
 export class QuorumCore {
@@ -26,8 +26,8 @@ export class QuorumCore {
   readonly settings: LeaseSettings;
   readonly times: LeaseTimes;
   /** The number of servers in a majority. */
-  readonly needed: number;
-  readonly agenda = new Agenda();
+  readonly majority: number;
+  readonly schedule = new TaskSchedule();
   #now: Now | undefined;
   #elapsedMs = 0;
   /** The wall clock's offset from the monotonic clock when it was last accounted for. */
@@ -40,7 +40,7 @@ export class QuorumCore {
     this.owner = options.owner;
     this.settings = options.settings;
     this.times = leaseTimes(options.settings);
-    this.needed = majorityOf(options.servers);
+    this.majority = majorityOf(options.servers);
   }
 
   get now(): Now {
@@ -56,14 +56,14 @@ export class QuorumCore {
     return this.#elapsedMs;
   }
 
-  look(now: Now): void {
+  updateClock(now: Now): void {
     const last = this.#now ?? now;
     this.#now = now;
     this.#elapsedMs += Math.max(0, now.monotonicMs - last.monotonicMs);
     const aheadMs = now.wallMs - now.monotonicMs;
     this.#wallAheadMs ??= aheadMs;
     // The wall clock has millisecond resolution. Ignore its rounding noise, which would otherwise accumulate.
-    if (Math.abs(aheadMs - this.#wallAheadMs) <= CLOCK_GRAIN_MS) return;
+    if (Math.abs(aheadMs - this.#wallAheadMs) <= CLOCK_RESOLUTION_MS) return;
     this.#elapsedMs += Math.max(0, aheadMs - this.#wallAheadMs);
     this.#wallAheadMs = aheadMs;
   }
@@ -85,7 +85,7 @@ export class QuorumCore {
   }
 
   after(delayMs: number, run: () => void): () => void {
-    return this.agenda.at(this.now.monotonicMs + delayMs, run);
+    return this.schedule.at(this.now.monotonicMs + delayMs, run);
   }
 
   sawToken(token: number): void {
@@ -97,7 +97,7 @@ export class QuorumCore {
    * This is only an optimization: the token guarantees do not depend on the wall clock.
    */
   proposeToken(): number {
-    return Math.min(MAX_TOKEN, Math.max(this.#highestToken + 1, Math.min(this.wallMicros, SANE_WALL_MICROS)));
+    return Math.min(MAX_TOKEN, Math.max(this.#highestToken + 1, Math.min(this.wallMicros, MAX_WALL_MICROS)));
   }
 
   get wallMicros(): number {
@@ -106,7 +106,7 @@ export class QuorumCore {
 
   /** Backoff with full jitter, so that nodes that failed at the same moment do not retry at the same moment. */
   backoffMs(tries: number, key: string): number {
-    const drawn = hashText(`${this.owner} ${key} ${tries}`) / 0x1_0000_0000;
-    return 1 + drawn * doubled(BACKOFF_MS, tries);
+    const jitter = hashText(`${this.owner} ${key} ${tries}`) / 0x1_0000_0000;
+    return 1 + jitter * exponentialBackoff(BACKOFF_MS, tries);
   }
 }

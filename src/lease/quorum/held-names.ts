@@ -7,14 +7,14 @@ import type { QuorumCore } from "./core.ts";
 import type { ServerLink } from "./server-link.ts";
 
 /** A name that this node holds. */
-export interface Held {
+export interface HeldName {
   readonly name: string;
   readonly claim: number;
   readonly token: number;
   readonly value: Uint8Array;
 }
 
-interface Entry extends Held {
+interface Entry extends HeldName {
   /** Bitmask of the servers that voted for this name in their current session. */
   mask: number;
 }
@@ -50,7 +50,7 @@ export class HeldNames {
     return this.#byName.size;
   }
 
-  get(name: string): Held | undefined {
+  get(name: string): HeldName | undefined {
     return this.#byName.get(name);
   }
 
@@ -70,7 +70,7 @@ export class HeldNames {
     for (const { leftMs } of this.#links) {
       let lasting = 0;
       for (const link of this.#links) if ((mask & link.bit) !== 0 && link.leftMs >= leftMs) lasting += 1;
-      if (lasting >= this.#core.needed) longestMs = Math.max(longestMs, leftMs);
+      if (lasting >= this.#core.majority) longestMs = Math.max(longestMs, leftMs);
     }
     return longestMs;
   }
@@ -81,7 +81,7 @@ export class HeldNames {
   }
 
   /** @param asked bitmask of the servers that may still reply. They are not asked again until then. */
-  hold({ name, claim, token, value }: Held, mask: number, asked: number): void {
+  hold({ name, claim, token, value }: HeldName, mask: number, asked: number): void {
     const entry: Entry = { name, claim, token, value, mask };
     this.#byName.set(name, entry);
     this.#byMask.add(mask, entry);
@@ -94,7 +94,11 @@ export class HeldNames {
   }
 
   /** Handles a late reply, or a failed request, from a server that was asked in the winning ballot. */
-  answered(held: Pick<Held, "name" | "claim">, link: ServerLink, session: SessionId | undefined): void {
+  onLateReply(
+    held: Pick<HeldName, "name" | "claim">,
+    link: ServerLink,
+    session: SessionId | undefined,
+  ): void {
     const entry = this.#byName.get(held.name);
     if (entry?.claim !== held.claim || (entry.mask & link.bit) !== 0) return;
     if (session !== undefined && session === link.session) {
@@ -106,14 +110,14 @@ export class HeldNames {
   }
 
   /** True if a name would be lost without this server's votes. */
-  needs({ bit }: ServerLink): boolean {
+  dependsOn({ bit }: ServerLink): boolean {
     for (const mask of this.#byMask.keys()) {
       if ((mask & bit) !== 0 && this.leftMs(mask) > 0 && this.leftMs(mask & ~bit) <= 0) return true;
     }
     return false;
   }
 
-  drop(name: string): Held | undefined {
+  drop(name: string): HeldName | undefined {
     const entry = this.#byName.get(name);
     if (entry === undefined) return undefined;
     this.#byName.delete(name);
@@ -135,7 +139,7 @@ export class HeldNames {
   }
 
   /** Called when the session was opened or renewed. Retries refused names, because a rival may have released their votes. */
-  kept(link: ServerLink): void {
+  onRenewed(link: ServerLink): void {
     const refused = this.#refused[link.index];
     for (const entry of refused ?? []) this.#missing[link.index]?.add(entry);
     refused?.clear();
@@ -167,8 +171,8 @@ export class HeldNames {
   }
 
   /** Removes and returns the names that are no longer held. */
-  takeLost(): readonly Held[] {
-    const lost: Held[] = [];
+  takeLost(): readonly HeldName[] {
+    const lost: HeldName[] = [];
     for (const [mask, entries] of this.#byMask.entries()) {
       if (this.leftMs(mask) <= 0) for (const entry of entries) lost.push(entry);
     }
@@ -177,16 +181,16 @@ export class HeldNames {
   }
 
   /** Time until the first name expires if no session is renewed. */
-  get leastLeftMs(): number {
-    let leastMs = Number.POSITIVE_INFINITY;
-    for (const mask of this.#byMask.keys()) leastMs = Math.min(leastMs, this.leftMs(mask));
-    return leastMs;
+  get minLeftMs(): number {
+    let minMs = Number.POSITIVE_INFINITY;
+    for (const mask of this.#byMask.keys()) minMs = Math.min(minMs, this.leftMs(mask));
+    return minMs;
   }
 
   /** The monotonic time at which the first name expires if no session is renewed. */
   get nextLossMs(): number {
     // At least 1 ms: timers have no finer resolution, and the two clocks may differ by less than either can measure.
-    return this.#core.now.monotonicMs + Math.max(1, this.leastLeftMs);
+    return this.#core.now.monotonicMs + Math.max(1, this.minLeftMs);
   }
 
   #setMask(entry: Entry, mask: number): void {

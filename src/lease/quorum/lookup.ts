@@ -14,76 +14,76 @@ import { tallyOf } from "./tally.ts";
  *   could revive an attempt that was already withdrawn.
  */
 export class Lookup extends Command {
-  #collect: { readonly results: ReadResult[]; open: number } | undefined;
+  #round: { readonly results: ReadResult[]; open: number } | undefined;
   #tries = 0;
   #wasFreeAtMs = Number.NEGATIVE_INFINITY;
 
   protected giveUp(): void {
-    this.#collect = undefined;
+    this.#round = undefined;
   }
 
   attempt(): void {
     const { core, links } = this.port;
-    const asked = links.filter((link) => link.isReachable && link.keepsOutUntilMs === undefined);
-    this.stayAwake();
-    if (this.areTooFew(asked.length)) {
+    const asked = links.filter((link) => link.isReachable && link.guardedUntilMs === undefined);
+    this.cancelWake();
+    if (this.lacksQuorum(asked.length)) {
       this.#wasFreeAtMs = Number.NEGATIVE_INFINITY;
       return;
     }
     this.#tries += 1;
     const begunMs = core.now.monotonicMs;
     const collect = { results: [] as ReadResult[], open: asked.length };
-    this.#collect = collect;
+    this.#round = collect;
     this.wakeAfter(core.times.requestMs, () => {
-      if (this.#collect === collect) this.#judge(collect.results, begunMs, true);
+      if (this.#round === collect) this.#countVotes(collect.results, begunMs, true);
     });
     for (const link of asked) {
-      link.ask({ kind: "read", names: [this.name] }, (reply) => {
+      link.send({ kind: "read", names: [this.name] }, (reply) => {
         collect.open -= 1;
         const result = reply?.kind === "read" ? reply.items[0] : undefined;
         if (result !== undefined) collect.results.push(result);
         if (result?.kind === "vote") core.sawToken(result.vote.token);
-        if (this.#collect === collect) this.#judge(collect.results, begunMs, collect.open === 0);
+        if (this.#round === collect) this.#countVotes(collect.results, begunMs, collect.open === 0);
       });
     }
   }
 
-  #judge(results: readonly ReadResult[], begunMs: number, isComplete: boolean): void {
+  #countVotes(results: readonly ReadResult[], begunMs: number, isComplete: boolean): void {
     const { core, links } = this.port;
     const voted = results.flatMap((result) => (result.kind === "vote" ? [result.vote] : []));
     const { leading, votes } = tallyOf(voted);
-    if (leading !== undefined && votes >= core.needed) {
+    if (leading !== undefined && votes >= core.majority) {
       this.#found(leading);
       return;
     }
-    if (results.length - voted.length >= core.needed) {
-      this.#free(begunMs);
+    if (results.length - voted.length >= core.majority) {
+      this.#onMajorityFree(begunMs);
       return;
     }
     if (!isComplete) return;
-    this.#collect = undefined;
-    this.stayAwake();
+    this.#round = undefined;
+    this.cancelWake();
     this.#wasFreeAtMs = Number.NEGATIVE_INFINITY;
-    this.isUnclear = results.length >= core.needed;
-    if (this.haveTooFewAnswered(begunMs)) {
+    this.isIndeterminate = results.length >= core.majority;
+    if (this.lacksQuorumOfReplies(begunMs)) {
       this.wakeAfter(core.times.requestMs, () => this.attempt());
       return;
     }
     const silent = links.length - results.length;
-    if (leading === undefined || votes + silent < core.needed) {
-      this.#again();
+    if (leading === undefined || votes + silent < core.majority) {
+      this.#retry();
       return;
     }
     this.askHolder(leading, (holds) => {
       if (holds === true) this.#found(leading);
-      else this.#again();
+      else this.#retry();
     });
   }
 
-  #free(begunMs: number): void {
+  #onMajorityFree(begunMs: number): void {
     const { ttlMs } = this.port.core.settings;
     const { monotonicMs } = this.port.core.now;
-    this.#collect = undefined;
+    this.#round = undefined;
     const wasFree = monotonicMs - this.#wasFreeAtMs < ttlMs / 2;
     if (wasFree) {
       this.#found(undefined);
@@ -98,8 +98,8 @@ export class Lookup extends Command {
     this.port.core.emit({ kind: "found", command: this.id, holder });
   }
 
-  #again(): void {
-    this.#collect = undefined;
+  #retry(): void {
+    this.#round = undefined;
     this.wakeAfter(this.port.core.backoffMs(this.#tries, this.name), () => this.attempt());
   }
 }

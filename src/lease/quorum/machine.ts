@@ -5,13 +5,13 @@ import { ownerOf, type SessionId } from "../requests.ts";
 import { Acquisition } from "./acquisition.ts";
 import type { Command, CommandPort } from "./command.ts";
 import { QuorumCore, type QuorumOptions } from "./core.ts";
-import { type Held, HeldNames } from "./held-names.ts";
+import { type HeldName, HeldNames } from "./held-names.ts";
 import { quorumOf } from "./kept-out.ts";
 import { Lookup } from "./lookup.ts";
-import { Questions } from "./questions.ts";
+import { HolderQueries } from "./questions.ts";
 import { Recovery } from "./recovery.ts";
 import { ServerLink } from "./server-link.ts";
-import type { HoldingQuestion, LeaseEffect, LeaseInput, Quorum } from "./types.ts";
+import type { HolderQuery, LeaseEffect, LeaseInput, Quorum } from "./types.ts";
 import { BallotWindow } from "./window.ts";
 
 /**
@@ -26,7 +26,7 @@ export class QuorumMachine {
   readonly #links: readonly ServerLink[];
   readonly #held: HeldNames;
   readonly #recovery: Recovery;
-  readonly #questions: Questions;
+  readonly #holderQueries: HolderQueries;
   readonly #commands = new HashTable<number, Command>();
   /** Queued acquisitions, by name. */
   readonly #waiting = new SetsByKey<string, Acquisition>();
@@ -42,19 +42,19 @@ export class QuorumMachine {
     this.#links = links;
     this.#held = new HeldNames(core, links);
     this.#recovery = new Recovery(core, links);
-    this.#questions = new Questions(core, this.#held);
-    const ended = (command: Command): void => this.#ended(command);
-    const passOn = (owner: string, name: string): void => this.#passOn(owner, name);
+    this.#holderQueries = new HolderQueries(core, this.#held);
+    const ended = (command: Command): void => this.#onCommandEnded(command);
+    const passOn = (owner: string, name: string): void => this.#notifyWaiter(owner, name);
     const waiters = (): number => this.#waiters;
     const window = this.#window;
     this.#port = {
       core,
       links,
       held: this.#held,
-      questions: this.#questions,
+      holderQueries: this.#holderQueries,
       window,
       waiters,
-      passOn,
+      notifyWaiter: passOn,
       ended,
     };
   }
@@ -62,7 +62,7 @@ export class QuorumMachine {
   /** The monotonic time at which the machine needs its next `tick`. */
   get deadlineMs(): number | undefined {
     if (this.#closed) return undefined;
-    const nextMs = Math.min(this.#core.agenda.nextMs, this.#held.nextLossMs);
+    const nextMs = Math.min(this.#core.schedule.nextMs, this.#held.nextLossMs);
     return nextMs === Number.POSITIVE_INFINITY ? undefined : nextMs;
   }
 
@@ -73,14 +73,14 @@ export class QuorumMachine {
 
   /** Returns how many servers this node can ask for votes now, and how many it needs. */
   quorum(now: Now): Quorum {
-    this.#core.look(now);
+    this.#core.updateClock(now);
     const reached = this.#links.filter((link) => link.isUsable).length;
     return quorumOf(this.#core, this.#links, reached);
   }
 
   /** Returns how long this claim is guaranteed to hold the name without renewal, or 0 if it does not hold it. */
   remainingMs(name: string, claim: number, now: Now): number {
-    this.#core.look(now);
+    this.#core.updateClock(now);
     return this.#held.leftMsOf(name, claim);
   }
 
@@ -89,20 +89,20 @@ export class QuorumMachine {
    * expired.
    */
   get allHeldForMs(): number {
-    return this.#held.leastLeftMs;
+    return this.#held.minLeftMs;
   }
 
   /** Answers another node's `ask`: true if this node holds the name with that claim and token. */
-  holds({ claim, name, token }: HoldingQuestion, now: Now): boolean {
+  holds({ claim, name, token }: HolderQuery, now: Now): boolean {
     return this.#held.get(name)?.token === token && this.remainingMs(name, claim, now) > 0;
   }
 
   step(input: LeaseInput, now: Now): readonly LeaseEffect[] {
     if (this.#closed) return [];
-    this.#core.look(now);
-    this.#endLost();
-    this.#core.agenda.runDue(now.monotonicMs);
-    this.#take(input);
+    this.#core.updateClock(now);
+    this.#dropExpiredNames();
+    this.#core.schedule.runDue(now.monotonicMs);
+    this.#handleInput(input);
     if (!this.#closed) {
       this.#window.admit();
       for (const link of this.#links) link.endStep();
@@ -110,7 +110,7 @@ export class QuorumMachine {
     return this.#core.takeEffects();
   }
 
-  #take(input: LeaseInput): void {
+  #handleInput(input: LeaseInput): void {
     switch (input.kind) {
       case "connected":
         this.#links[input.server]?.connected();
@@ -137,13 +137,13 @@ export class QuorumMachine {
         this.#release(input.command, input.claims);
         return;
       case "answer":
-        this.#questions.answer(input.question, input.holds);
+        this.#holderQueries.answer(input.question, input.holds);
         return;
       case "yourTurn":
         for (const waiting of [...this.#waiting.get(input.name)]) waiting.yourTurn();
         return;
       case "together":
-        for (const one of input.inputs) this.#take(one);
+        for (const one of input.inputs) this.#handleInput(one);
         return;
       case "close":
         for (const link of this.#links) link.close();
@@ -156,17 +156,17 @@ export class QuorumMachine {
 
   #makeLink(core: QuorumCore, index: number): ServerLink {
     return new ServerLink(core, index, {
-      onKept: (link) => {
-        this.#recovery.kept(link);
-        this.#held.kept(link);
+      onRenewed: (link) => {
+        this.#recovery.onRenewed(link);
+        this.#held.onRenewed(link);
         for (const command of this.#commands.values()) command.linksChanged();
       },
       onSessionLost: (link) => {
         this.#held.sessionLost(link);
-        this.#endLost();
+        this.#dropExpiredNames();
       },
       onGuarded: (link, guarded) => this.#recovery.guarded(link, guarded),
-      isNeeded: (link) => this.#held.needs(link),
+      isNeeded: (link) => this.#held.dependsOn(link),
     });
   }
 
@@ -185,18 +185,18 @@ export class QuorumMachine {
     command.attempt();
   }
 
-  #ended(command: Command): void {
+  #onCommandEnded(command: Command): void {
     this.#commands.delete(command.id);
     if (command instanceof Acquisition && command.isWaiting && this.#waiting.delete(command.name, command))
       this.#waiters -= 1;
   }
 
   /** Drops expired names for good and releases their votes, so that waiters need not wait for the session to end. */
-  #endLost(): void {
+  #dropExpiredNames(): void {
     const lost = this.#held.takeLost();
     // Emit all `lost` effects before releasing any votes, because there may be thousands of names.
     for (const { claim, name, token } of lost) this.#core.emit({ kind: "lost", name, claim, token });
-    for (const held of lost) this.#free(held, () => {});
+    for (const held of lost) this.#releaseVotes(held, () => {});
   }
 
   #release(command: number, claims: readonly { readonly name: string; readonly claim: number }[]): void {
@@ -206,13 +206,13 @@ export class QuorumMachine {
     const finish = (): void => {
       if (!isOver) this.#core.emit({ kind: "released", command, confirmed: open === 0 && held.length > 0 });
       isOver = true;
-      withdraw();
+      cancelTimeout();
     };
-    const withdraw = this.#core.after(this.#core.times.requestMs, finish);
+    const cancelTimeout = this.#core.after(this.#core.times.requestMs, finish);
     if (open === 0) finish();
     for (const one of held) {
       this.#held.drop(one.name);
-      this.#free(one, () => {
+      this.#releaseVotes(one, () => {
         open -= 1;
         if (open === 0) finish();
       });
@@ -220,34 +220,34 @@ export class QuorumMachine {
   }
 
   /** @param onMajority called when a majority of servers has released the vote */
-  #free({ claim, name }: Pick<Held, "claim" | "name">, onMajority: () => void): void {
+  #releaseVotes({ claim, name }: Pick<HeldName, "claim" | "name">, onMajority: () => void): void {
     /** By node, the number of servers that reserved the name for it. Created lazily, because usually there are no waiters. */
-    let turns: Map<string, number> | undefined;
-    const { needed } = this.#core;
+    let reservations: Map<string, number> | undefined;
+    const { majority: needed } = this.#core;
     let gone = 0;
-    const taken = (next: SessionId | undefined): void => {
+    const onReleased = (next: SessionId | undefined): void => {
       gone += 1;
       if (gone === needed) onMajority();
       if (next !== undefined) {
         const owner = ownerOf(next);
-        turns ??= new Map();
-        turns.set(owner, (turns.get(owner) ?? 0) + 1);
+        reservations ??= new Map();
+        reservations.set(owner, (reservations.get(owner) ?? 0) + 1);
         // Notify a waiter once a majority has reserved the name for it. Any earlier, and it would reach the other servers too
         // soon.
-        if (turns.get(owner) === needed) this.#passOn(owner, name);
+        if (reservations.get(owner) === needed) this.#notifyWaiter(owner, name);
       }
-      if (gone < this.#links.length || turns === undefined) return;
+      if (gone < this.#links.length || reservations === undefined) return;
       // Servers that order the waiters differently reserve the name for different ones. They agree once those waiters have
       // retried.
-      for (const [other, times] of turns) if (times < needed) this.#passOn(other, name);
+      for (const [other, times] of reservations) if (times < needed) this.#notifyWaiter(other, name);
     };
     const item = { name, claim, leave: true };
-    for (const link of this.#links) link.owe(item, taken);
+    for (const link of this.#links) link.queueRelease(item, onReleased);
   }
 
-  #passOn(owner: string, name: string): void {
+  #notifyWaiter(owner: string, name: string): void {
     // Defer a local notification, because the caller may itself be one of the waiters, in the middle of an operation.
-    if (owner === this.#core.owner) this.#core.after(0, () => this.#take({ kind: "yourTurn", name }));
+    if (owner === this.#core.owner) this.#core.after(0, () => this.#handleInput({ kind: "yourTurn", name }));
     else this.#core.emit({ kind: "passOn", owner, name });
   }
 }

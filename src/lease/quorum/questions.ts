@@ -3,12 +3,12 @@ import type { QuorumCore } from "./core.ts";
 import type { HeldNames } from "./held-names.ts";
 
 /** Asks a node whether it holds a name when the votes are inconclusive. A yes is true at that moment. No reply proves nothing. */
-export class Questions {
+export class HolderQueries {
   readonly #core: QuorumCore;
   readonly #held: HeldNames;
-  readonly #open = new Map<
+  readonly #pending = new Map<
     number,
-    { readonly then: (holds: boolean | undefined) => void; readonly withdraw: () => void }
+    { readonly then: (holds: boolean | undefined) => void; readonly cancelTimeout: () => void }
   >();
 
   constructor(core: QuorumCore, held: HeldNames) {
@@ -24,16 +24,18 @@ export class Questions {
       return;
     }
     const question = this.#core.nextId();
-    const withdraw = this.#core.after(this.#core.times.requestMs, () => this.answer(question, undefined));
-    this.#open.set(question, { then, withdraw });
+    const cancelTimeout = this.#core.after(this.#core.times.requestMs, () =>
+      this.answer(question, undefined),
+    );
+    this.#pending.set(question, { then, cancelTimeout });
     this.#core.emit({ kind: "ask", question, owner, name, claim, token });
   }
 
   answer(question: number, holds: boolean | undefined): void {
-    const open = this.#open.get(question);
+    const open = this.#pending.get(question);
     if (open === undefined) return;
-    this.#open.delete(question);
-    open.withdraw();
+    this.#pending.delete(question);
+    open.cancelTimeout();
     open.then(holds);
   }
 }

@@ -3,7 +3,7 @@ import type { QuorumCore } from "./core.ts";
 import type { ServerLink } from "./server-link.ts";
 
 /** A guard period that has lasted this many times `guardMs` counts as over, even for a node that sees it for the first time. */
-const OLD = 3;
+const GUARD_AGE_FACTOR = 3;
 
 /**
  * Brings back servers that are in a guard period because they may have forgotten tokens. Every node runs this.
@@ -19,15 +19,15 @@ export class Recovery {
   /** Per server, its latest `guarded` reply, if it is in a guard period. */
   readonly #guards: (Guarded | undefined)[];
   /** Per server, the latest guard that this node has seen, and when it first saw it. */
-  readonly #seen: ({ readonly guard: string; readonly sinceMs: number } | undefined)[];
+  readonly #firstSeen: ({ readonly guard: string; readonly sinceMs: number } | undefined)[];
   /** Per server, when the other servers were last queried for its token floor. */
-  readonly #askedMs: number[];
+  readonly #floorQueriedMs: number[];
   /**
    * Each server's guard at the time when all servers were found unused. The first-use `recover` is repeated until the server
    * accepts it, because by then other servers may be in use, and no node could tell any more that all were new. This is safe:
    * under the same guard, the server has granted no votes.
    */
-  #unused: readonly (string | undefined)[] = [];
+  #firstUseGuards: readonly (string | undefined)[] = [];
   #hasWarned = false;
   /** True if this node has had a session on any of the servers. */
   #isUsed = false;
@@ -36,29 +36,29 @@ export class Recovery {
     this.#core = core;
     this.#links = links;
     this.#guards = links.map(() => undefined);
-    this.#seen = links.map(() => undefined);
-    this.#askedMs = links.map(() => Number.NEGATIVE_INFINITY);
+    this.#firstSeen = links.map(() => undefined);
+    this.#floorQueriedMs = links.map(() => Number.NEGATIVE_INFINITY);
   }
 
   guarded(link: ServerLink, guarded: Guarded): void {
     this.#guards[link.index] = guarded;
     const { requestMs } = this.#core.times;
-    const isOver = this.#hasLasted(link, guarded) && guarded.waitMs === 0;
+    const isOver = this.#hasGuardElapsed(link, guarded) && guarded.waitMs === 0;
     const leftMs = guarded.needsFloor
       ? Math.max(guarded.waitMs, this.#leftMs(link, guarded))
       : guarded.waitMs;
-    link.keepsOutFor(leftMs);
-    link.lookAgain(isOver ? requestMs : Math.min(leftMs + 1, requestMs));
+    link.setGuardedFor(leftMs);
+    link.retrySessionIn(isOver ? requestMs : Math.min(leftMs + 1, requestMs));
     if (!guarded.needsFloor) return;
-    if (this.#isFirstUse()) this.#openAll();
-    else if (this.#unused[link.index] === guarded.guard)
+    if (this.#isFirstUse()) this.#initializeAll();
+    else if (this.#firstUseGuards[link.index] === guarded.guard)
       this.#recover(link, guarded.guard, this.#core.proposeToken(), true);
     else if (isOver) this.#findFloor(link, guarded.guard);
-    this.#warnIfClosed();
+    this.#warnIfUnrecoverable();
   }
 
   /** Called when the session on this server was opened or renewed. */
-  kept(link: ServerLink): void {
+  onRenewed(link: ServerLink): void {
     this.#isUsed = true;
     this.forget(link);
   }
@@ -73,16 +73,16 @@ export class Recovery {
    * and could cut the wait short. Short-lived nodes must not leave the server guarded forever, so a guard that is several times
    * older than required also counts: each unnoticed clock jump is less than half a TTL.
    */
-  #hasLasted(link: ServerLink, guarded: Guarded): boolean {
-    return guarded.ageMs >= OLD * this.#core.times.guardMs || this.#leftMs(link, guarded) === 0;
+  #hasGuardElapsed(link: ServerLink, guarded: Guarded): boolean {
+    return guarded.ageMs >= GUARD_AGE_FACTOR * this.#core.times.guardMs || this.#leftMs(link, guarded) === 0;
   }
 
   /** Returns the time left in the guard period on this node's monotonic clock, counted from when this node first saw it. */
   #leftMs(link: ServerLink, { guard }: Guarded): number {
     const { monotonicMs } = this.#core.now;
-    const known = this.#seen[link.index];
+    const known = this.#firstSeen[link.index];
     const seen = known?.guard === guard ? known : { guard, sinceMs: monotonicMs };
-    this.#seen[link.index] = seen;
+    this.#firstSeen[link.index] = seen;
     return Math.max(0, seen.sinceMs + this.#core.times.guardMs - monotonicMs);
   }
 
@@ -96,13 +96,13 @@ export class Recovery {
       const guard = this.#guards[link.index];
       if (guard?.empty !== true || !guard.needsFloor) return false;
       const isNew = guard.upMs > ttlMs && !this.#isUsed;
-      return isNew || (guard.waitMs === 0 && this.#hasLasted(link, guard));
+      return isNew || (guard.waitMs === 0 && this.#hasGuardElapsed(link, guard));
     });
   }
 
-  #openAll(): void {
+  #initializeAll(): void {
     const floor = this.#core.proposeToken();
-    this.#unused = this.#guards.map((guard) => guard?.guard);
+    this.#firstUseGuards = this.#guards.map((guard) => guard?.guard);
     for (const link of this.#links) {
       const guard = this.#guards[link.index];
       if (guard !== undefined) this.#recover(link, guard.guard, floor, true);
@@ -116,15 +116,18 @@ export class Recovery {
       this.#recover(link, guard, this.#core.proposeToken(), false);
       return;
     }
-    const enough = this.#links.length - this.#core.needed + 1;
+    const enough = this.#links.length - this.#core.majority + 1;
     const nowMs = this.#core.now.monotonicMs;
     // Rate-limit the queries: the other servers may reply that they are guarded too, which would trigger endless queries.
-    if (others.length < enough || nowMs < (this.#askedMs[link.index] ?? 0) + this.#core.times.requestMs / 2)
+    if (
+      others.length < enough ||
+      nowMs < (this.#floorQueriedMs[link.index] ?? 0) + this.#core.times.requestMs / 2
+    )
       return;
-    this.#askedMs[link.index] = nowMs;
+    this.#floorQueriedMs[link.index] = nowMs;
     const tokens: number[] = [];
     for (const other of others) {
-      other.ask({ kind: "status" }, (reply) => {
+      other.send({ kind: "status" }, (reply) => {
         if (reply?.kind === "ready") tokens.push(reply.maxToken);
         if (reply?.kind === "ready" && tokens.length === enough) {
           this.#recover(link, guard, Math.max(...tokens), false);
@@ -134,24 +137,24 @@ export class Recovery {
   }
 
   #recover(link: ServerLink, guard: string, floor: number, first: boolean): void {
-    link.ask({ kind: "recover", guard, floor, first }, (reply) => {
-      if (reply?.kind === "ready") link.lookAgain(0);
+    link.send({ kind: "recover", guard, floor, first }, (reply) => {
+      if (reply?.kind === "ready") link.retrySessionIn(0);
     });
   }
 
-  #warnIfClosed(): void {
+  #warnIfUnrecoverable(): void {
     const lost = this.#guards.filter(
-      (guard, index) => guard?.needsFloor === true && guard.guard !== this.#unused[index],
+      (guard, index) => guard?.needsFloor === true && guard.guard !== this.#firstUseGuards[index],
     ).length;
     const isUsed = this.#links.some(
       ({ index, session }) => this.#guards[index]?.empty === false || session !== undefined,
     );
     const isAlone = this.#links.length === 1;
-    const isClosed = isUsed && !isAlone && lost > this.#links.length - this.#core.needed;
-    if (isClosed && !this.#hasWarned) {
+    const isUnrecoverable = isUsed && !isAlone && lost > this.#links.length - this.#core.majority;
+    if (isUnrecoverable && !this.#hasWarned) {
       const message = `${lost} of ${this.#links.length} lease servers may have lost their data, so strict names cannot be used. Stop all nodes of the cluster for ttlMs, then start them with another namespace (an option of redisLeases).`;
       for (const { index } of this.#links) this.#core.emit({ kind: "warning", server: index, message });
     }
-    this.#hasWarned = isClosed;
+    this.#hasWarned = isUnrecoverable;
   }
 }

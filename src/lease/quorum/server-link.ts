@@ -1,5 +1,5 @@
 import { HashTable } from "../../kernel/hash-table.ts";
-import { ITEMS_PER_REQUEST, MAX_IN_FLIGHT, MAX_OWED } from "../limits.ts";
+import { ITEMS_PER_REQUEST, MAX_IN_FLIGHT, MAX_PENDING_RELEASES } from "../limits.ts";
 import {
   type AcquireItem,
   type AcquireResult,
@@ -17,7 +17,7 @@ import type { QuorumCore } from "./core.ts";
 /** Callbacks from one server's link to the rest of the machine. */
 interface LinkHooks {
   /** Called when the session was opened or renewed, so that work waiting for this server can continue. */
-  onKept(link: ServerLink): void;
+  onRenewed(link: ServerLink): void;
   /** Called when the session is gone, along with all its votes. */
   onSessionLost(link: ServerLink): void;
   onGuarded(link: ServerLink, guarded: Guarded): void;
@@ -26,7 +26,7 @@ interface LinkHooks {
 }
 
 /** When a request was sent, on the monotonic clock and on the lease clock (`elapsedMs`). */
-interface Sent {
+interface SendTime {
   readonly atMs: number;
   readonly elapsedMs: number;
 }
@@ -39,21 +39,21 @@ interface InFlight {
 }
 
 /** A release of a vote or ticket that the server has not acknowledged yet. */
-interface Owed {
+interface PendingRelease {
   readonly item: ReleaseItem;
   readonly sinceMs: number;
-  readonly done: Released | undefined;
+  readonly done: ReleaseCallback | undefined;
 }
 
 /** @param next the session of the next waiter, according to the server */
-type Released = (next: SessionId | undefined) => void;
+type ReleaseCallback = (next: SessionId | undefined) => void;
 
-interface Acquiring {
+interface PendingAcquire {
   readonly item: AcquireItem;
   readonly done: (result: AcquireResult | undefined) => void;
 }
 
-type InSession = Extract<LeaseRequest, { readonly session: SessionId }>["kind"];
+type SessionRequestKind = Extract<LeaseRequest, { readonly session: SessionId }>["kind"];
 
 /** This node's state for one lease server: the connection, the session, and the requests in flight. */
 export class ServerLink {
@@ -63,34 +63,34 @@ export class ServerLink {
   readonly #hooks: LinkHooks;
   readonly #inFlight = new Map<number, InFlight>();
   /** Vote requests batched during the current step. */
-  #acquiring: Acquiring[] = [];
+  #acquiring: PendingAcquire[] = [];
   /** Unacknowledged releases by claim, oldest first. */
-  #owed = new HashTable<number, Owed>();
+  #releases = new HashTable<number, PendingRelease>();
   /** The unacknowledged releases that are not in flight. */
-  #unsent = new Set<Owed>();
+  #unsentReleases = new Set<PendingRelease>();
   /** True if a release was queued in this step. Failed releases are retried with the next renewal, not immediately. */
-  #isPaymentDue = false;
+  #hasNewReleases = false;
   /** True if so many releases are overdue that no new votes are requested. */
-  #isOverdrawn = false;
+  #hasReleaseBacklog = false;
   /** Release callbacks that wait for an abandoned session to be closed. Undefined if no `close` request is in flight. */
-  #closing: Released[] | undefined;
+  #closeCallbacks: ReleaseCallback[] | undefined;
   #isConnected = false;
   #connection = 0;
   #session: SessionId | undefined;
-  #sessions = 0;
+  #sessionCount = 0;
   /** The session is guaranteed to live until this time, on the core's `elapsedMs` clock. Undefined if it has not been opened. */
   #deadlineMs: number | undefined;
-  #heardMs = Number.NEGATIVE_INFINITY;
+  #lastReplyMs = Number.NEGATIVE_INFINITY;
   /** The error message, if the server's last reply was a failure. */
   #failure: string | undefined;
-  #tendedMs = Number.NEGATIVE_INFINITY;
-  #withdraw: (() => void) | undefined;
-  #lastKept: { readonly serverMs: number; readonly elapsedMs: number } | undefined;
+  #lastRenewMs = Number.NEGATIVE_INFINITY;
+  #cancelRenewal: (() => void) | undefined;
+  #lastRenewal: { readonly serverMs: number; readonly elapsedMs: number } | undefined;
   #misconfigured = false;
   /** True if the server is in a guard period. Its earlier promises still count, but it makes no new ones. */
   #isGuarded = false;
   /** The monotonic time at which the server's guard period ends. Stays set until a session is opened or renewed. */
-  #keepsOutUntilMs: number | undefined;
+  #guardedUntilMs: number | undefined;
 
   constructor(core: QuorumCore, index: number, hooks: LinkHooks) {
     this.#core = core;
@@ -115,7 +115,7 @@ export class ServerLink {
 
   /** True if it makes sense to request a vote. A server with a long overdue reply is treated as too busy. */
   get isUsable(): boolean {
-    return this.isReachable && !this.#isGuarded && !this.#isOverdrawn && this.leftMs > 0;
+    return this.isReachable && !this.#isGuarded && !this.#hasReleaseBacklog && this.leftMs > 0;
   }
 
   /** True if the server can take requests that need no session. */
@@ -132,27 +132,27 @@ export class ServerLink {
     return (
       this.isReachable &&
       this.#failure === undefined &&
-      (this.#inFlight.size === 0 || this.#heardMs >= sinceMs)
+      (this.#inFlight.size === 0 || this.#lastReplyMs >= sinceMs)
     );
   }
 
   /** The earliest end of the guard period of a reachable server. A time in the past means that the end is unknown. */
-  get keepsOutUntilMs(): number | undefined {
-    return this.isReachable ? this.#keepsOutUntilMs : undefined;
+  get guardedUntilMs(): number | undefined {
+    return this.isReachable ? this.#guardedUntilMs : undefined;
   }
 
   /** Records that the server's guard period lasts another `waitMs`. */
-  keepsOutFor(waitMs: number): void {
+  setGuardedFor(waitMs: number): void {
     const { monotonicMs } = this.#core.now;
     // After the wait, the server may lack a token floor indefinitely. Keep the original end time.
-    if (waitMs > 0) this.#keepsOutUntilMs = monotonicMs + waitMs;
-    else this.#keepsOutUntilMs ??= monotonicMs;
+    if (waitMs > 0) this.#guardedUntilMs = monotonicMs + waitMs;
+    else this.#guardedUntilMs ??= monotonicMs;
   }
 
   connected(): void {
     this.#isConnected = true;
     this.#connection += 1;
-    this.#tend();
+    this.#openOrRenew();
   }
 
   disconnected(): void {
@@ -166,8 +166,8 @@ export class ServerLink {
     const request = this.#inFlight.get(id);
     if (request === undefined) return;
     this.#inFlight.delete(id);
-    this.#heardMs = this.#core.now.monotonicMs;
-    this.#giveUpBefore(id);
+    this.#lastReplyMs = this.#core.now.monotonicMs;
+    this.#failRequestsBefore(id);
     this.#failure = failureIn(reply);
     this.#isGuarded = reply.kind === "guarded";
     if (reply.kind === "guarded") this.#hooks.onGuarded(this, reply);
@@ -178,7 +178,7 @@ export class ServerLink {
   }
 
   /** Sends a request as it is, without adding the session. */
-  ask(request: LeaseRequest, done: (reply: LeaseReply | undefined) => void): void {
+  send(request: LeaseRequest, done: (reply: LeaseReply | undefined) => void): void {
     this.sendAcquires();
     if (!this.#isConnected || this.#inFlight.size >= MAX_IN_FLIGHT) {
       done(undefined);
@@ -193,8 +193,8 @@ export class ServerLink {
   /** Queues a vote request. It is sent in a batch at the end of the step, or before any other request. */
   acquire(item: AcquireItem, done: (result: AcquireResult | undefined) => void): void {
     // A release from an earlier attempt must be sent first on the same connection, and must not be resent after this request.
-    this.#payOwed();
-    this.#forget(item.claim);
+    this.#sendReleases();
+    this.#cancelRelease(item.claim);
     this.#acquiring.push({ item, done });
     if (this.#acquiring.length >= ITEMS_PER_REQUEST) this.sendAcquires();
   }
@@ -202,17 +202,17 @@ export class ServerLink {
   /** Sends the batches of this step: vote requests first, then releases. */
   endStep(): void {
     this.sendAcquires();
-    if (!this.#isPaymentDue) return;
-    this.#isPaymentDue = false;
-    this.#payOwed();
-    this.#boundOwed();
+    if (!this.#hasNewReleases) return;
+    this.#hasNewReleases = false;
+    this.#sendReleases();
+    this.#limitReleases();
   }
 
   sendAcquires(): void {
     const batch = this.#acquiring;
     if (batch.length === 0) return;
     this.#acquiring = [];
-    this.#askInSession("acquire", { items: batch.map(({ item }) => item) }, (reply) => {
+    this.#sendInSession("acquire", { items: batch.map(({ item }) => item) }, (reply) => {
       batch.forEach(({ done }, index) => {
         done(reply?.kind === "acquired" ? reply.items[index] : undefined);
       });
@@ -226,8 +226,8 @@ export class ServerLink {
     done: (results: readonly ConfirmResult[] | undefined) => void,
   ): void {
     // As in `acquire`: a release from a lost ballot of the same claim would undo this vote if it were resent afterwards.
-    for (const { claim } of items) this.#forget(claim);
-    this.#askInSession(kind, { items }, (reply) => {
+    for (const { claim } of items) this.#cancelRelease(claim);
+    this.#sendInSession(kind, { items }, (reply) => {
       done(reply?.kind === "confirmed" ? reply.items : undefined);
     });
   }
@@ -237,39 +237,39 @@ export class ServerLink {
    * it. It is sent in a batch at the end of the step, or before the next vote request.
    * @param done called once the vote is released
    */
-  owe(item: ReleaseItem, done?: Released): void {
+  queueRelease(item: ReleaseItem, done?: ReleaseCallback): void {
     if (this.session === undefined) {
-      if (this.#closing === undefined) done?.(undefined);
-      else if (done !== undefined) this.#closing.push(done);
+      if (this.#closeCallbacks === undefined) done?.(undefined);
+      else if (done !== undefined) this.#closeCallbacks.push(done);
       return;
     }
-    this.#forget(item.claim);
-    const owed: Owed = { item, sinceMs: this.#core.now.monotonicMs, done };
-    this.#owed.set(item.claim, owed);
-    this.#unsent.add(owed);
-    this.#isPaymentDue = true;
+    this.#cancelRelease(item.claim);
+    const pending: PendingRelease = { item, sinceMs: this.#core.now.monotonicMs, done };
+    this.#releases.set(item.claim, pending);
+    this.#unsentReleases.add(pending);
+    this.#hasNewReleases = true;
   }
 
   /** Closes the session for good. */
   close(): void {
-    this.#withdraw?.();
-    if (this.#session !== undefined) this.#askInSession("close", {}, () => {});
+    this.#cancelRenewal?.();
+    if (this.#session !== undefined) this.#sendInSession("close", {}, () => {});
   }
 
   /** Schedules the next attempt to open or renew the session. */
-  lookAgain(inMs: number): void {
-    this.#tendAt(this.#core.now.monotonicMs + inMs);
+  retrySessionIn(inMs: number): void {
+    this.#renewAt(this.#core.now.monotonicMs + inMs);
   }
 
   get #isResponsive(): boolean {
     const oldest = this.#inFlight.size === 0 ? undefined : this.#inFlight.values().next().value;
     if (oldest === undefined) return true;
-    const sinceMs = Math.max(oldest.sentMs, this.#heardMs);
+    const sinceMs = Math.max(oldest.sentMs, this.#lastReplyMs);
     return this.#core.now.monotonicMs - sinceMs <= this.#core.times.requestMs;
   }
 
   /** Fails old unanswered requests. They must be lost, because a much later request has been answered. */
-  #giveUpBefore(id: number): void {
+  #failRequestsBefore(id: number): void {
     const beforeMs = this.#core.now.monotonicMs - this.#core.times.requestMs;
     for (const [earlier, { done, sentMs }] of this.#inFlight) {
       if (earlier > id || sentMs > beforeMs) return;
@@ -278,39 +278,39 @@ export class ServerLink {
     }
   }
 
-  #payOwed(): void {
-    if (this.#unsent.size === 0 || !this.isReachable || this.session === undefined) return;
+  #sendReleases(): void {
+    if (this.#unsentReleases.size === 0 || !this.isReachable || this.session === undefined) return;
     // Return early, or every vote request would go through all pending releases again while there is no room.
     if (this.#inFlight.size >= MAX_IN_FLIGHT) return;
-    const unpaid = [...this.#unsent];
+    const unsent = [...this.#unsentReleases];
     // Do not use `clear`: the discarded storage of a long-lived set would retain the entries until a full garbage collection.
-    this.#unsent = new Set();
-    for (let from = 0; from < unpaid.length; from += ITEMS_PER_REQUEST) {
-      const batch = unpaid.slice(from, from + ITEMS_PER_REQUEST);
-      this.#askInSession("release", { items: batch.map(({ item }) => item) }, (reply) => {
-        this.#paid(batch, reply);
+    this.#unsentReleases = new Set();
+    for (let from = 0; from < unsent.length; from += ITEMS_PER_REQUEST) {
+      const batch = unsent.slice(from, from + ITEMS_PER_REQUEST);
+      this.#sendInSession("release", { items: batch.map(({ item }) => item) }, (reply) => {
+        this.#onReleaseReply(batch, reply);
       });
     }
   }
 
-  #paid(batch: readonly Owed[], reply: LeaseReply | undefined): void {
-    for (const [index, owed] of batch.entries()) {
-      const isOwed = this.#owed.get(owed.item.claim) === owed;
+  #onReleaseReply(batch: readonly PendingRelease[], reply: LeaseReply | undefined): void {
+    for (const [index, pending] of batch.entries()) {
+      const isPending = this.#releases.get(pending.item.claim) === pending;
       if (reply?.kind === "released") {
-        if (isOwed) this.#owed.delete(owed.item.claim);
-        owed.done?.(reply.items[index]?.next);
-      } else if (isOwed) {
-        this.#unsent.add(owed);
+        if (isPending) this.#releases.delete(pending.item.claim);
+        pending.done?.(reply.items[index]?.next);
+      } else if (isPending) {
+        this.#unsentReleases.add(pending);
       }
     }
-    if (this.#owed.size <= MAX_OWED) this.#isOverdrawn = false;
+    if (this.#releases.size <= MAX_PENDING_RELEASES) this.#hasReleaseBacklog = false;
   }
 
-  #forget(claim: number): void {
-    const owed = this.#owed.get(claim);
-    if (owed === undefined) return;
-    this.#owed.delete(claim);
-    this.#unsent.delete(owed);
+  #cancelRelease(claim: number): void {
+    const pending = this.#releases.get(claim);
+    if (pending === undefined) return;
+    this.#releases.delete(claim);
+    this.#unsentReleases.delete(pending);
   }
 
   /**
@@ -319,54 +319,58 @@ export class ServerLink {
    * loses all its names, even those that it wanted to keep. Instead, no new votes are requested from the server, so the backlog
    * grows by at most the names that this node has, until the server replies or the session expires.
    */
-  #boundOwed(): void {
-    if (this.#owed.size <= MAX_OWED) return;
+  #limitReleases(): void {
+    if (this.#releases.size <= MAX_PENDING_RELEASES) return;
     const beforeMs = this.#core.now.monotonicMs - this.#core.times.requestMs;
-    if (this.#owed.countOldest(({ sinceMs }) => sinceMs < beforeMs) <= MAX_OWED) return;
-    if (this.leftMs <= 0 || !this.#hooks.isNeeded(this)) this.#abandon();
-    else this.#isOverdrawn = true;
+    if (this.#releases.countOldest(({ sinceMs }) => sinceMs < beforeMs) <= MAX_PENDING_RELEASES) return;
+    if (this.leftMs <= 0 || !this.#hooks.isNeeded(this)) this.#abandonSession();
+    else this.#hasReleaseBacklog = true;
   }
 
-  #askInSession(kind: InSession, rest: object, done: (reply: LeaseReply | undefined) => void): void {
+  #sendInSession(
+    kind: SessionRequestKind,
+    rest: object,
+    done: (reply: LeaseReply | undefined) => void,
+  ): void {
     if (this.#session === undefined) {
       done(undefined);
       return;
     }
     const request = { kind, session: this.#session, connection: this.#connection, ...rest } as LeaseRequest;
-    this.ask(request, done);
+    this.send(request, done);
   }
 
   /** Opens or renews the session, and schedules the next renewal. */
-  #tend(): void {
+  #openOrRenew(): void {
     const { now, times } = this.#core;
     if (!this.#isConnected) return;
     const sent = { atMs: now.monotonicMs, elapsedMs: this.#core.elapsedMs };
     if (this.#deadlineMs === undefined) {
       // Use a new id for each `open`. With the old id, a delayed copy of the request could recreate an expired session with its
       // votes, and this node would not know that the session had been gone in between.
-      this.#sessions += 1;
-      this.#session = makeSessionId(this.#core.owner, this.#sessions);
+      this.#sessionCount += 1;
+      this.#session = makeSessionId(this.#core.owner, this.#sessionCount);
     }
     const session = this.#session;
-    this.#tendedMs = now.monotonicMs;
-    this.#tendAt(now.monotonicMs + times.requestMs);
-    this.#askInSession(this.#deadlineMs === undefined ? "open" : "renew", {}, (reply) => {
-      if (reply?.kind === "kept" && session === this.#session) this.#kept(sent, reply);
+    this.#lastRenewMs = now.monotonicMs;
+    this.#renewAt(now.monotonicMs + times.requestMs);
+    this.#sendInSession(this.#deadlineMs === undefined ? "open" : "renew", {}, (reply) => {
+      if (reply?.kind === "kept" && session === this.#session) this.#onRenewed(sent, reply);
     });
   }
 
-  #kept(sent: Sent, { maxToken, serverMs }: Extract<LeaseReply, { kind: "kept" }>): void {
+  #onRenewed(sent: SendTime, { maxToken, serverMs }: Extract<LeaseReply, { kind: "kept" }>): void {
     const { lifeMs, renewEveryMs } = this.#core.times;
     this.#core.sawToken(maxToken);
-    this.#keepsOutUntilMs = undefined;
-    if (this.#hasStepped(sent, serverMs)) {
-      this.#abandon();
+    this.#guardedUntilMs = undefined;
+    if (this.#hasClockJumped(sent, serverMs)) {
+      this.#abandonSession();
       return;
     }
     this.#deadlineMs = Math.max(this.#deadlineMs ?? 0, sent.elapsedMs + lifeMs);
-    if (sent.atMs >= this.#tendedMs) this.#tendAt(sent.atMs + renewEveryMs);
-    this.#payOwed();
-    this.#hooks.onKept(this);
+    if (sent.atMs >= this.#lastRenewMs) this.#renewAt(sent.atMs + renewEveryMs);
+    this.#sendReleases();
+    this.#hooks.onRenewed(this);
   }
 
   /**
@@ -374,27 +378,27 @@ export class ServerLink {
    * on. Detection comes too late to guarantee safety, but the caller returns to a known state by abandoning the votes and
    * requesting them again.
    */
-  #hasStepped(sent: Sent, serverMs: number): boolean {
-    const last = this.#lastKept;
+  #hasClockJumped(sent: SendTime, serverMs: number): boolean {
+    const last = this.#lastRenewal;
     const { clockRateBound, serverStepMs } = this.#core.settings;
-    this.#lastKept = { serverMs, elapsedMs: sent.elapsedMs };
+    this.#lastRenewal = { serverMs, elapsedMs: sent.elapsedMs };
     if (last === undefined) return false;
     const elapsedMs = this.#core.elapsedMs - last.elapsedMs;
     const aheadMs = serverMs - last.serverMs - elapsedMs * (1 + clockRateBound);
-    if (aheadMs <= serverStepMs + CLOCK_GRAIN_MS) return false;
+    if (aheadMs <= serverStepMs + CLOCK_RESOLUTION_MS) return false;
     const message = `The clock of this lease server jumped ahead by ${Math.round(aheadMs)} ms. Only jumps of up to ${serverStepMs} ms are allowed. Use a time service that adjusts the clock slowly.`;
     this.#core.emit({ kind: "warning", server: this.index, message });
     return true;
   }
 
   /** Closes a session that this node no longer relies on, so that its votes do not block other nodes. */
-  #abandon(): void {
+  #abandonSession(): void {
     // Pending releases are complete only when the server has confirmed the close.
-    const closing = this.#owed.values().flatMap(({ done }) => (done === undefined ? [] : [done]));
-    this.#forgetAll();
-    this.#closing = closing;
-    this.#askInSession("close", {}, (reply) => {
-      if (this.#closing === closing) this.#closing = undefined;
+    const closing = this.#releases.values().flatMap(({ done }) => (done === undefined ? [] : [done]));
+    this.#clearReleases();
+    this.#closeCallbacks = closing;
+    this.#sendInSession("close", {}, (reply) => {
+      if (this.#closeCallbacks === closing) this.#closeCallbacks = undefined;
       if (reply?.kind === "closed" || reply?.kind === "noSession")
         for (const done of closing) done(undefined);
     });
@@ -405,26 +409,26 @@ export class ServerLink {
     // These vote requests were meant for the lost session. Do not send them in the next one.
     const acquiring = this.#acquiring;
     this.#acquiring = [];
-    const owed = this.#owed.values();
+    const pending = this.#releases.values();
     this.#session = undefined;
     this.#deadlineMs = undefined;
-    this.#lastKept = undefined;
-    this.#forgetAll();
+    this.#lastRenewal = undefined;
+    this.#clearReleases();
     this.#hooks.onSessionLost(this);
-    for (const { done } of owed) done?.(undefined);
+    for (const { done } of pending) done?.(undefined);
     for (const { done } of acquiring) done(undefined);
-    this.#tend();
+    this.#openOrRenew();
   }
 
-  #forgetAll(): void {
-    this.#owed = new HashTable();
-    this.#unsent.clear();
-    this.#isOverdrawn = false;
+  #clearReleases(): void {
+    this.#releases = new HashTable();
+    this.#unsentReleases.clear();
+    this.#hasReleaseBacklog = false;
   }
 
-  #tendAt(atMs: number): void {
-    this.#withdraw?.();
-    this.#withdraw = this.#core.agenda.at(atMs, () => this.#tend());
+  #renewAt(atMs: number): void {
+    this.#cancelRenewal?.();
+    this.#cancelRenewal = this.#core.schedule.at(atMs, () => this.#openOrRenew());
   }
 
   #warnOfConfiguration(theirs: string): void {
@@ -441,4 +445,4 @@ function failureIn(reply: LeaseReply): string | undefined {
 }
 
 /** Server clocks have millisecond resolution. */
-const CLOCK_GRAIN_MS = 1;
+const CLOCK_RESOLUTION_MS = 1;

@@ -54,19 +54,19 @@ export type LeaseEffect =
   /** If `confirmed`, a majority has released the name and no `lookup` shows it. Otherwise it may show until the session expires. */
   | { readonly kind: "released"; readonly command: number; readonly confirmed: boolean }
   /** Ask `owner` whether it holds the name now (`QuorumMachine.holds`). Its reply, if any, comes back as an `answer` input. */
-  | ({ readonly kind: "ask"; readonly question: number; readonly owner: string } & HoldingQuestion)
+  | ({ readonly kind: "ask"; readonly question: number; readonly owner: string } & HolderQuery)
   /** Send `yourTurn` to `owner`. Losing this message only causes a delay. */
   | { readonly kind: "passOn"; readonly owner: string; readonly name: string }
   /** A warning for the operator. */
   | { readonly kind: "warning"; readonly server: number; readonly message: string };
 
-export interface HoldingQuestion {
+export interface HolderQuery {
   readonly name: string;
   readonly claim: number;
   readonly token: number;
 }
 
-export interface Refusing {
+export interface FailingServers {
   readonly servers: number;
   readonly reason: string;
 }
@@ -80,7 +80,7 @@ export interface Quorum {
   /** Minimum time until the last of these guard periods ends, or 0 if unknown. */
   readonly keptOutMs: number;
   /** How many of the other servers reply with errors, and one of their messages. */
-  readonly refusing?: Refusing | undefined;
+  readonly refusing?: FailingServers | undefined;
 }
 
 /** Why an `acquire` or a `lookup` failed. */

@@ -1,14 +1,14 @@
-import { BALLOTS_AT_ONCE } from "../limits.ts";
+import { MAX_CONCURRENT_BALLOTS } from "../limits.ts";
 
 /** A command's slot in the `BallotWindow`, either running or queued. */
-export interface Turn {
+export interface BallotSlot {
   /** Moves the ballot to the urgent queue. */
-  hurry(): void;
+  prioritize(): void;
   /** Frees the slot when the ballot has finished or is cancelled. Idempotent. */
   end(): void;
 }
 
-interface Waiting {
+interface QueuedBallot {
   /** Undefined once running. Cleared so that a set's discarded storage does not keep the whole command alive through it. */
   run: (() => void) | undefined;
 }
@@ -19,24 +19,24 @@ interface Waiting {
  * requests.
  */
 export class BallotWindow {
-  readonly #urgent = new Set<Waiting>();
-  readonly #patient = new Set<Waiting>();
+  readonly #urgent = new Set<QueuedBallot>();
+  readonly #normal = new Set<QueuedBallot>();
   #running = 0;
 
   /** @param run called later by `admit`, never synchronously */
-  enter(run: () => void, isUrgent: boolean): Turn {
-    const waiting: Waiting = { run };
-    (isUrgent ? this.#urgent : this.#patient).add(waiting);
+  enter(run: () => void, isUrgent: boolean): BallotSlot {
+    const waiting: QueuedBallot = { run };
+    (isUrgent ? this.#urgent : this.#normal).add(waiting);
     let hasEnded = false;
     return {
-      hurry: () => {
-        if (this.#patient.delete(waiting)) this.#urgent.add(waiting);
+      prioritize: () => {
+        if (this.#normal.delete(waiting)) this.#urgent.add(waiting);
       },
       end: () => {
         if (hasEnded) return;
         hasEnded = true;
         this.#urgent.delete(waiting);
-        this.#patient.delete(waiting);
+        this.#normal.delete(waiting);
         if (waiting.run === undefined) this.#running -= 1;
       },
     };
@@ -44,9 +44,9 @@ export class BallotWindow {
 
   /** Starts as many queued ballots as the limit allows. */
   admit(): void {
-    for (const queue of [this.#urgent, this.#patient]) {
+    for (const queue of [this.#urgent, this.#normal]) {
       for (const waiting of queue) {
-        if (this.#running >= BALLOTS_AT_ONCE) return;
+        if (this.#running >= MAX_CONCURRENT_BALLOTS) return;
         queue.delete(waiting);
         const { run } = waiting;
         waiting.run = undefined;

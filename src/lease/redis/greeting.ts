@@ -1,11 +1,11 @@
 import type { RedisAddress } from "../../clients/redis/address.ts";
-import { outcome, type RedisConnection } from "../../clients/redis/connection.ts";
+import { type RedisConnection, toResult } from "../../clients/redis/connection.ts";
 import { parseInfo } from "../../clients/redis/info.ts";
 import { logIn } from "../../clients/redis/login.ts";
 import { SCRIPT } from "./script/script.ts";
 
 /** The result of checking a server on a new connection. */
-type Greeting =
+type ServerCheck =
   /** The server is usable. `process` uniquely identifies the server process. */
   { readonly kind: "ready"; readonly process: string; readonly warnings: readonly string[] } | Refused;
 
@@ -21,13 +21,13 @@ const LOADING: Refused = {
 };
 
 /** A warning is logged when a server uses more than this fraction of its `maxmemory`. */
-const MUCH_MEMORY = 0.8;
+const MEMORY_WARNING_RATIO = 0.8;
 
 /**
  * Checks that scripts can call `INFO`, as the lease script does on every request. A proxy may answer `INFO` on the connection
  * itself, so that proves nothing about scripts.
  */
-const MAY_ASK = `
+const INFO_PROBE_SCRIPT = `
 local info = redis.pcall('INFO', 'server')
 return type(info) == 'string' and string.find(info, 'run_id:', 1, true) and 1 or 0
 `;
@@ -36,61 +36,63 @@ return type(info) == 'string' and string.find(info, 'run_id:', 1, true) and 1 or
 const OLDEST_VERSION = [6, 0] as const;
 
 /** Logs in, checks that the server is safe for leases, and loads the lease script. */
-export async function greet(
+export async function handshake(
   connection: RedisConnection,
   address: RedisAddress,
   clientName: string,
-): Promise<Greeting> {
+): Promise<ServerCheck> {
   // The commands are pipelined. The server replies in order.
   const loggingIn = logIn(connection, address);
   // The client name is only for operators. Managed servers may forbid this command.
-  const named = outcome(connection.command("CLIENT", "SETNAME", clientName));
-  const told = look(connection);
-  const asked = outcome(connection.command("EVAL", MAY_ASK, 0));
-  const [login, seen, mayAsk] = [await loggingIn, await told, await asked];
+  const named = toResult(connection.command("CLIENT", "SETNAME", clientName));
+  const checking = look(connection);
+  const asked = toResult(connection.command("EVAL", INFO_PROBE_SCRIPT, 0));
+  const [login, checked, infoProbe] = [await loggingIn, await checking, await asked];
   await named;
   if (login.userError !== undefined) return { kind: "refused", message: login.userError };
-  if (seen.kind === "refused") return seen;
+  if (checked.kind === "refused") return checked;
   if (login.databaseError !== undefined) return { kind: "refused", message: login.databaseError };
   // Load the script only after login: Redis disconnects a client that sends over 16 KiB before logging in, hiding the real error.
-  const loaded = await outcome(connection.command("SCRIPT", "LOAD", SCRIPT));
-  const scriptError = loaded.error ?? mayAsk.error;
+  const loaded = await toResult(connection.command("SCRIPT", "LOAD", SCRIPT));
+  const scriptError = loaded.error ?? infoProbe.error;
   if (scriptError !== undefined) return refusedFor(scriptError);
-  if (mayAsk.answer !== 1) {
+  if (infoProbe.answer !== 1) {
     return refused(
       "Scripts on this server cannot use INFO, so nodes would not notice a restart or failover. This is known of Redis Enterprise and Redis Cloud",
       "Use your own Redis or Valkey servers",
     );
   }
-  return login.warning === undefined ? seen : { ...seen, warnings: [login.warning, ...seen.warnings] };
+  return login.warning === undefined
+    ? checked
+    : { ...checked, warnings: [login.warning, ...checked.warnings] };
 }
 
 /** Checks that the server is suitable. Also called periodically, because settings change and memory fills up. */
-export async function look(connection: RedisConnection): Promise<Greeting> {
+export async function look(connection: RedisConnection): Promise<ServerCheck> {
   const asked = ["save", "stop-writes-on-bgsave-error"].map((setting) =>
-    outcome(connection.command("CONFIG", "GET", setting)),
+    toResult(connection.command("CONFIG", "GET", setting)),
   );
-  const { answer, error } = await outcome(connection.command("INFO"));
+  const { answer, error } = await toResult(connection.command("INFO"));
   const [save, stopsWrites] = (await Promise.all(asked)).map((config) =>
     Array.isArray(config.answer) ? String(config.answer[1] ?? "") : "",
   );
   if (error !== undefined) return refusedFor(error);
-  return judge(String(answer), save !== "" && stopsWrites === "yes");
+  return checkInfo(String(answer), save !== "" && stopsWrites === "yes");
 }
 
 /**
  * Decides from the output of `INFO` whether the server is suitable.
  * @param dependsOnDisk true if the server saves to disk and refuses writes when saving fails. From `CONFIG GET`, if allowed.
  */
-export function judge(info: string, dependsOnDisk = false): Greeting {
+export function checkInfo(info: string, dependsOnDisk = false): ServerCheck {
   const fields = parseInfo(info);
   const version = fields.get("redis_version") ?? "";
   const [major = 0, minor = 0] = version.split(".").map(Number);
   const [oldestMajor, oldestMinor] = OLDEST_VERSION;
   if (fields.get("loading") === "1") return LOADING;
   if (!(major > oldestMajor || (major === oldestMajor && minor >= oldestMinor))) {
-    const asks = `Upgrade it to ${OLDEST_VERSION.join(".")} or later`;
-    return refused(`The server runs Redis ${version === "" ? "of an unknown version" : version}`, asks);
+    const remedy = `Upgrade it to ${OLDEST_VERSION.join(".")} or later`;
+    return refused(`The server runs Redis ${version === "" ? "of an unknown version" : version}`, remedy);
   }
   const mode = fields.get("redis_mode") ?? fields.get("server_mode");
   if (mode === "sentinel") {
@@ -121,10 +123,10 @@ export function judge(info: string, dependsOnDisk = false): Greeting {
       "The maxmemory-policy of the server is unknown. Make sure that it is noeviction, or the server may delete leases.",
     );
   }
-  const [used, most] = [Number(fields.get("used_memory")), Number(fields.get("maxmemory"))];
-  if (most > 0 && used > MUCH_MEMORY * most) {
+  const [used, maxMemory] = [Number(fields.get("used_memory")), Number(fields.get("maxmemory"))];
+  if (maxMemory > 0 && used > MEMORY_WARNING_RATIO * maxMemory) {
     warnings.push(
-      `The server uses more than ${100 * MUCH_MEMORY} % of its maxmemory (${most} bytes). When it is full, it accepts no new strict names. Raise maxmemory.`,
+      `The server uses more than ${100 * MEMORY_WARNING_RATIO} % of its maxmemory (${maxMemory} bytes). When it is full, it accepts no new strict names. Raise maxmemory.`,
     );
   }
   if (dependsOnDisk) {

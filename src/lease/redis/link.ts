@@ -1,10 +1,10 @@
 import type { Argument } from "../../clients/redis/connection.ts";
-import { type ConnectionSettings, outcome, RedisConnection } from "../../clients/redis/connection.ts";
+import { type ConnectionSettings, RedisConnection, toResult } from "../../clients/redis/connection.ts";
 import type { Cancel } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
-import { type LinkHandlers, type LinkNeeds, Redial } from "../link.ts";
+import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../link.ts";
 import type { LeaseReply, LeaseRequest } from "../requests.ts";
-import { greet, look, refusedFor } from "./greeting.ts";
+import { handshake, look, refusedFor } from "./greeting.ts";
 import { SCRIPT, SCRIPT_SHA } from "./script/script.ts";
 import { argumentsOf, decodeReply } from "./wire.ts";
 
@@ -12,7 +12,7 @@ import { argumentsOf, decodeReply } from "./wire.ts";
 const REDIAL_MS = { first: 100, last: 3_000 } as const;
 
 /** Interval between checks that a server is still suitable, in milliseconds. Its memory can fill up and its settings can change. */
-const LOOK_EVERY_MS = 60_000;
+const CHECK_EVERY_MS = 60_000;
 
 /** The store's settings that a link needs, including the arguments passed to the script with every request. */
 interface LinkSettings extends ConnectionSettings {
@@ -35,7 +35,7 @@ interface RedisLinkHandlers extends LinkHandlers {
   sameAs(process: string): string | undefined;
 }
 
-interface Open {
+interface OpenConnection {
   readonly connection: RedisConnection;
   /** Number of requests sent and not yet answered. */
   inFlight: number;
@@ -43,7 +43,7 @@ interface Open {
   isLoading: boolean;
 }
 
-interface Sent {
+interface SentRequest {
   readonly id: number;
   readonly request: LeaseRequest;
   readonly args: readonly Argument[];
@@ -51,25 +51,25 @@ interface Sent {
 
 /** The connection to one Redis server. Reconnects when it is lost. */
 export class RedisLink {
-  readonly #needs: LinkNeeds;
+  readonly #dependencies: LinkDependencies;
   readonly #settings: LinkSettings;
   readonly #handlers: RedisLinkHandlers;
   /** The current connection, which may still be connecting. */
   #connection: RedisConnection | undefined;
-  #open: Open | undefined;
-  readonly #redial: Redial;
-  #requests = 0;
+  #open: OpenConnection | undefined;
+  readonly #redial: ReconnectBackoff;
+  #requestCount = 0;
   /** Prevents the same warning from being repeated at each reconnect attempt. */
   #lastWarning = "";
   /** Warnings from the last check of a usable server. Each is reported once for as long as its cause persists. */
   #knownWarnings: readonly string[] = [];
-  #cancelLook: Cancel = () => undefined;
+  #cancelCheck: Cancel = () => undefined;
   #isClosed = false;
 
-  constructor(settings: LinkSettings, needs: LinkNeeds, handlers: RedisLinkHandlers) {
+  constructor(settings: LinkSettings, needs: LinkDependencies, handlers: RedisLinkHandlers) {
     this.#settings = settings;
-    this.#needs = needs;
-    this.#redial = new Redial(needs, REDIAL_MS);
+    this.#dependencies = needs;
+    this.#redial = new ReconnectBackoff(needs, REDIAL_MS);
     this.#handlers = handlers;
     this.#dial();
   }
@@ -78,39 +78,48 @@ export class RedisLink {
     const open = this.#open;
     if (open === undefined) return;
     const { configuration, digest, guardMs, nonce, stateKey, ttlMs } = this.#settings;
-    this.#requests += 1;
-    const given = argumentsOf(request, configuration);
-    const args = [1, stateKey, request.kind, digest, ttlMs, guardMs, `${nonce}.${this.#requests}`, ...given];
-    this.#carryOut(open, { id, request, args }, "EVALSHA", SCRIPT_SHA);
+    this.#requestCount += 1;
+    const requestArgs = argumentsOf(request, configuration);
+    const args = [
+      1,
+      stateKey,
+      request.kind,
+      digest,
+      ttlMs,
+      guardMs,
+      `${nonce}.${this.#requestCount}`,
+      ...requestArgs,
+    ];
+    this.#execute(open, { id, request, args }, "EVALSHA", SCRIPT_SHA);
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#open = undefined;
     this.#redial.stop();
-    this.#cancelLook();
+    this.#cancelCheck();
     await this.#connection?.close();
   }
 
   #dial(): void {
     const connection = new RedisConnection(
       this.#settings,
-      () => void this.#greet(connection),
-      (reason) => this.#ended(reason),
+      () => void this.#handshake(connection),
+      (reason) => this.#onClosed(reason),
     );
     this.#connection = connection;
   }
 
-  async #greet(connection: RedisConnection): Promise<void> {
-    const greeting = await greet(connection, this.#settings.address, this.#needs.clientName);
+  async #handshake(connection: RedisConnection): Promise<void> {
+    const greeting = await handshake(connection, this.#settings.address, this.#dependencies.clientName);
     if (this.#isClosed || this.#connection !== connection) return;
     if (greeting.kind === "ready") {
       const same = this.#handlers.sameAs(greeting.process);
       if (same === undefined) {
         this.#lastWarning = "";
         this.#warnOfChanges(greeting.warnings);
-        this.#lookLater(connection);
-        this.#redial.succeeded();
+        this.#scheduleCheck(connection);
+        this.#redial.reset();
         this.#open = { connection, inFlight: 0, isLoading: false };
         this.#handlers.onConnected();
         return;
@@ -124,43 +133,43 @@ export class RedisLink {
     void connection.close();
   }
 
-  #lookLater(connection: RedisConnection): void {
-    this.#cancelLook = this.#needs.clock.after(LOOK_EVERY_MS, () => void this.#lookAgain(connection));
+  #scheduleCheck(connection: RedisConnection): void {
+    this.#cancelCheck = this.#dependencies.clock.after(CHECK_EVERY_MS, () => void this.#recheck(connection));
   }
 
-  async #lookAgain(connection: RedisConnection): Promise<void> {
+  async #recheck(connection: RedisConnection): Promise<void> {
     const seen = await look(connection);
     if (this.#isClosed || this.#connection !== connection) return;
     if (seen.kind === "ready") {
       // Allow a request error to be reported again if it persists.
       this.#lastWarning = "";
       this.#warnOfChanges(seen.warnings);
-      this.#lookLater(connection);
+      this.#scheduleCheck(connection);
     } else {
       this.#warn(seen.message);
       void connection.close();
     }
   }
 
-  #ended(reason: string): void {
-    this.#cancelLook();
+  #onClosed(reason: string): void {
+    this.#cancelCheck();
     this.#connection = undefined;
     const wasOpen = this.#open !== undefined;
     this.#open = undefined;
     if (this.#isClosed) return;
-    this.#redial.later(() => this.#dial());
+    this.#redial.schedule(() => this.#dial());
     if (wasOpen) this.#handlers.onDisconnected();
     else if (this.#lastWarning === "") this.#warn(`Cannot connect, and will keep trying: ${reason}`);
   }
 
-  #carryOut(open: Open, sent: Sent, command: string, script: string): void {
+  #execute(open: OpenConnection, sent: SentRequest, command: string, script: string): void {
     const { args, id, request } = sent;
     open.inFlight += 1;
-    void outcome(open.connection.command(command, script, ...args)).then(({ answer, error, isAnswer }) => {
+    void toResult(open.connection.command(command, script, ...args)).then(({ answer, error, isAnswer }) => {
       open.inFlight -= 1;
       // The connection is closed or closing. The outcome of the request is unknown, so no reply is reported.
       if (this.#open !== open || isAnswer === false) return;
-      if (error?.startsWith("NOSCRIPT") === true) this.#bringScript(open, sent);
+      if (error?.startsWith("NOSCRIPT") === true) this.#reloadScript(open, sent);
       else if (error !== undefined) this.#fail(open, id, error);
       else this.#handlers.onReply(id, decoded(answer, request));
     });
@@ -171,14 +180,14 @@ export class RedisLink {
    * must execute in order, and later ones that are in flight may succeed because another node reloaded the script. In that case,
    * this request fails instead.
    */
-  #bringScript(open: Open, sent: Sent): void {
+  #reloadScript(open: OpenConnection, sent: SentRequest): void {
     if (open.inFlight === 0) {
-      this.#carryOut(open, sent, "EVAL", SCRIPT);
+      this.#execute(open, sent, "EVAL", SCRIPT);
       return;
     }
     if (!open.isLoading) {
       open.isLoading = true;
-      void outcome(open.connection.command("SCRIPT", "LOAD", SCRIPT)).then(() => {
+      void toResult(open.connection.command("SCRIPT", "LOAD", SCRIPT)).then(() => {
         open.isLoading = false;
       });
     }
@@ -188,7 +197,7 @@ export class RedisLink {
     });
   }
 
-  #fail(open: Open, id: number, error: string): void {
+  #fail(open: OpenConnection, id: number, error: string): void {
     // Strip the suffix "script: …, on @user_script:62.", which means nothing to users.
     const message = error.replace(/ script: \w{40}, on @.*$/, "");
     this.#warn(
@@ -202,17 +211,17 @@ export class RedisLink {
   }
 
   #warnOfChanges(warnings: readonly string[]): void {
-    for (const warning of warnings) if (!this.#knownWarnings.includes(warning)) this.#tell(warning);
+    for (const warning of warnings) if (!this.#knownWarnings.includes(warning)) this.#emitWarning(warning);
     this.#knownWarnings = warnings;
   }
 
   #warn(message: string): void {
     if (message === this.#lastWarning) return;
     this.#lastWarning = message;
-    this.#tell(message);
+    this.#emitWarning(message);
   }
 
-  #tell(message: string): void {
+  #emitWarning(message: string): void {
     this.#handlers.onWarning(`Redis ${this.#settings.address.text}: ${message}`);
   }
 }

@@ -38,12 +38,12 @@ export interface RedisLeasesSettings {
   readonly tls: ConnectionOptions | undefined;
 }
 
-const OWNER = "redisLeases";
+const FUNCTION_NAME = "redisLeases";
 const DEFAULT_NAMESPACE = "default";
 const NAMESPACE = /^[A-Za-z0-9._-]{1,64}$/;
-const TAKES_SERVERS = `an odd number of servers (up to ${MAX_SERVERS}), such as "redis://127.0.0.1:6379"`;
+const EXPECTED_SERVERS = `an odd number of servers (up to ${MAX_SERVERS}), such as "redis://127.0.0.1:6379"`;
 
-const TAKES = {
+const EXPECTED = {
   ttlMs: "a whole number of milliseconds from 50 to 600000",
   clockRateBound: "a number from 0 to 0.2",
   serverStepMs: "a whole number of milliseconds from 0",
@@ -62,7 +62,11 @@ const schema: z.ZodType<RedisLeasesOptions> = z.strictObject({
 /** @throws InvalidArgumentError for the first invalid server or option */
 export function checkRedisLeases(servers: unknown, input: unknown): RedisLeasesSettings {
   const addresses = checkServers(servers);
-  const { tls, namespace = DEFAULT_NAMESPACE, ...given } = checkBusOptions(OWNER, schema, input, TAKES);
+  const {
+    tls,
+    namespace = DEFAULT_NAMESPACE,
+    ...given
+  } = checkBusOptions(FUNCTION_NAME, schema, input, EXPECTED);
   const lease = {
     ttlMs: given.ttlMs ?? DEFAULT_LEASE_SETTINGS.ttlMs,
     clockRateBound: given.clockRateBound ?? DEFAULT_LEASE_SETTINGS.clockRateBound,
@@ -70,16 +74,16 @@ export function checkRedisLeases(servers: unknown, input: unknown): RedisLeasesS
   };
   leaseTimes(lease);
   if (tls !== undefined && !addresses.some((address) => address.tls)) {
-    const message = `${OWNER}.tls has no effect, because no server starts with rediss://.`;
-    throw new InvalidArgumentError(`${OWNER}.tls`, "(hidden)", "left out", message);
+    const message = `${FUNCTION_NAME}.tls has no effect, because no server starts with rediss://.`;
+    throw new InvalidArgumentError(`${FUNCTION_NAME}.tls`, "(hidden)", "left out", message);
   }
   return { addresses, lease, namespace, tls };
 }
 
 function checkServers(input: unknown): readonly RedisAddress[] {
   const texts: unknown = typeof input === "string" ? [input] : input;
-  const path = `${OWNER}.servers`;
-  if (!Array.isArray(texts)) throw new InvalidArgumentError(path, "(hidden)", TAKES_SERVERS);
+  const path = `${FUNCTION_NAME}.servers`;
+  if (!Array.isArray(texts)) throw new InvalidArgumentError(path, "(hidden)", EXPECTED_SERVERS);
   const addresses = texts.map((text: unknown, index) => {
     const address = typeof text === "string" ? readRedisAddress(text) : { wrong: "It must be a string." };
     if (!("wrong" in address)) return address;
@@ -91,15 +95,15 @@ function checkServers(input: unknown): readonly RedisAddress[] {
     throw new InvalidArgumentError(place, shown, 'a server such as "redis://:password@host:6379"', message);
   });
   const shown = addresses.map(({ text }) => text);
-  const twice = shown.find((text, index) => shown.indexOf(text) !== index);
-  if (twice !== undefined)
+  const duplicate = shown.find((text, index) => shown.indexOf(text) !== index);
+  if (duplicate !== undefined)
     throw new InvalidArgumentError(
       path,
       shown,
       "a list without repetitions",
-      `${path} contains ${twice} twice.`,
+      `${path} contains ${duplicate} twice.`,
     );
   if (addresses.length % 2 === 0 || addresses.length > MAX_SERVERS)
-    throw new InvalidArgumentError(path, shown, TAKES_SERVERS);
+    throw new InvalidArgumentError(path, shown, EXPECTED_SERVERS);
   return addresses;
 }

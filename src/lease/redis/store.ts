@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { uniqueText } from "../../kernel/random.ts";
+import { randomId } from "../../kernel/random.ts";
 import { handlersOf } from "../link.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../port.ts";
 import type { LeaseRequest } from "../requests.ts";
@@ -11,12 +11,12 @@ import type { RedisLeasesSettings } from "./options.ts";
  * Bounds of the silence timeout, in milliseconds. After it, the link reconnects: the server's sessions are lost by then, or
  * nearly.
  */
-const SILENT_MS = { least: 1_000, most: 10_000 } as const;
+const SILENCE_TIMEOUT_MS = { min: 1_000, max: 10_000 } as const;
 
 /** Version of the data layout on the servers. Changes when older nodes could not work with the new layout. */
-const LAYOUT = 1;
+const LAYOUT_VERSION = 1;
 
-const ONE_SERVER =
+const SINGLE_SERVER_WARNING =
   "Only one Redis server is configured. If it goes down, all strict names are lost. Use three independent servers in production.";
 
 export class RedisLeaseStore implements LeaseStore {
@@ -46,11 +46,11 @@ class RedisLinks implements LeaseLinks {
 
   constructor(settings: RedisLeasesSettings, options: LeaseOpenOptions) {
     const { addresses, lease, namespace, tls } = settings;
-    const silentMs = Math.min(SILENT_MS.most, Math.max(SILENT_MS.least, lease.ttlMs));
+    const silentMs = Math.min(SILENCE_TIMEOUT_MS.max, Math.max(SILENCE_TIMEOUT_MS.min, lease.ttlMs));
     const guardMs = Math.ceil(leaseTimes(lease).guardMs);
     this.#links = addresses.map((address, server) => {
-      const configuration = describe(settings, server);
-      const nonce = uniqueText(options.random);
+      const configuration = configurationOf(settings, server);
+      const nonce = randomId(options.random);
       return new RedisLink(
         {
           ...{ address, tls, silentMs, guardMs, configuration, nonce },
@@ -62,7 +62,7 @@ class RedisLinks implements LeaseLinks {
         {
           ...handlersOf(server, options),
           onConnected: () => {
-            this.#warnOfOne(settings, options);
+            this.#warnIfSingleServer(settings, options);
             options.onConnected(server);
           },
           sameAs: (process) => this.#sameAs(server, process, settings),
@@ -80,10 +80,10 @@ class RedisLinks implements LeaseLinks {
     return this.#closing;
   }
 
-  #warnOfOne({ addresses }: RedisLeasesSettings, options: LeaseOpenOptions): void {
+  #warnIfSingleServer({ addresses }: RedisLeasesSettings, options: LeaseOpenOptions): void {
     if (addresses.length > 1 || this.#hasWarned) return;
     this.#hasWarned = true;
-    options.onWarning(0, ONE_SERVER);
+    options.onWarning(0, SINGLE_SERVER_WARNING);
   }
 
   /** Detects two addresses that lead to the same Redis process, including two databases of one server. */
@@ -97,8 +97,8 @@ class RedisLinks implements LeaseLinks {
 }
 
 /** Returns the configuration that all nodes must share. It includes the server's index, so that mixed-up servers are refused. */
-function describe({ addresses, lease }: RedisLeasesSettings, server: number): string {
+function configurationOf({ addresses, lease }: RedisLeasesSettings, server: number): string {
   const { clockRateBound, serverStepMs, ttlMs } = lease;
   const servers = addresses.map(({ text }) => text);
-  return JSON.stringify({ layout: LAYOUT, servers, server, ttlMs, clockRateBound, serverStepMs });
+  return JSON.stringify({ layout: LAYOUT_VERSION, servers, server, ttlMs, clockRateBound, serverStepMs });
 }

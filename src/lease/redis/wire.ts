@@ -7,7 +7,7 @@ import type {
   ConfirmResult,
   LeaseReply,
   LeaseRequest,
-  Place,
+  QueuePosition,
   ReadResult,
   ReleaseItem,
   ReleaseResult,
@@ -40,7 +40,7 @@ export function argumentsOf(request: LeaseRequest, configuration: string): reado
 type Item = AcquireItem | ConfirmItem | ReleaseItem;
 
 /** Maximum size of an item apart from its name and value: three lengths, the digits of a claim, and two numbers. */
-const AROUND_BYTES = 9 + 16 + 16;
+const ITEM_OVERHEAD_BYTES = 9 + 16 + 16;
 
 /**
  * Packs all items into one argument for the script's `each` function, because the client spends more time per argument than the
@@ -48,10 +48,10 @@ const AROUND_BYTES = 9 + 16 + 16;
  * token or proposal (a double), the value (4-byte length) and, with a proposal, the ticket (a double, -1 for none).
  */
 function packItems(items: readonly Item[]): Buffer {
-  let most = 0;
+  let maxBytes = 0;
   for (const item of items)
-    most += 3 * item.name.length + ("value" in item ? item.value.length : 0) + AROUND_BYTES;
-  const packed = Buffer.allocUnsafe(most);
+    maxBytes += 3 * item.name.length + ("value" in item ? item.value.length : 0) + ITEM_OVERHEAD_BYTES;
+  const packed = Buffer.allocUnsafe(maxBytes);
   let at = 0;
   for (const item of items) {
     const nameBytes = packed.write(item.name, at + 4);
@@ -80,19 +80,19 @@ export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
   const [first, second] = rest;
   switch (text(kind)) {
     case "ready":
-      return { kind: "ready", maxToken: whole(first) };
+      return { kind: "ready", maxToken: readInteger(first) };
     case "guarded":
       return {
         kind: "guarded",
         guard: text(first),
-        waitMs: whole(second),
-        needsFloor: whole(rest[2]) === 1,
-        empty: whole(rest[3]) === 1,
-        upMs: whole(rest[4]),
-        ageMs: whole(rest[5]),
+        waitMs: readInteger(second),
+        needsFloor: readInteger(rest[2]) === 1,
+        empty: readInteger(rest[3]) === 1,
+        upMs: readInteger(rest[4]),
+        ageMs: readInteger(rest[5]),
       };
     case "kept":
-      return { kind: "kept", serverMs: whole(first), maxToken: whole(second) };
+      return { kind: "kept", serverMs: readInteger(first), maxToken: readInteger(second) };
     case "noSession":
       return { kind: "noSession" };
     case "stale":
@@ -103,13 +103,13 @@ export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
       return { kind: "misconfigured", theirs: text(first) };
     case "acquired": {
       const asked = request.kind === "acquire" ? request.items : [];
-      const items = answers(first, request, 1);
+      const items = itemResults(first, request, 1);
       return { kind: "acquired", items: asked.map((item, index) => readAcquired(items[index], item)) };
     }
     case "confirmed":
-      return { kind: "confirmed", items: answers(first, request, 1).map(readConfirmed) };
+      return { kind: "confirmed", items: itemResults(first, request, 1).map(readConfirmed) };
     case "released":
-      return { kind: "released", items: answers(first, request, 0).map(readReleased) };
+      return { kind: "released", items: itemResults(first, request, 0).map(readReleased) };
     case "read":
       return { kind: "read", items: list(first).map(readVote) };
     default:
@@ -118,7 +118,7 @@ export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
 }
 
 /** Returns the per-item results. The script sends a list, or just the item count if every result was `usual`. */
-function answers(value: unknown, request: LeaseRequest, usual: number): readonly unknown[] {
+function itemResults(value: unknown, request: LeaseRequest, usual: number): readonly unknown[] {
   return "items" in request && value === request.items.length ? request.items.map(() => usual) : list(value);
 }
 
@@ -127,15 +127,20 @@ function readAcquired(item: unknown, { proposal }: AcquireItem): AcquireResult {
   const [kind, ...rest] = list(item);
   switch (text(kind)) {
     case "granted":
-      return { kind: "granted", token: whole(rest[0]) };
+      return { kind: "granted", token: readInteger(rest[0]) };
     case "held":
-      return { kind: "held", vote: vote(rest), leftMs: whole(rest[4]), ...place(rest[5], rest[6]) };
+      return {
+        kind: "held",
+        vote: vote(rest),
+        leftMs: readInteger(rest[4]),
+        ...readPosition(rest[5], rest[6]),
+      };
     case "reserved":
       return {
         kind: "reserved",
         next: text(rest[3]) as SessionId,
-        leftMs: whole(rest[0]),
-        ...place(rest[1], rest[2]),
+        leftMs: readInteger(rest[0]),
+        ...readPosition(rest[1], rest[2]),
       };
     case "exhausted":
       return { kind: "exhausted" };
@@ -147,7 +152,7 @@ function readAcquired(item: unknown, { proposal }: AcquireItem): AcquireResult {
 }
 
 function readConfirmed(item: unknown): ConfirmResult {
-  return { kind: whole(item) === 1 ? "stored" : "lost" };
+  return { kind: readInteger(item) === 1 ? "stored" : "lost" };
 }
 
 function readReleased(item: unknown): ReleaseResult {
@@ -157,7 +162,7 @@ function readReleased(item: unknown): ReleaseResult {
 function readVote(item: unknown): ReadResult {
   const [kind, ...rest] = list(item);
   if (text(kind) === "none") return { kind: "none" };
-  return { kind: "vote", vote: vote(rest), leftMs: whole(rest[4]) };
+  return { kind: "vote", vote: vote(rest), leftMs: readInteger(rest[4]) };
 }
 
 function vote([session, claim, token, value]: readonly unknown[]): Vote {
@@ -165,15 +170,15 @@ function vote([session, claim, token, value]: readonly unknown[]): Vote {
   // Copy the value, because the client returns a view into a larger socket buffer.
   return {
     session: text(session) as SessionId,
-    claim: whole(claim),
-    token: whole(token),
+    claim: readInteger(claim),
+    token: readInteger(token),
     value: new Uint8Array(value),
   };
 }
 
-function place(ticket: unknown, ahead: unknown): Place {
-  const number = whole(ticket);
-  return { ticket: number === 0 ? undefined : number, ahead: whole(ahead) };
+function readPosition(ticket: unknown, ahead: unknown): QueuePosition {
+  const number = readInteger(ticket);
+  return { ticket: number === 0 ? undefined : number, ahead: readInteger(ahead) };
 }
 
 function list(value: unknown): readonly unknown[] {
@@ -188,7 +193,7 @@ function text(value: unknown): string {
 }
 
 /** Parses an integer. Tokens arrive as strings, because the client's parser can be off by one for 16-digit numbers. */
-function whole(value: unknown): number {
+function readInteger(value: unknown): number {
   const number = typeof value === "number" ? value : Number(text(value));
   if (Number.isSafeInteger(number)) return number;
   throw new MalformedError(`an answer of the lease script that is ${number} where it has a whole number`);

@@ -1,8 +1,8 @@
 import type { NodeId } from "../../kernel/ids.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
-import { ENDS_PER_MESSAGE, UNHEARD_WATCHER_MS } from "../limits.ts";
+import { EXITS_PER_MESSAGE, WATCHER_SILENCE_MS } from "../limits.ts";
 import type { LocalProcesses } from "../local-processes.ts";
-import type { End, MonitorMessage } from "./protocol.ts";
+import type { ExitNotice, MonitorMessage } from "./protocol.ts";
 import { WatcherRecord } from "./watcher-record.ts";
 
 /**
@@ -35,7 +35,7 @@ export class IncomingWatches {
   }
 
   /** Adds watches, and immediately reports the processes that are already dead. */
-  hold(watcher: NodeId, serials: readonly number[], nowMs: number): void {
+  addWatches(watcher: NodeId, serials: readonly number[], nowMs: number): void {
     const record = this.#recordOf(watcher);
     record.heardAtMs = nowMs;
     const dead: number[] = [];
@@ -43,13 +43,13 @@ export class IncomingWatches {
       if (!this.#local.alive.has(serial)) dead.push(serial);
       else if (record.add(serial)) this.#watchersOf.add(serial, watcher);
     }
-    this.#tell(watcher, record, dead);
+    this.#notifyExits(watcher, record, dead);
   }
 
-  release(watcher: NodeId, serial: number): void {
+  removeWatch(watcher: NodeId, serial: number): void {
     const record = this.#watchers.get(watcher);
     if (record?.remove(serial) === true) this.#watchersOf.delete(serial, watcher);
-    else record?.takeBack(serial);
+    else record?.unwatchExited(serial);
   }
 
   /** Notifies the watchers of a local process that has exited. */
@@ -57,14 +57,14 @@ export class IncomingWatches {
     for (const watcher of this.#watchersOf.take(serial)) {
       const record = this.#watchers.get(watcher);
       record?.remove(serial);
-      if (record !== undefined) this.#tell(watcher, record, [serial]);
+      if (record !== undefined) this.#notifyExits(watcher, record, [serial]);
     }
   }
 
   check(watcher: NodeId, check: Extract<MonitorMessage, { kind: "watchCheck" }>, nowMs: number): void {
     const record = this.#watchers.get(watcher);
     if (record === undefined) {
-      if (check.count > 0) this.#askAll(watcher);
+      if (check.count > 0) this.#requestFullList(watcher);
       return;
     }
     record.heardAtMs = nowMs;
@@ -74,10 +74,10 @@ export class IncomingWatches {
         break;
       case "behind":
         // The exits are in flight or lost. Resending them with the same numbers is harmless.
-        this.#sendEnds(watcher, outcome.first, outcome.serials);
+        this.#sendExits(watcher, outcome.first, outcome.serials);
         break;
       case "different":
-        this.#askAll(watcher);
+        this.#requestFullList(watcher);
         break;
     }
   }
@@ -87,25 +87,25 @@ export class IncomingWatches {
     const alive = part.serials.filter((serial) => this.#local.alive.has(serial));
     const dead = part.serials.filter((serial) => !this.#local.alive.has(serial));
     const all = record.receive(part.index, part.last, alive);
-    this.#tell(watcher, record, dead);
+    this.#notifyExits(watcher, record, dead);
     if (all === undefined) return;
-    for (const serial of [...record.serials]) if (!all.has(serial)) this.release(watcher, serial);
-    // A process may have exited between two parts of the list. `hold` reports it.
-    this.hold(watcher, [...all], nowMs);
+    for (const serial of [...record.serials]) if (!all.has(serial)) this.removeWatch(watcher, serial);
+    // A process may have exited between two parts of the list. `addWatches` reports it.
+    this.addWatches(watcher, [...all], nowMs);
   }
 
   /**
    * Requests the full watch list from a watcher that had declared this node down, which fired all its monitors. The watches
    * cannot simply be dropped: the rejoin may be reported late or twice, after the watcher has added new ones.
    */
-  renew(watcher: NodeId): void {
-    if (this.#watchers.has(watcher)) this.#askAll(watcher);
+  resync(watcher: NodeId): void {
+    if (this.#watchers.has(watcher)) this.#requestFullList(watcher);
   }
 
   drop(watcher: NodeId): void {
     const record = this.#watchers.get(watcher);
     if (record === undefined) return;
-    for (const serial of [...record.serials]) this.release(watcher, serial);
+    for (const serial of [...record.serials]) this.removeWatch(watcher, serial);
     this.#watchers.delete(watcher);
   }
 
@@ -120,31 +120,31 @@ export class IncomingWatches {
    *
    * @returns true if any watches are stored
    */
-  askTheUnheard(nowMs: number): boolean {
+  resyncSilentWatchers(nowMs: number): boolean {
     let isAnyHeld = false;
     for (const [watcher, record] of this.#watchers) {
       if (record.serials.size === 0) continue;
       isAnyHeld = true;
-      if (nowMs < record.heardAtMs + UNHEARD_WATCHER_MS) continue;
+      if (nowMs < record.heardAtMs + WATCHER_SILENCE_MS) continue;
       record.heardAtMs = nowMs;
-      this.#askAll(watcher);
+      this.#requestFullList(watcher);
     }
     return isAnyHeld;
   }
 
-  #askAll(watcher: NodeId): void {
+  #requestFullList(watcher: NodeId): void {
     this.#repairs += 1;
     this.#send(watcher, { kind: "watchResync" });
   }
 
-  #tell(watcher: NodeId, record: WatcherRecord, serials: readonly number[]): void {
-    if (serials.length > 0) this.#sendEnds(watcher, record.tell(serials), serials);
+  #notifyExits(watcher: NodeId, record: WatcherRecord, serials: readonly number[]): void {
+    if (serials.length > 0) this.#sendExits(watcher, record.recordExits(serials), serials);
   }
 
-  #sendEnds(watcher: NodeId, first: number, serials: readonly number[]): void {
-    for (let start = 0; start < serials.length; start += ENDS_PER_MESSAGE) {
-      const ends: End[] = serials
-        .slice(start, start + ENDS_PER_MESSAGE)
+  #sendExits(watcher: NodeId, first: number, serials: readonly number[]): void {
+    for (let start = 0; start < serials.length; start += EXITS_PER_MESSAGE) {
+      const ends: ExitNotice[] = serials
+        .slice(start, start + EXITS_PER_MESSAGE)
         .map((serial) => ({ serial, reason: this.#local.reasonOf(serial) }));
       this.#send(watcher, { kind: "exited", first: first + start, ends });
     }

@@ -1,8 +1,8 @@
 import type { Now } from "../../kernel/clock.ts";
 import type { ExitReason, NodeDownCause } from "../../kernel/exit-reason.ts";
-import { forgetOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/forget-oldest.ts";
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
-import { DOWN_CAUSES_KEPT, MS_PER_NODE, SERIALS_PER_MESSAGE } from "../limits.ts";
+import { BEAT_MS_PER_NODE, MAX_DOWN_CAUSES, SERIALS_PER_MESSAGE } from "../limits.ts";
 import type { LocalProcesses } from "../local-processes.ts";
 import type { Down } from "../types.ts";
 import { IncomingWatches } from "./incoming.ts";
@@ -62,12 +62,12 @@ export class Monitors {
   readonly #watched = new Map<NodeId, OutgoingWatches>();
   readonly #incoming: IncomingWatches;
   readonly #up = new Set<NodeId>();
-  readonly #causes = new Map<NodeId, NodeDownCause>();
+  readonly #downCauses = new Map<NodeId, NodeDownCause>();
   #checkAtMs: number | undefined;
   #nowMs = 0;
   #fired = 0;
   #checks = 0;
-  #out: MonitorEffect[] = [];
+  #effects: MonitorEffect[] = [];
 
   constructor(options: MonitorsOptions) {
     this.#self = options.self;
@@ -92,7 +92,7 @@ export class Monitors {
   }
 
   step(input: MonitorInput, now: Now): readonly MonitorEffect[] {
-    if (this.#out.length > 0) this.#out = [];
+    if (this.#effects.length > 0) this.#effects = [];
     this.#nowMs = now.monotonicMs;
     switch (input.kind) {
       case "watch":
@@ -115,7 +115,7 @@ export class Monitors {
         break;
       case "peerUp":
         this.#up.add(input.node);
-        this.#causes.delete(input.node);
+        this.#downCauses.delete(input.node);
         break;
       case "peerRejoined":
         this.#peerRejoined(input.node);
@@ -124,14 +124,14 @@ export class Monitors {
         this.#peerDown(input.node, input.cause);
         break;
       case "busConnected":
-        for (const node of this.#watched.keys()) this.#sendAll(node);
+        for (const node of this.#watched.keys()) this.#sendFullList(node);
         this.#incoming.reconnected();
         break;
       case "tick":
         this.#tick();
         break;
     }
-    return this.#out.length === 0 ? NONE : this.#out;
+    return this.#effects.length === 0 ? NONE : this.#effects;
   }
 
   #watch(monitor: number, pid: Pid): void {
@@ -144,7 +144,7 @@ export class Monitors {
       }
     } else if (!this.#up.has(node) || !Number.isSafeInteger(serial)) {
       // If the node was never up here, the pid may be invalid, so report `noSuchProcess`.
-      const cause = this.#causes.get(node);
+      const cause = this.#downCauses.get(node);
       const reason: ExitReason =
         cause === undefined ? { kind: "noSuchProcess" } : { kind: "nodeDown", node, cause };
       this.#fire(monitor, { pid, node, reason });
@@ -159,7 +159,7 @@ export class Monitors {
 
   #watchNode(monitor: number, node: NodeId): void {
     if (node !== this.#self && !this.#up.has(node)) {
-      const cause = this.#causes.get(node) ?? "silent";
+      const cause = this.#downCauses.get(node) ?? "silent";
       this.#fire(monitor, { node, reason: { kind: "nodeDown", node, cause } });
       return;
     }
@@ -187,19 +187,19 @@ export class Monitors {
   #exited(pid: Pid, reason: ExitReason): void {
     if (!this.#local.exited(pid, reason)) return;
     const serial = serialOfPid(pid);
-    this.#end(this.#self, serial, reason);
+    this.#fireExited(this.#self, serial, reason);
     this.#incoming.exited(serial);
   }
 
   /** Resyncs watches in both directions. The peer had declared this node down, so it dropped our watches and fired its own. */
   #peerRejoined(node: NodeId): void {
-    this.#sendAll(node);
-    this.#incoming.renew(node);
+    this.#sendFullList(node);
+    this.#incoming.resync(node);
   }
 
   #peerDown(node: NodeId, cause: NodeDownCause): void {
     if (!this.#up.delete(node)) return;
-    this.#remember(node, cause);
+    this.#rememberDownCause(node, cause);
     this.#incoming.drop(node);
     const watched = this.#watched.get(node);
     if (watched === undefined) return;
@@ -212,24 +212,24 @@ export class Monitors {
   #message(from: NodeId, message: MonitorMessage): void {
     switch (message.kind) {
       case "watch":
-        this.#incoming.hold(from, message.serials, this.#nowMs);
+        this.#incoming.addWatches(from, message.serials, this.#nowMs);
         this.#checkAtMs ??= this.#nowMs + this.#heartbeatMs;
         break;
       case "unwatch":
-        for (const serial of message.serials) this.#incoming.release(from, serial);
+        for (const serial of message.serials) this.#incoming.removeWatch(from, serial);
         break;
       case "exited": {
         const watched = this.#watched.get(from);
         if (watched !== undefined && message.ends.length > 0)
           watched.seen = message.first + message.ends.length - 1;
-        for (const { serial, reason } of message.ends) this.#end(from, serial, reason);
+        for (const { serial, reason } of message.ends) this.#fireExited(from, serial, reason);
         break;
       }
       case "watchCheck":
         this.#incoming.check(from, message, this.#nowMs);
         break;
       case "watchResync":
-        this.#sendAll(from, true);
+        this.#sendFullList(from, true);
         break;
       case "watchAll":
         this.#incoming.receiveAll(from, message, this.#nowMs);
@@ -239,7 +239,7 @@ export class Monitors {
   }
 
   /** @param evenIfNone send even an empty list, because the other node asked and may hold stale watches */
-  #sendAll(node: NodeId, evenIfNone = false): void {
+  #sendFullList(node: NodeId, evenIfNone = false): void {
     if (node === this.#self || !this.#up.has(node)) return;
     const watched = this.#watched.get(node);
     if (watched !== undefined) watched.seen = 0;
@@ -264,16 +264,16 @@ export class Monitors {
       this.#dropIfIdle(node, watched);
     }
     this.#checks += checked;
-    const isWatched = this.#incoming.askTheUnheard(this.#nowMs);
-    const everyMs = Math.max(this.#heartbeatMs, checked * MS_PER_NODE);
+    const isWatched = this.#incoming.resyncSilentWatchers(this.#nowMs);
+    const everyMs = Math.max(this.#heartbeatMs, checked * BEAT_MS_PER_NODE);
     this.#checkAtMs = checked > 0 || isWatched ? this.#nowMs + everyMs : undefined;
   }
 
   /** Fires all of this node's monitors on a process that has exited. */
-  #end(node: NodeId, serial: number, reason: ExitReason): void {
+  #fireExited(node: NodeId, serial: number, reason: ExitReason): void {
     const watched = this.#watched.get(node);
     if (watched === undefined) return;
-    for (const monitor of watched.end(serial)) this.#fireTarget(monitor, reason);
+    for (const monitor of watched.takeMonitors(serial)) this.#fireTarget(monitor, reason);
     this.#dropIfIdle(node, watched);
   }
 
@@ -287,11 +287,11 @@ export class Monitors {
 
   #fire(monitor: number, down: Down): void {
     this.#fired += 1;
-    this.#out.push({ kind: "fire", monitor, down });
+    this.#effects.push({ kind: "fire", monitor, down });
   }
 
   #send(to: NodeId, message: MonitorMessage): void {
-    this.#out.push({ kind: "send", to, message });
+    this.#effects.push({ kind: "send", to, message });
   }
 
   #watchedNode(node: NodeId): OutgoingWatches {
@@ -308,9 +308,9 @@ export class Monitors {
     }
   }
 
-  #remember(node: NodeId, cause: NodeDownCause): void {
-    this.#causes.delete(node);
-    this.#causes.set(node, cause);
-    forgetOldest(this.#causes, DOWN_CAUSES_KEPT);
+  #rememberDownCause(node: NodeId, cause: NodeDownCause): void {
+    this.#downCauses.delete(node);
+    this.#downCauses.set(node, cause);
+    evictOldest(this.#downCauses, MAX_DOWN_CAUSES);
   }
 }

@@ -1,5 +1,5 @@
-import { addToDigest, takeFromDigest } from "../digest.ts";
-import { EMPTY_CHECKS } from "../limits.ts";
+import { addToDigest, removeFromDigest } from "../digest.ts";
+import { CHECKS_AFTER_LAST_WATCH } from "../limits.ts";
 
 /** This node's monitors on one node (possibly itself) and on that node's processes. A target can have several monitors. */
 export class OutgoingWatches {
@@ -8,7 +8,7 @@ export class OutgoingWatches {
   #digest = 0;
   /** Sequence number of the last exit notification received. */
   seen = 0;
-  #checksOwed = 0;
+  #checksLeft = 0;
 
   /** Number of watched processes. */
   get size(): number {
@@ -29,7 +29,7 @@ export class OutgoingWatches {
    */
   get isIdle(): boolean {
     return (
-      this.#monitors.size === 0 && this.nodeMonitors.size === 0 && this.#checksOwed === 0 && this.seen === 0
+      this.#monitors.size === 0 && this.nodeMonitors.size === 0 && this.#checksLeft === 0 && this.seen === 0
     );
   }
 
@@ -42,7 +42,7 @@ export class OutgoingWatches {
     }
     this.#monitors.set(serial, new Set([monitor]));
     this.#digest = addToDigest(this.#digest, serial);
-    this.#checksOwed = EMPTY_CHECKS;
+    this.#checksLeft = CHECKS_AFTER_LAST_WATCH;
     return true;
   }
 
@@ -55,7 +55,7 @@ export class OutgoingWatches {
   }
 
   /** Removes and returns the monitors of a process that has exited. */
-  end(serial: number): Iterable<number> {
+  takeMonitors(serial: number): Iterable<number> {
     const monitors = this.#monitors.get(serial);
     if (monitors === undefined) return [];
     this.#forget(serial);
@@ -70,13 +70,13 @@ export class OutgoingWatches {
   /** True if a checksum should be sent now. A few are still sent after the last watch ends, in case the `unwatch` was lost. */
   takeCheck(): boolean {
     if (this.#monitors.size > 0) return true;
-    if (this.#checksOwed === 0) return false;
-    this.#checksOwed -= 1;
+    if (this.#checksLeft === 0) return false;
+    this.#checksLeft -= 1;
     return true;
   }
 
   #forget(serial: number): void {
     this.#monitors.delete(serial);
-    this.#digest = takeFromDigest(this.#digest, serial);
+    this.#digest = removeFromDigest(this.#digest, serial);
   }
 }

@@ -1,5 +1,5 @@
-import { addToDigest, takeFromDigest } from "../digest.ts";
-import { ENDS_UNDER_WAY } from "../limits.ts";
+import { addToDigest, removeFromDigest } from "../digest.ts";
+import { MAX_EXITS_IN_FLIGHT } from "../limits.ts";
 
 /** Result of comparing a watcher's checksum with the watches recorded on this node. */
 type CheckOutcome =
@@ -9,7 +9,7 @@ type CheckOutcome =
   | { readonly kind: "different" };
 
 /** An exit notification that was sent to the watcher. */
-interface Told {
+interface SentExit {
   readonly serial: number;
   /** False if the watcher's `unwatch` crossed the exit notification in flight. */
   isWatched: boolean;
@@ -22,13 +22,13 @@ export class WatcherRecord {
   heardAtMs = 0;
   #digest = 0;
   /** Number of exit notifications sent to the watcher. */
-  #told = 0;
+  #sentCount = 0;
   /** Exits up to this number predate the last full watch list. Those that the list named are resent under new numbers. */
-  #base = 0;
-  /** The most recent exit notifications. The last one has number `#told`. */
-  #recent: Told[] = [];
+  #sentBeforeResync = 0;
+  /** The most recent exit notifications. The last one has number `#sentCount`. */
+  #recent: SentExit[] = [];
   /** The latest notification for each process. A dead process can be watched again, and is then reported again. */
-  #lastOf = new Map<number, Told>();
+  #lastBySerial = new Map<number, SentExit>();
   #incoming: { next: number; readonly base: number; readonly serials: Set<number> } | undefined;
 
   add(serial: number): boolean {
@@ -40,29 +40,29 @@ export class WatcherRecord {
 
   remove(serial: number): boolean {
     if (!this.serials.delete(serial)) return false;
-    this.#digest = takeFromDigest(this.#digest, serial);
+    this.#digest = removeFromDigest(this.#digest, serial);
     return true;
   }
 
   /** Records that the watcher removed a watch before it learned that the process had exited. */
-  takeBack(serial: number): void {
-    const told = this.#lastOf.get(serial);
-    if (told !== undefined) told.isWatched = false;
+  unwatchExited(serial: number): void {
+    const sent = this.#lastBySerial.get(serial);
+    if (sent !== undefined) sent.isWatched = false;
   }
 
   /** Assigns the next sequence numbers to these exits, and returns the first. */
-  tell(serials: readonly number[]): number {
-    const first = this.#told + 1;
-    this.#told += serials.length;
+  recordExits(serials: readonly number[]): number {
+    const first = this.#sentCount + 1;
+    this.#sentCount += serials.length;
     for (const serial of serials) {
-      const told = { serial, isWatched: true };
-      this.#recent.push(told);
-      this.#lastOf.set(serial, told);
+      const sent = { serial, isWatched: true };
+      this.#recent.push(sent);
+      this.#lastBySerial.set(serial, sent);
     }
     // Trim in batches, because slicing an array is O(n).
-    if (this.#recent.length > 2 * ENDS_UNDER_WAY) {
-      this.#recent = this.#recent.slice(-ENDS_UNDER_WAY);
-      this.#lastOf = new Map(this.#recent.map((told) => [told.serial, told]));
+    if (this.#recent.length > 2 * MAX_EXITS_IN_FLIGHT) {
+      this.#recent = this.#recent.slice(-MAX_EXITS_IN_FLIGHT);
+      this.#lastBySerial = new Map(this.#recent.map((sent) => [sent.serial, sent]));
     }
     return first;
   }
@@ -73,16 +73,16 @@ export class WatcherRecord {
    * check fail.
    */
   check(count: number, hash: number, seen: number): CheckOutcome {
-    if (seen > this.#told) return { kind: "different" };
-    const from = Math.max(seen, this.#base);
-    const missing = this.#told - from;
+    if (seen > this.#sentCount) return { kind: "different" };
+    const from = Math.max(seen, this.#sentBeforeResync);
+    const missing = this.#sentCount - from;
     if (missing > this.#recent.length) return { kind: "different" };
     const ends = missing === 0 ? [] : this.#recent.slice(-missing);
-    const watched = ends.filter((told) => told.isWatched);
-    const digest = watched.reduce((sum, told) => addToDigest(sum, told.serial), this.#digest);
+    const watched = ends.filter((sent) => sent.isWatched);
+    const digest = watched.reduce((sum, sent) => addToDigest(sum, sent.serial), this.#digest);
     if (count !== this.serials.size + watched.length || hash !== digest) return { kind: "different" };
     if (missing === 0) return { kind: "same" };
-    return { kind: "behind", first: from + 1, serials: ends.map((told) => told.serial) };
+    return { kind: "behind", first: from + 1, serials: ends.map((sent) => sent.serial) };
   }
 
   /**
@@ -92,7 +92,7 @@ export class WatcherRecord {
    * @returns the whole list after the last part; undefined before that, or if a part was lost, which the next check detects
    */
   receive(index: number, last: boolean, alive: readonly number[]): ReadonlySet<number> | undefined {
-    if (index === 0) this.#incoming = { next: 0, base: this.#told, serials: new Set() };
+    if (index === 0) this.#incoming = { next: 0, base: this.#sentCount, serials: new Set() };
     const incoming = this.#incoming;
     if (incoming === undefined || incoming.next !== index) {
       this.#incoming = undefined;
@@ -102,7 +102,7 @@ export class WatcherRecord {
     for (const serial of alive) incoming.serials.add(serial);
     if (!last) return undefined;
     this.#incoming = undefined;
-    this.#base = incoming.base;
+    this.#sentBeforeResync = incoming.base;
     return incoming.serials;
   }
 }

@@ -4,15 +4,15 @@ import { InvalidArgumentError } from "../../kernel/errors.ts";
  * A program may load several copies of this package, such as an installed and a bundled one, and their internals are not
  * compatible. So a node or pub-sub carries its own factory functions, under global symbols that all copies share.
  */
-export const PUBSUB_OF_NODE = Symbol.for("rollcall.createPubSub");
-export const PRESENCE_OF_PUBSUB = Symbol.for("rollcall.createPresence");
+export const PUBSUB_FACTORY = Symbol.for("rollcall.createPubSub");
+export const PRESENCE_FACTORY = Symbol.for("rollcall.createPresence");
 
-export function bring(owner: object, key: symbol, make: (options?: never) => unknown): void {
+export function attachFactory(owner: object, key: symbol, make: (options?: never) => unknown): void {
   Object.defineProperty(owner, key, { value: make });
 }
 
 /** Returns the factory that `owner` carries under `key`. @throws InvalidArgumentError if it has none */
-export function makerOf(
+export function getFactory(
   owner: unknown,
   key: symbol,
   path: string,

@@ -2,11 +2,11 @@ import { InvariantError } from "../../kernel/errors.ts";
 import { incarnationOf } from "../../kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import { checkPubSubName } from "../../pubsub/names.ts";
-import { judgeOf, type StandardSchema } from "../../pubsub/schema.ts";
+import { createValidator, type StandardSchema } from "../../pubsub/schema.ts";
 import { checkMethodOptions, keysOf } from "../../runtime/option-checks.ts";
 import type { NodeParts } from "../parts.ts";
 import type { ClusterNode } from "../types.ts";
-import { bring, makerOf, PRESENCE_OF_PUBSUB, PUBSUB_OF_NODE } from "./copies.ts";
+import { attachFactory, getFactory, PRESENCE_FACTORY, PUBSUB_FACTORY } from "./copies.ts";
 import { NodePresence } from "./node-presence.ts";
 import { NodePubSub } from "./node-pubsub.ts";
 import { NodeTopics } from "./node-topics.ts";
@@ -22,11 +22,11 @@ import type {
 const DEFAULT_NAME = "default";
 
 /** Topics and presences by node and pub-sub name. All pub-subs with the same name share one instance. */
-const topicsOf = new WeakMap<NodeParts, Map<string, NodeTopics>>();
-const presencesOf = new WeakMap<NodeParts, Map<string, NodePresence>>();
+const topicsByNode = new WeakMap<NodeParts, Map<string, NodeTopics>>();
+const presencesByNode = new WeakMap<NodeParts, Map<string, NodePresence>>();
 
 /** One `phx_ref` generator per node, shared by all its presences, so that every ref is unique in the cluster. */
-const refsOf = new WeakMap<NodeParts, () => string>();
+const refGenerators = new WeakMap<NodeParts, () => string>();
 
 /**
  * Creates a pub-sub that lasts as long as the node. It may be called more than once: pub-subs with the same name share topics.
@@ -43,21 +43,21 @@ export function createPubSub<Schemas extends Readonly<Record<string, StandardSch
 ): PubSubByTopic<Schemas>;
 export function createPubSub(node: ClusterNode, options?: PubSubOptions): PubSub;
 export function createPubSub(node: ClusterNode, options?: PubSubOptions): PubSub {
-  return makerOf(node, PUBSUB_OF_NODE, "node", "startNode")(options) as PubSub;
+  return getFactory(node, PUBSUB_FACTORY, "node", "startNode")(options) as PubSub;
 }
 
-const KNOWN = keysOf<PubSubOptions>({ name: true, messages: true });
+const OPTION_KEYS = keysOf<PubSubOptions>({ name: true, messages: true });
 
 /** The factory that a node carries for `createPubSub`. */
 export function openPubSub(parts: NodeParts, options: PubSubOptions | undefined): PubSub {
   parts.core.checkOpen();
-  const given = checkMethodOptions(options, "createPubSub", KNOWN);
+  const given = checkMethodOptions(options, "createPubSub", OPTION_KEYS);
   const name = checkPubSubName(given?.name ?? DEFAULT_NAME);
   const { messaging } = groupsOf(parts);
-  const judge = judgeOf(given?.messages);
-  const topics = sharedBy(topicsOf, parts, name, () => new NodeTopics(parts, messaging, name));
-  const pubsub = new NodePubSub(parts, topics, messaging, name, judge);
-  bring(pubsub, PRESENCE_OF_PUBSUB, () => openPresence(parts, name));
+  const validator = createValidator(given?.messages);
+  const topics = getOrCreateShared(topicsByNode, parts, name, () => new NodeTopics(parts, messaging, name));
+  const pubsub = new NodePubSub(parts, topics, messaging, name, validator);
+  attachFactory(pubsub, PRESENCE_FACTORY, () => openPresence(parts, name));
   return pubsub;
 }
 
@@ -67,30 +67,30 @@ export function openPubSub(parts: NodeParts, options: PubSubOptions | undefined)
  * @throws InvalidArgumentError, BusClosedError
  */
 export function createPresence(pubsub: PubSub<never, unknown>): Presence {
-  return makerOf(pubsub, PRESENCE_OF_PUBSUB, "pubsub", "createPubSub")() as Presence;
+  return getFactory(pubsub, PRESENCE_FACTORY, "pubsub", "createPubSub")() as Presence;
 }
 
 function openPresence(parts: NodeParts, name: string): Presence {
   parts.core.checkOpen();
-  return sharedBy(presencesOf, parts, name, () => {
-    return new NodePresence(parts, groupsOf(parts), name, nextRefOf(parts));
+  return getOrCreateShared(presencesByNode, parts, name, () => {
+    return new NodePresence(parts, groupsOf(parts), name, refGeneratorOf(parts));
   });
 }
 
-function nextRefOf(parts: NodeParts): () => string {
+function refGeneratorOf(parts: NodeParts): () => string {
   const incarnation = incarnationOf(parts.core.self);
   let refs = 0;
   const nextRef =
-    refsOf.get(parts) ??
+    refGenerators.get(parts) ??
     (() => {
       refs += 1;
       return `${incarnation}.${refs.toString(36)}`;
     });
-  refsOf.set(parts, nextRef);
+  refGenerators.set(parts, nextRef);
   return nextRef;
 }
 
-function sharedBy<T>(
+function getOrCreateShared<T>(
   all: WeakMap<NodeParts, Map<string, T>>,
   parts: NodeParts,
   name: string,

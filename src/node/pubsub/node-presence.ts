@@ -5,10 +5,10 @@ import { checkText } from "../../kernel/text.ts";
 import { syncResult } from "../../kernel/user-code.ts";
 import { Value } from "../../kernel/value.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
-import { checkTopic, presenceGroups } from "../../pubsub/names.ts";
+import { checkTopic, presenceGroupPrefix } from "../../pubsub/names.ts";
 import {
   fromMemberMeta,
-  isFields,
+  isPlainObject,
   makeMeta,
   type PresenceEntry,
   type PresenceEvent,
@@ -21,38 +21,38 @@ import type { PidLike, WatchIterator, WatchOptions } from "../../runtime/types.t
 import { checkOptions, toPid } from "../arguments.ts";
 import type { NodeParts } from "../parts.ts";
 import type { ScopeGroups } from "../scope-groups.ts";
-import { checkRoomInGroup, encodeMeta } from "../table-room.ts";
+import { checkGroupCapacity, encodeMeta } from "../table-room.ts";
 import { PresenceTables } from "./presence-tables.ts";
 import type { Presence } from "./types.ts";
 
 /** The presence entries of one local process, by group, encoded as its member metadata. */
-interface Own {
+interface TrackedProcess {
   readonly byGroup: Map<string, Value>;
   /** Called when the process exits. */
   readonly forget: () => void;
 }
 
-const AN_OBJECT = "a plain object";
+const EXPECTED_META = "a plain object";
 
 /** The presences of one pub-sub on one node. A tracked process is a group member whose metadata lists its keys. */
 export class NodePresence implements Presence {
   readonly #parts: NodeParts;
   readonly #prefix: string;
   readonly #tables: PresenceTables;
-  readonly #own = new Map<Pid, Own>();
+  readonly #tracked = new Map<Pid, TrackedProcess>();
   readonly #nextRef: () => string;
 
   /** @param nextRef returns a ref that is unique on this node, across all pub-sub names */
   constructor(parts: NodeParts, groups: ScopeGroups, name: string, nextRef: () => string) {
     this.#parts = parts;
     this.#nextRef = nextRef;
-    this.#prefix = presenceGroups(name);
+    this.#prefix = presenceGroupPrefix(name);
     this.#tables = new PresenceTables(parts.core, groups);
   }
 
   track(pid: PidLike, topic: string, key: string, meta: object = {}): PresenceMeta {
     const { core } = this.#parts;
-    core.checkTakesWork();
+    core.checkAcceptsWork();
     const group = this.#groupOf(topic);
     checkKey(key);
     // Copy first, because a getter in `meta` may end the process or track another key.
@@ -61,7 +61,7 @@ export class NodePresence implements Presence {
     const present = this.#entriesOf(group, process.pid);
     if (find(present, key) !== undefined) throw new AlreadyTrackedError(process.pid, topic, key);
     const made = makeMeta(fields, this.#nextRef(), undefined);
-    return this.#say(group, process.pid, [...present, { key, meta: made }], key);
+    return this.#publishAndRead(group, process.pid, [...present, { key, meta: made }], key);
   }
 
   update(
@@ -84,7 +84,7 @@ export class NodePresence implements Presence {
     if (latest === undefined) throw new NotTrackedError(process.pid, topic, key);
     const made = makeMeta(fields, this.#nextRef(), latest.meta.phx_ref);
     const entries = present.map((each) => (each.key === key ? { key, meta: made } : each));
-    return this.#say(group, process.pid, entries, key);
+    return this.#publishAndRead(group, process.pid, entries, key);
   }
 
   untrack(pid: PidLike, topic?: string, key?: string): void {
@@ -93,8 +93,8 @@ export class NodePresence implements Presence {
     const group = topic === undefined ? undefined : this.#groupOf(topic);
     if (key !== undefined) checkKey(key);
     const given = toPid(pid);
-    const groups = group === undefined ? [...(this.#own.get(given)?.byGroup.keys() ?? [])] : [group];
-    for (const each of groups) this.#forget(each, given, key);
+    const groups = group === undefined ? [...(this.#tracked.get(given)?.byGroup.keys() ?? [])] : [group];
+    for (const each of groups) this.#untrackInGroup(each, given, key);
   }
 
   list<Meta>(topic: string): Presences<Meta> {
@@ -117,8 +117,8 @@ export class NodePresence implements Presence {
   #copyOf(meta: unknown): object {
     // Check the copy, because copying turns a plain object of another realm into one of this realm.
     const fields = Value.encode(meta, this.#parts.core.metadata, "meta").get();
-    if (isFields(fields)) return fields;
-    throw new InvalidArgumentError("meta", meta, AN_OBJECT);
+    if (isPlainObject(fields)) return fields;
+    throw new InvalidArgumentError("meta", meta, EXPECTED_META);
   }
 
   #groupOf(topic: string): string {
@@ -127,55 +127,55 @@ export class NodePresence implements Presence {
 
   /** Returns a fresh copy, because the user may have mutated entries that were returned earlier. */
   #entriesOf(group: string, pid: Pid): readonly PresenceEntry[] {
-    return fromMemberMeta(this.#own.get(pid)?.byGroup.get(group)?.get());
+    return fromMemberMeta(this.#tracked.get(pid)?.byGroup.get(group)?.get());
   }
 
-  #forget(group: string, pid: Pid, key: string | undefined): void {
+  #untrackInGroup(group: string, pid: Pid, key: string | undefined): void {
     const present = this.#entriesOf(group, pid);
     const left = key === undefined ? [] : present.filter((each) => each.key !== key);
     if (left.length === present.length) return;
     if (left.length > 0) {
-      this.#tell(group, pid, left, false);
+      this.#publishEntries(group, pid, left, false);
       return;
     }
-    this.#drop(group, pid);
+    this.#removeGroup(group, pid);
     this.#parts.core.pump.feed({ kind: "leave", scope: DEFAULT_SCOPE, group, pids: [pid] });
   }
 
   /** Publishes the entries, and returns a copy of the metadata of `key` as other nodes will read it. */
-  #say(group: string, pid: Pid, entries: readonly PresenceEntry[], key: string): PresenceMeta {
-    this.#tell(group, pid, entries, true);
-    const said = find(this.#entriesOf(group, pid), key);
-    if (said === undefined) throw new InvalidArgumentError("meta", undefined, AN_OBJECT);
-    return said.meta;
+  #publishAndRead(group: string, pid: Pid, entries: readonly PresenceEntry[], key: string): PresenceMeta {
+    this.#publishEntries(group, pid, entries, true);
+    const entry = find(this.#entriesOf(group, pid), key);
+    if (entry === undefined) throw new InvalidArgumentError("meta", undefined, EXPECTED_META);
+    return entry.meta;
   }
 
-  #tell(group: string, pid: Pid, entries: readonly PresenceEntry[], mayRefuse: boolean): void {
+  #publishEntries(group: string, pid: Pid, entries: readonly PresenceEntry[], mayRefuse: boolean): void {
     const { core } = this.#parts;
     const { pump } = core;
     const meta = encodeMeta(core, toMemberMeta(entries));
     // A process must be able to untrack a key while the tables are full.
-    if (mayRefuse) checkRoomInGroup(core, DEFAULT_SCOPE, group, [pid], meta);
-    const { byGroup } = this.#own.get(pid) ?? this.#begin(pid);
+    if (mayRefuse) checkGroupCapacity(core, DEFAULT_SCOPE, group, [pid], meta);
+    const { byGroup } = this.#tracked.get(pid) ?? this.#addProcess(pid);
     const isKnown = byGroup.has(group);
     byGroup.set(group, meta);
     if (isKnown) pump.feed({ kind: "updateMember", scope: DEFAULT_SCOPE, group, pid, meta });
     else pump.feed({ kind: "join", scope: DEFAULT_SCOPE, group, pids: [pid], meta });
   }
 
-  #begin(pid: Pid): Own {
-    const own: Own = { byGroup: new Map(), forget: () => this.#own.delete(pid) };
-    this.#own.set(pid, own);
+  #addProcess(pid: Pid): TrackedProcess {
+    const own: TrackedProcess = { byGroup: new Map(), forget: () => this.#tracked.delete(pid) };
+    this.#tracked.set(pid, own);
     this.#parts.core.processes.find(pid)?.onEnd(own.forget);
     return own;
   }
 
-  #drop(group: string, pid: Pid): void {
-    const own = this.#own.get(pid);
+  #removeGroup(group: string, pid: Pid): void {
+    const own = this.#tracked.get(pid);
     own?.byGroup.delete(group);
     if (own === undefined || own.byGroup.size > 0) return;
     this.#parts.core.processes.find(pid)?.offEnd(own.forget);
-    this.#own.delete(pid);
+    this.#tracked.delete(pid);
   }
 }
 

@@ -4,9 +4,9 @@ import { printAs } from "../../kernel/print.ts";
 import { quote } from "../../kernel/quote.ts";
 import { inEmptyContext, runCaught } from "../../kernel/user-code.ts";
 import { Value } from "../../kernel/value.ts";
-import { thawed } from "../../pubsub/mutable-copy.ts";
+import { mutableCopy } from "../../pubsub/mutable-copy.ts";
 import { checkTopic } from "../../pubsub/names.ts";
-import { type Judge, partOf, pathTo } from "../../pubsub/schema.ts";
+import { formatPath, type MessageValidator, valueAtPath } from "../../pubsub/schema.ts";
 import type { AbortListeners } from "../../runtime/abort-listeners.ts";
 import { checkMethodOptions, checkSignal, keysOf } from "../../runtime/option-checks.ts";
 import type { LocalProcess } from "../../runtime/process.ts";
@@ -21,7 +21,7 @@ import type { PublishOptions } from "../types.ts";
 import type { NodeTopics, Subscriber } from "./node-topics.ts";
 import type { Listener, PubSub, SubscribeOptions, Subscription } from "./types.ts";
 
-const SUBSCRIBING = keysOf<SubscribeOptions>({ signal: true, mailbox: true });
+const SUBSCRIBE_KEYS = keysOf<SubscribeOptions>({ signal: true, mailbox: true });
 
 /** The public `PubSub`, which validates arguments. Instances with the same name on one node share their topics. */
 export class NodePubSub implements PubSub {
@@ -33,27 +33,27 @@ export class NodePubSub implements PubSub {
   readonly parts: NodeParts;
   readonly #topics: NodeTopics;
   readonly #messaging: GroupMessaging;
-  readonly #judge: Judge | undefined;
+  readonly #validator: MessageValidator | undefined;
 
   constructor(
     parts: NodeParts,
     topics: NodeTopics,
     messaging: GroupMessaging,
     name: string,
-    judge: Judge | undefined,
+    validator: MessageValidator | undefined,
   ) {
     this.name = name;
     this.parts = parts;
     this.#topics = topics;
     this.#messaging = messaging;
-    this.#judge = judge;
+    this.#validator = validator;
   }
 
   subscribe(topic: string, to: PidLike | Listener, options?: SubscribeOptions): Subscription {
     const { core } = this.parts;
-    core.checkTakesWork();
+    core.checkAcceptsWork();
     checkTopic(topic);
-    const given = checkMethodOptions(options, "subscribe", SUBSCRIBING);
+    const given = checkMethodOptions(options, "subscribe", SUBSCRIBE_KEYS);
     const signal = checkSignal(given?.signal);
     const isListener = typeof to === "function";
     if (!isListener && given?.mailbox !== undefined)
@@ -67,15 +67,15 @@ export class NodePubSub implements PubSub {
       throw new LimitExceededError("subscriptions", subscriptions, "This node has too many subscriptions");
     }
     // Check the limits before anything is spawned or counted, because each of these steps can exceed one.
-    this.#topics.makeReady();
+    this.#topics.ensureProxy();
     try {
-      this.#topics.checkRoom(topic);
+      this.#topics.checkCapacity(topic);
       const process = isListener
         ? this.#spawn(topic, to, given?.mailbox)
         : core.processes.checkLocal(toPid(to, "to"), "subscribe");
-      return this.#begin(topic, process, isListener, signal);
+      return this.#addSubscription(topic, process, isListener, signal);
     } catch (error) {
-      this.#topics.tidy();
+      this.#topics.stopProxyIfUnused();
       throw error;
     }
   }
@@ -108,30 +108,30 @@ export class NodePubSub implements PubSub {
     try {
       core.checkOpen();
       checkTopic(topic);
-      if (this.#judge !== undefined) this.#check(this.#judge, topic, message);
+      if (this.#validator !== undefined) this.#check(this.#validator, topic, message);
       // Send the original message, not the schema's output. Receivers apply the schema, and it must not be applied twice.
-      this.#messaging.publish(this.#topics.groups + topic, message, options);
+      this.#messaging.publish(this.#topics.groupPrefix + topic, message, options);
     } catch (error) {
-      core.sendFailures.take(error);
+      core.sendFailures.handle(error);
     }
   }
 
   /** @throws InvalidArgumentError, LimitExceededError, also if the schema's output cannot be encoded for delivery */
-  #check(judge: Judge, topic: string, message: unknown): void {
+  #check(validator: MessageValidator, topic: string, message: unknown): void {
     const { message: limit } = this.parts.core;
     let given: Value | undefined;
-    const judgement = judge.judge(topic, () => {
+    const result = validator.validate(topic, () => {
       given = Value.encode(message, limit, "message");
-      return thawed(given.get());
+      return mutableCopy(given.get());
     });
-    if (judgement === undefined) return;
-    if (judgement.fits) {
-      Value.encode(judgement.value, limit, `${judge.pathOf(topic)}.value`);
+    if (result === undefined) return;
+    if (result.fits) {
+      Value.encode(result.value, limit, `${validator.pathOf(topic)}.value`);
       return;
     }
-    const { expected, keys } = judgement;
-    const part = partOf(given?.get(), keys);
-    const path = `message${pathTo(keys)}`;
+    const { expected, keys } = result;
+    const part = valueAtPath(given?.get(), keys);
+    const path = `message${formatPath(keys)}`;
     const why = `The schema of topic ${quote(topic)} does not accept it: ${expected}`;
     throw new InvalidArgumentError(path, part, expected, `${path} is ${quote(part)}. ${why}`);
   }
@@ -142,7 +142,7 @@ export class NodePubSub implements PubSub {
       (message, { from, missed, self }) =>
         runCaught(
           () => listener(message, { topic, from, missed }),
-          (error) => this.#failed(topic, self.pid, error),
+          (error) => this.#onListenerError(topic, self.pid, error),
         ),
       { mailbox },
       core.limits.mailbox,
@@ -152,7 +152,7 @@ export class NodePubSub implements PubSub {
   }
 
   /** Reports a listener's error like a handler's, but with the topic, because users do not know the listener's pid. */
-  #failed(topic: string, pid: Pid, error: unknown): void {
+  #onListenerError(topic: string, pid: Pid, error: unknown): void {
     const { counts, processes } = this.parts.core;
     // Ignore errors that occur after the subscription has ended.
     if (processes.find(pid) === undefined) return;
@@ -160,7 +160,7 @@ export class NodePubSub implements PubSub {
     this.parts.log.warn({ topic, error }, "A listener of a topic threw an error.");
   }
 
-  #begin(
+  #addSubscription(
     topic: string,
     process: LocalProcess,
     isListener: boolean,
@@ -177,21 +177,21 @@ export class NodePubSub implements PubSub {
   }
 
   readonly #read = (topic: string, given: Payload): Payload | undefined => {
-    const judge = this.#judge;
-    if (judge === undefined) return given;
-    const message = inEmptyContext(() => this.#judged(judge, topic, given)) as Payload | undefined;
+    const validator = this.#validator;
+    if (validator === undefined) return given;
+    const message = inEmptyContext(() => this.#applySchema(validator, topic, given)) as Payload | undefined;
     if (message === undefined) this.parts.core.counts.messages.misfits += 1;
     return message;
   };
 
-  #judged(judge: Judge, topic: string, given: Payload): Payload | undefined {
+  #applySchema(validator: MessageValidator, topic: string, given: Payload): Payload | undefined {
     try {
-      const judgement = judge.judge(topic, () => thawed(ownMessage(given)));
-      if (judgement === undefined) return given;
-      if (!judgement.fits) return undefined;
+      const result = validator.validate(topic, () => mutableCopy(ownMessage(given)));
+      if (result === undefined) return given;
+      if (!result.fits) return undefined;
       // Reuse the payload for an unchanged primitive. Any other output is copied: it may differ, or the schema may still hold it.
-      if (Object.is(judgement.value, given.content)) return given;
-      return payloadOf(Value.encode(judgement.value, this.parts.core.message, judge.pathOf(topic)));
+      if (Object.is(result.value, given.content)) return given;
+      return payloadOf(Value.encode(result.value, this.parts.core.message, validator.pathOf(topic)));
     } catch (error) {
       this.parts.log.warn({ topic, error }, "A message schema failed. The message was dropped.");
       return undefined;

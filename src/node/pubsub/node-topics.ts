@@ -1,6 +1,6 @@
 import type { Pid } from "../../kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
-import { subscriberGroups } from "../../pubsub/names.ts";
+import { subscriberGroupPrefix } from "../../pubsub/names.ts";
 import { Subscriptions } from "../../pubsub/subscriptions.ts";
 import { Delivery } from "../../runtime/delivery.ts";
 import type { LocalProcess } from "../../runtime/process.ts";
@@ -8,7 +8,7 @@ import type { Payload } from "../../wire/payload.ts";
 import { checkSpawnOptions } from "../arguments.ts";
 import type { GroupMessaging } from "../group-messaging.ts";
 import type { NodeParts } from "../parts.ts";
-import { tablesFull } from "../table-room.ts";
+import { tablesFullError } from "../table-room.ts";
 
 /** The memory that one subscription counts against `limits.tableBytes`, excluding its topic name. */
 const SUBSCRIPTION_BYTES = 768;
@@ -26,61 +26,62 @@ export interface Subscriber {
  * synchronously, which keeps them in order with their other messages.
  */
 export class NodeTopics {
-  readonly groups: string;
+  readonly groupPrefix: string;
   readonly #parts: NodeParts;
   readonly #messaging: GroupMessaging;
   readonly #subscriptions = new Subscriptions<Subscriber>();
-  #member: LocalProcess | undefined;
+  #proxy: LocalProcess | undefined;
 
   constructor(parts: NodeParts, messaging: GroupMessaging, name: string) {
-    this.groups = subscriberGroups(name);
+    this.groupPrefix = subscriberGroupPrefix(name);
     this.#parts = parts;
     this.#messaging = messaging;
   }
 
   /** Spawns the proxy member if it does not exist. @throws LimitExceededError, without side effects */
-  makeReady(): void {
+  ensureProxy(): void {
     const { processes, pump } = this.#parts.core;
-    if (this.#member !== undefined) return;
-    this.#member = processes.create(checkSpawnOptions(undefined, undefined, 1));
-    pump.feed({ kind: "spawned", pid: this.#member.pid });
-    this.#messaging.addTap(this.#member.pid, (group, message, from, except) => {
-      this.#deliver(group.slice(this.groups.length), message, from, except);
+    if (this.#proxy !== undefined) return;
+    this.#proxy = processes.create(checkSpawnOptions(undefined, undefined, 1));
+    pump.feed({ kind: "spawned", pid: this.#proxy.pid });
+    this.#messaging.addForwarder(this.#proxy.pid, (group, message, from, except) => {
+      this.#deliver(group.slice(this.groupPrefix.length), message, from, except);
     });
   }
 
   /** @throws LimitExceededError if the tables are full */
-  checkRoom(topic: string): void {
+  checkCapacity(topic: string): void {
     const { core } = this.#parts;
-    if (!core.machine.budgets.tables.hasRoom(SUBSCRIPTION_BYTES + 2 * topic.length)) throw tablesFull(core);
+    if (!core.machine.budgets.tables.hasRoom(SUBSCRIPTION_BYTES + 2 * topic.length))
+      throw tablesFullError(core);
   }
 
-  /** Adds a subscriber. Call `makeReady` first. */
+  /** Adds a subscriber. Call `ensureProxy` first. */
   add(topic: string, subscriber: Subscriber): void {
     const { counts, machine, pump } = this.#parts.core;
     machine.budgets.tables.take(SUBSCRIPTION_BYTES + 2 * topic.length);
     counts.subscriptions += 1;
-    if (!this.#subscriptions.add(topic, subscriber) || this.#member === undefined) return;
-    const pids = [this.#member.pid];
-    pump.feed({ kind: "join", scope: DEFAULT_SCOPE, group: this.groups + topic, pids, meta: undefined });
+    if (!this.#subscriptions.add(topic, subscriber) || this.#proxy === undefined) return;
+    const pids = [this.#proxy.pid];
+    pump.feed({ kind: "join", scope: DEFAULT_SCOPE, group: this.groupPrefix + topic, pids, meta: undefined });
   }
 
   remove(topic: string, subscriber: Subscriber): void {
     const { counts, machine, pump } = this.#parts.core;
     machine.budgets.tables.release(SUBSCRIPTION_BYTES + 2 * topic.length);
     counts.subscriptions -= 1;
-    if (!this.#subscriptions.remove(topic, subscriber) || this.#member === undefined) return;
-    const { pid } = this.#member;
-    pump.feed({ kind: "leave", scope: DEFAULT_SCOPE, group: this.groups + topic, pids: [pid] });
-    this.tidy();
+    if (!this.#subscriptions.remove(topic, subscriber) || this.#proxy === undefined) return;
+    const { pid } = this.#proxy;
+    pump.feed({ kind: "leave", scope: DEFAULT_SCOPE, group: this.groupPrefix + topic, pids: [pid] });
+    this.stopProxyIfUnused();
   }
 
   /** Ends the proxy member if there are no subscribers left. */
-  tidy(): void {
-    if (this.#subscriptions.size > 0 || this.#member === undefined) return;
-    const member = this.#member;
-    this.#member = undefined;
-    this.#messaging.removeTap(member.pid);
+  stopProxyIfUnused(): void {
+    if (this.#subscriptions.size > 0 || this.#proxy === undefined) return;
+    const member = this.#proxy;
+    this.#proxy = undefined;
+    this.#messaging.removeForwarder(member.pid);
     member.exit();
   }
 

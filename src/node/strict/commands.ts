@@ -1,4 +1,4 @@
-import { LONGEST_MS } from "../../kernel/clock.ts";
+import { MAX_TIMER_MS } from "../../kernel/clock.ts";
 import { NoSuchProcessError } from "../../kernel/errors.ts";
 import type { Value } from "../../kernel/value.ts";
 import { memoryOfRequest } from "../../runtime/machine-requests.ts";
@@ -14,9 +14,9 @@ export interface CommandTable {
   /** Removes a command that has settled. */
   forget(command: number): void;
   /** Cancels a command whose caller no longer waits for it. */
-  withdraw(command: number): void;
+  cancel(command: number): void;
   /** Returns the error for a command that timed out. */
-  overdue(options: WaitOptions): Error;
+  timeoutError(options: WaitOptions): Error;
 }
 
 /** A pending request to the lease servers. */
@@ -28,7 +28,7 @@ abstract class LeaseCommand<T> extends Wait<T> {
 
   constructor(table: CommandTable, id: number, key: string, options: WaitOptions) {
     const { operation, signal, subject } = options;
-    const timeoutMs = Math.min(options.timeoutMs + BACKSTOP_MS, LONGEST_MS);
+    const timeoutMs = Math.min(options.timeoutMs + BACKSTOP_MS, MAX_TIMER_MS);
     super(table.waits, { operation, subject, timeoutMs, signal });
     this.id = id;
     this.key = key;
@@ -38,20 +38,20 @@ abstract class LeaseCommand<T> extends Wait<T> {
 
   override expire(): void {
     if (this.settled) return;
-    this.gaveUp();
-    this.reject(this.#table.overdue(this.options));
+    this.onAbandoned();
+    this.reject(this.#table.timeoutError(this.options));
   }
 
-  protected override forget(): void {
+  protected override onSettled(): void {
     this.#table.forget(this.id);
   }
 
-  protected override gaveUp(): void {
-    this.#table.withdraw(this.id);
+  protected override onAbandoned(): void {
+    this.#table.cancel(this.id);
   }
 }
 
-export interface Registering {
+export interface RegisterRequest {
   readonly scope: string;
   readonly name: string;
   readonly process: LocalProcess;
@@ -62,20 +62,20 @@ export interface Registering {
 
 /** A pending `register` of a strict name. */
 export class RegisterCommand extends LeaseCommand<LeaseHandle> {
-  readonly of: Registering;
+  readonly request: RegisterRequest;
   /** True once the command has been passed to the quorum machine. */
   hasBegun = false;
 
-  constructor(table: CommandTable, id: number, key: string, options: WaitOptions, of: Registering) {
+  constructor(table: CommandTable, id: number, key: string, options: WaitOptions, of: RegisterRequest) {
     super(table, id, key, options);
-    this.of = of;
-    this.hold(memoryOfRequest(key, of.meta));
+    this.request = of;
+    this.chargeBytes(memoryOfRequest(key, of.meta));
   }
 
   /** Cancels and rejects the command, because its process has exited or may not take new names. */
-  abandon(error: Error = new NoSuchProcessError(this.of.process.pid)): void {
+  abandon(error: Error = new NoSuchProcessError(this.request.process.pid)): void {
     if (this.settled) return;
-    this.gaveUp();
+    this.onAbandoned();
     this.reject(error);
   }
 }

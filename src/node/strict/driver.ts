@@ -4,42 +4,42 @@ import type { NodeId } from "../../kernel/ids.ts";
 import type { Random } from "../../kernel/random.ts";
 import type { LeaseLinks, LeaseStore } from "../../lease/port.ts";
 import { QuorumMachine } from "../../lease/quorum/machine.ts";
-import type { HoldingQuestion, LeaseEffect, LeaseInput, Quorum } from "../../lease/quorum/types.ts";
+import type { HolderQuery, LeaseEffect, LeaseInput, Quorum } from "../../lease/quorum/types.ts";
 import { Pump } from "../../runtime/pump.ts";
 
 /** The effects that the driver passes to its owner instead of handling them itself. */
-export type TellingEffect = Exclude<LeaseEffect, { kind: "send" | "warning" }>;
+export type OwnerEffect = Exclude<LeaseEffect, { kind: "send" | "warning" }>;
 
 interface LeaseDriverOptions {
   readonly self: NodeId;
   readonly store: LeaseStore;
   readonly clock: Clock;
   readonly random: Random;
-  carryOut(effect: TellingEffect): void;
+  execute(effect: OwnerEffect): void;
   /** Runs user code once the state machine is idle. */
-  afterwards(run: () => void): void;
+  whenIdle(run: () => void): void;
   onWarning(server: string, message: string): void;
   /** Reports that requests for strict names are delayed, because too few servers can vote. */
-  onHeldUp(reason: string): void;
+  onDelayed(reason: string): void;
   /** Reports an internal error of Rollcall. */
   onBug(error: unknown, input: LeaseInput): void;
 }
 
 /** How long a quorum may be missing before the reason is logged. Reachable servers have connected by then. */
-const EXPLAIN_AFTER_MS = 500;
+const QUORUM_WARNING_MS = 500;
 
 /** Feeds the quorum machine, and connects it to the lease servers and to time. */
 export class LeaseDriver {
   readonly #options: LeaseDriverOptions;
   readonly #machine: QuorumMachine;
   readonly #pump: Pump<LeaseInput, LeaseEffect>;
-  #gathered: LeaseInput[] = [];
+  #batch: LeaseInput[] = [];
   #links: LeaseLinks | undefined;
   #closed = false;
-  #cancelExplaining: Cancel | undefined;
+  #cancelWarning: Cancel | undefined;
   #requests = 0;
   /** When all leases were last known to be valid, and how long they stay valid from that time. */
-  #lookedAt: Now = { monotonicMs: 0, wallMs: 0 };
+  #checkedAt: Now = { monotonicMs: 0, wallMs: 0 };
   #heldForMs = Number.POSITIVE_INFINITY;
 
   constructor(options: LeaseDriverOptions) {
@@ -59,7 +59,7 @@ export class LeaseDriver {
         },
       },
       clock,
-      (effect) => this.#carryOut(effect),
+      (effect) => this.#execute(effect),
       options.onBug,
     );
   }
@@ -89,32 +89,32 @@ export class LeaseDriver {
 
   /** Feeds an input immediately, after any batched inputs. */
   feed(input: LeaseInput): void {
-    this.#feedGathered();
+    this.#flushBatch();
     this.#pump.feed(input);
-    if (input.kind === "lookup") this.#explainSoon();
+    if (input.kind === "lookup") this.#scheduleQuorumWarning();
   }
 
   /**
    * Adds an input to a batch that is fed at the end of this event-loop turn. Without batching, 10,000 simultaneous registrations
    * would make 30,000 requests, and session renewals would queue behind them.
    */
-  gather(input: LeaseInput): void {
-    if (this.#gathered.push(input) === 1) this.#options.clock.endOfTurn(() => this.#feedGathered());
+  feedBatched(input: LeaseInput): void {
+    if (this.#batch.push(input) === 1) this.#options.clock.endOfTurn(() => this.#flushBatch());
   }
 
   /** Runs user code after all queued inputs have been processed. */
-  afterwards(run: () => void): void {
-    this.#pump.afterwards(() => this.#options.afterwards(run));
+  whenIdle(run: () => void): void {
+    this.#pump.whenIdle(() => this.#options.whenIdle(run));
   }
 
   /**
    * Expires overdue leases. Call it before any user code that relies on leases: after an event-loop stall no timer has fired yet,
    * and lost leases must be reported first. It costs two clock reads, or nothing while no name is held.
    */
-  look(): void {
+  checkExpiry(): void {
     if (this.#heldForMs === Number.POSITIVE_INFINITY) return;
     const { monotonicMs, wallMs } = this.#options.clock.now();
-    const { monotonicMs: lastMs, wallMs: lastWallMs } = this.#lookedAt;
+    const { monotonicMs: lastMs, wallMs: lastWallMs } = this.#checkedAt;
     if (Math.max(monotonicMs - lastMs, wallMs - lastWallMs) >= this.#heldForMs) this.feed({ kind: "tick" });
   }
 
@@ -123,9 +123,9 @@ export class LeaseDriver {
     return this.#machine.remainingMs(key, claim, this.#options.clock.now());
   }
 
-  holds(question: HoldingQuestion): boolean {
+  holds(question: HolderQuery): boolean {
     // The batched inputs may include the release of this lease.
-    this.#feedGathered();
+    this.#flushBatch();
     return !this.#closed && this.#machine.holds(question, this.#options.clock.now());
   }
 
@@ -144,7 +144,7 @@ export class LeaseDriver {
   async close(): Promise<void> {
     this.feed({ kind: "close" });
     this.#closed = true;
-    this.#cancelExplaining?.();
+    this.#cancelWarning?.();
     this.#heldForMs = Number.POSITIVE_INFINITY;
     this.#pump.close();
     const links = this.#links;
@@ -152,35 +152,35 @@ export class LeaseDriver {
     await links?.close();
   }
 
-  #feedGathered(): void {
-    const inputs = this.#gathered;
+  #flushBatch(): void {
+    const inputs = this.#batch;
     if (inputs.length === 0) return;
-    this.#gathered = [];
+    this.#batch = [];
     this.#pump.feed({ kind: "together", inputs });
-    if (inputs.some(({ kind }) => kind === "acquire")) this.#explainSoon();
+    if (inputs.some(({ kind }) => kind === "acquire")) this.#scheduleQuorumWarning();
   }
 
   /**
    * Schedules a warning if there is no quorum. A new server's guard period outlasts most timeouts, and callers would suspect
    * their own code.
    */
-  #explainSoon(): void {
-    if (this.#closed || this.#cancelExplaining !== undefined || this.noQuorum("") === undefined) return;
-    this.#cancelExplaining = this.#options.clock.after(EXPLAIN_AFTER_MS, () => {
-      this.#cancelExplaining = undefined;
+  #scheduleQuorumWarning(): void {
+    if (this.#closed || this.#cancelWarning !== undefined || this.noQuorum("") === undefined) return;
+    this.#cancelWarning = this.#options.clock.after(QUORUM_WARNING_MS, () => {
+      this.#cancelWarning = undefined;
       const error = this.noQuorum("Asking for a strict name");
-      if (error !== undefined) this.#options.onHeldUp(error.message);
+      if (error !== undefined) this.#options.onDelayed(error.message);
     });
   }
 
   #step(input: LeaseInput, now: Now): readonly LeaseEffect[] {
     const effects = this.#machine.step(input, now);
-    this.#lookedAt = now;
+    this.#checkedAt = now;
     this.#heldForMs = this.#machine.allHeldForMs;
     return effects;
   }
 
-  #carryOut(effect: LeaseEffect): void {
+  #execute(effect: LeaseEffect): void {
     switch (effect.kind) {
       case "send":
         this.#requests += 1;
@@ -190,7 +190,7 @@ export class LeaseDriver {
         this.#warn(effect.server, effect.message);
         return;
       default:
-        this.#options.carryOut(effect);
+        this.#options.execute(effect);
     }
   }
 

@@ -1,6 +1,6 @@
 import { type NodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
-import { showMeta, Value } from "../../kernel/value.ts";
+import { exposeMeta, Value } from "../../kernel/value.ts";
 import { ownerOf, type Vote } from "../../lease/requests.ts";
 import { bytes, defineMessages, pid as pidField } from "../../wire/schema.ts";
 import type { StrictHolder } from "./types.ts";
@@ -18,15 +18,15 @@ export function encodeHolder(pid: Pid, meta: Value): Uint8Array {
  * @throws MalformedError if the vote was not written by a Rollcall node
  */
 export function readHolder(vote: Pick<Vote, "session" | "token" | "value">): StrictHolder {
-  const [told] = votes.decodeAll(vote.value);
-  if (told === undefined) throw new MalformedError("a vote that tells of no holder");
-  if (nodeOfPid(told.pid) !== ownerOf(vote.session)) {
-    throw new MalformedError(`a vote of ${ownerOf(vote.session)} for ${told.pid}`);
+  const [decoded] = votes.decodeAll(vote.value);
+  if (decoded === undefined) throw new MalformedError("a vote that tells of no holder");
+  if (nodeOfPid(decoded.pid) !== ownerOf(vote.session)) {
+    throw new MalformedError(`a vote of ${ownerOf(vote.session)} for ${decoded.pid}`);
   }
-  return makeHolder(told.pid, vote.token, Value.fromBytes(told.meta).kept());
+  return makeHolder(decoded.pid, vote.token, Value.fromBytes(decoded.meta).ownedCopy());
 }
 
 export function makeHolder(pid: Pid, token: number, meta: Value): StrictHolder {
   const node: NodeId = nodeOfPid(pid);
-  return showMeta({ pid, node, token: BigInt(token), meta: undefined }, meta);
+  return exposeMeta({ pid, node, token: BigInt(token), meta: undefined }, meta);
 }

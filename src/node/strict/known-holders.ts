@@ -1,10 +1,10 @@
-import { forgetOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/forget-oldest.ts";
 import { HashTable } from "../../kernel/hash-table.ts";
 import { keyOf, nameOfKey, type ScopedName } from "./key.ts";
-import { HOLDERS_KEPT } from "./limits.ts";
+import { MAX_CACHED_HOLDERS } from "./limits.ts";
 import type { StrictHolder, StrictNameEvent } from "./types.ts";
 
-interface Known {
+interface CachedHolder {
   readonly holder: StrictHolder;
   readonly atMs: number;
 }
@@ -13,18 +13,18 @@ export type HolderChange = Extract<StrictNameEvent, { kind: "registered" | "unre
 
 /**
  * Caches the last known holder of each strict name. Names held on this node stay cached while they are held. Other entries are
- * hints: beyond `HOLDERS_KEPT`, the oldest is evicted without an event, because its name was not released.
+ * hints: beyond `MAX_CACHED_HOLDERS`, the oldest is evicted without an event, because its name was not released.
  */
 export class KnownHolders {
   readonly #onChange: (scope: string, change: HolderChange) => void;
-  readonly #heldHere = new HashTable<string, Known>();
-  readonly #hints = new Map<string, Known>();
+  readonly #heldHere = new HashTable<string, CachedHolder>();
+  readonly #hints = new Map<string, CachedHolder>();
 
   constructor(onChange: (scope: string, change: HolderChange) => void) {
     this.#onChange = onChange;
   }
 
-  get(key: string): Known | undefined {
+  get(key: string): CachedHolder | undefined {
     return this.#heldHere.get(key) ?? this.#hints.get(key);
   }
 
@@ -46,16 +46,16 @@ export class KnownHolders {
   }
 
   /** Records the holder of a name, unless a holder with a higher token is already known. */
-  heard(key: string, holder: StrictHolder, atMs: number, isHeldHere = false): void {
+  record(key: string, holder: StrictHolder, atMs: number, isHeldHere = false): void {
     const before = this.get(key);
     if (before !== undefined && before.holder.token > holder.token) return;
     this.#remove(key);
     (isHeldHere ? this.#heldHere : this.#hints).set(key, { holder, atMs });
     if (before?.holder.token === holder.token) return;
     const of = nameOfKey(key);
-    if (before !== undefined) this.#tell(of, "unregistered", before.holder);
-    this.#tell(of, "registered", holder);
-    forgetOldest(this.#hints, HOLDERS_KEPT);
+    if (before !== undefined) this.#emit(of, "unregistered", before.holder);
+    this.#emit(of, "registered", holder);
+    evictOldest(this.#hints, MAX_CACHED_HOLDERS);
   }
 
   /** Records that a name is free. With `token`, removes the cached holder only if it has that token. */
@@ -63,7 +63,7 @@ export class KnownHolders {
     const known = this.get(key);
     if (known === undefined || (token !== undefined && known.holder.token !== token)) return;
     this.#remove(key);
-    this.#tell(nameOfKey(key), "unregistered", known.holder);
+    this.#emit(nameOfKey(key), "unregistered", known.holder);
   }
 
   #remove(key: string): void {
@@ -71,7 +71,7 @@ export class KnownHolders {
     this.#hints.delete(key);
   }
 
-  #tell({ name, scope }: ScopedName, kind: HolderChange["kind"], holder: StrictHolder): void {
+  #emit({ name, scope }: ScopedName, kind: HolderChange["kind"], holder: StrictHolder): void {
     this.#onChange(scope, { kind, name, holder });
   }
 }

@@ -3,8 +3,8 @@ import { HashTable } from "../../kernel/hash-table.ts";
 import { memoryOfMeta } from "../../kernel/memory-estimate.ts";
 import { MAX_COMMANDS } from "../../lease/limits.ts";
 import type { NodeCore } from "../core.ts";
-import { tablesFull } from "../table-room.ts";
-import type { Registering } from "./commands.ts";
+import { tablesFullError } from "../table-room.ts";
+import type { RegisterRequest } from "./commands.ts";
 
 /** The memory of one lease, including its state in the quorum machine and its table entries. */
 const LEASE_BYTES = 1_024;
@@ -13,7 +13,7 @@ const LEASE_BYTES = 1_024;
 const RESERVED_LEASES = 2_048;
 
 /** Checks the limits on strict names, and counts those that are requested or held against `limits.tableBytes`. */
-export class LeaseRoom {
+export class LeaseQuota {
   readonly #core: NodeCore;
   readonly #heldBytes = new HashTable<string, number>();
 
@@ -31,7 +31,7 @@ export class LeaseRoom {
    * @param leases the number of leases that are held or requested
    * @throws LimitExceededError
    */
-  checkRegister(request: Registering, leases: number, waiters: number): void {
+  checkRegister(request: RegisterRequest, leases: number, waiters: number): void {
     const { limits, machine } = this.#core;
     if (leases >= limits.leases)
       this.#refuse("leases", limits.leases, "This node holds or requests too many strict names");
@@ -42,35 +42,35 @@ export class LeaseRoom {
         "Too many registrations are waiting for strict names",
       );
     if (leases >= RESERVED_LEASES && !machine.budgets.tables.hasRoom(memoryOf(request)))
-      throw tablesFull(this.#core);
+      throw tablesFullError(this.#core);
   }
 
-  requested(request: Registering): void {
+  chargeRequest(request: RegisterRequest): void {
     this.#core.machine.budgets.tables.take(memoryOf(request));
   }
 
   /** Releases the memory counted for a request, whether or not it was granted. */
-  requestEnded(request: Registering): void {
+  releaseRequest(request: RegisterRequest): void {
     this.#core.machine.budgets.tables.release(memoryOf(request));
   }
 
-  held(key: string, request: Registering): void {
-    this.dropped(key);
+  chargeHeld(key: string, request: RegisterRequest): void {
+    this.releaseHeld(key);
     const bytes = memoryOf(request);
     this.#heldBytes.set(key, bytes);
     this.#core.machine.budgets.tables.take(bytes);
   }
 
-  dropped(key: string): void {
+  releaseHeld(key: string): void {
     this.#core.machine.budgets.tables.release(this.#heldBytes.get(key) ?? 0);
     this.#heldBytes.delete(key);
   }
 
   #refuse(limit: string, allowed: number, what: string): never {
-    throw this.#core.refusals.error(limit, () => new LimitExceededError(limit, allowed, what));
+    throw this.#core.limitErrors.error(limit, () => new LimitExceededError(limit, allowed, what));
   }
 }
 
-function memoryOf({ meta, name }: Registering): number {
+function memoryOf({ meta, name }: RegisterRequest): number {
   return LEASE_BYTES + 4 * name.length + memoryOfMeta(meta);
 }

@@ -7,7 +7,7 @@ import type { Lease } from "./types.ts";
 export interface LeaseHost {
   remainingMs(key: string, claim: number): number;
   /** Ends all leases that have expired. */
-  look(): void;
+  checkExpiry(): void;
   release(lease: HeldLease): Promise<void>;
 }
 
@@ -64,7 +64,7 @@ export class HeldLease {
     if (this.#ended) return 0;
     const leftMs = this.#host.remainingMs(this.key, this.claim);
     // Expire the lease now, so that the caller never sees an expired lease whose signal is not aborted.
-    if (leftMs <= 0) this.#host.look();
+    if (leftMs <= 0) this.#host.checkExpiry();
     return leftMs;
   }
 

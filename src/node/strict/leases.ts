@@ -1,4 +1,4 @@
-import { monotonicNow, within } from "../../kernel/clock.ts";
+import { monotonicNow, waitAtMost } from "../../kernel/clock.ts";
 import {
   IndeterminateError,
   LeaseLostError,
@@ -8,7 +8,7 @@ import {
   type RollcallError,
   TimeoutError,
 } from "../../kernel/errors.ts";
-import { forgetOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/forget-oldest.ts";
 import { HashTable } from "../../kernel/hash-table.ts";
 import { isNodeId, type NodeId, type Pid } from "../../kernel/ids.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
@@ -22,18 +22,18 @@ import { clusterMessages } from "../../machine/protocol.ts";
 import type { Deadlines } from "../../runtime/deadlines.ts";
 import type { LogLimiter } from "../../runtime/log-limiter.ts";
 import type { LocalProcess } from "../../runtime/process.ts";
-import { type WaitOptions, wordsFor } from "../../runtime/waits.ts";
+import { formatOperation, type WaitOptions } from "../../runtime/waits.ts";
 import { STATE } from "../../wire/frame.ts";
 import type { NodeCore } from "../core.ts";
 import { type LeaseStats, NO_LEASES } from "../stats.ts";
-import { type CommandTable, LookupCommand, RegisterCommand, type Registering } from "./commands.ts";
-import { LeaseDriver, type TellingEffect } from "./driver.ts";
+import { type CommandTable, LookupCommand, RegisterCommand, type RegisterRequest } from "./commands.ts";
+import { LeaseDriver, type OwnerEffect } from "./driver.ts";
 import { encodeHolder, makeHolder, readHolder } from "./holder.ts";
 import { keyOf, nameOfKey } from "./key.ts";
 import { type HolderChange, KnownHolders } from "./known-holders.ts";
 import { HeldLease, LeaseHandle, type LeaseHost } from "./lease.ts";
-import { LeaseRoom } from "./lease-room.ts";
-import { ASKED_AT_ONCE, BACKSTOP_MS, QUESTIONS_KEPT, RELEASE_MS } from "./limits.ts";
+import { LeaseQuota } from "./lease-room.ts";
+import { BACKSTOP_MS, MAX_IN_FLIGHT, MAX_PENDING_QUESTIONS, RELEASE_MS } from "./limits.ts";
 import type { StrictHolder } from "./types.ts";
 
 export interface LeasesOptions {
@@ -49,9 +49,9 @@ export class Leases implements LeaseHost, CommandTable {
   readonly known: KnownHolders;
   readonly #options: LeasesOptions;
   readonly #driver: LeaseDriver;
-  readonly #room: LeaseRoom;
+  readonly #quota: LeaseQuota;
   readonly #registering = new HashTable<number, RegisterCommand>();
-  readonly #askedFor = new SetsByKey<Pid, RegisterCommand>();
+  readonly #requestsByPid = new SetsByKey<Pid, RegisterCommand>();
   readonly #lookups = new Map<number, LookupCommand>();
   /** The resolve functions of pending releases, by command id. */
   readonly #releasing = new HashTable<number, () => void>();
@@ -60,10 +60,10 @@ export class Leases implements LeaseHost, CommandTable {
   /** The node that each pending `leaseAsk` was sent to, by question id. */
   readonly #questions = new Map<number, NodeId>();
   #waiters = 0;
-  /** Registrations that have not started, because `ASKED_AT_ONCE` others are in flight. */
+  /** Registrations that have not started, because `MAX_IN_FLIGHT` others are in flight. */
   readonly #queue = new Set<RegisterCommand>();
   /** The number of registrations in flight, excluding those with `wait`. */
-  #asking = 0;
+  #inFlight = 0;
   /** True while a batch of registrations is cancelled. No queued registration starts, since it may be cancelled next. */
   #isAbandoning = false;
   #lastCommand = 0;
@@ -75,20 +75,20 @@ export class Leases implements LeaseHost, CommandTable {
   constructor(options: LeasesOptions) {
     const { core, log, store } = options;
     this.#options = options;
-    this.#room = new LeaseRoom(core);
+    this.#quota = new LeaseQuota(core);
     this.known = new KnownHolders(options.onChange);
     this.#driver = new LeaseDriver({
       self: core.self,
       store,
       clock: core.clock,
       random: core.random.fork("leases"),
-      carryOut: (effect) => this.#carryOut(effect),
-      afterwards: (run) => core.pump.afterwards(run),
+      execute: (effect) => this.#execute(effect),
+      whenIdle: (run) => core.pump.whenIdle(run),
       onWarning: (server, message) => {
         this.counts.warnings += 1;
         core.logger.warn({ server, warning: message }, "A lease server reported a problem.");
       },
-      onHeldUp: (reason) => log.warn({ reason }, "Strict names are not available yet."),
+      onDelayed: (reason) => log.warn({ reason }, "Strict names are not available yet."),
       onBug: (error, input) => {
         core.counts.bugs += 1;
         log.error({ error, input: input.kind }, "Bug in Rollcall. Please report it.");
@@ -110,19 +110,19 @@ export class Leases implements LeaseHost, CommandTable {
   }
 
   /** @throws LimitExceededError, the signal's reason, BusClosedError */
-  async register(request: Registering, wait: WaitOptions): Promise<LeaseHandle> {
+  async register(request: RegisterRequest, wait: WaitOptions): Promise<LeaseHandle> {
     const { isWaiting, name, scope } = request;
     this.#checkCommands(wait);
-    this.#room.checkRegister(request, this.#held.size + this.#registering.size, this.#waiters);
+    this.#quota.checkRegister(request, this.#held.size + this.#registering.size, this.#waiters);
     const key = keyOf(scope, name);
     this.#driver.open();
     const id = this.#nextCommand();
     const command = new RegisterCommand(this, id, key, wait, request);
     this.#registering.set(id, command);
-    this.#room.requested(request);
-    this.#askedFor.add(request.process.pid, command);
+    this.#quota.chargeRequest(request);
+    this.#requestsByPid.add(request.process.pid, command);
     if (isWaiting) this.#waiters += 1;
-    if (isWaiting || (this.#queue.size === 0 && this.#asking < ASKED_AT_ONCE)) this.#begin(command);
+    if (isWaiting || (this.#queue.size === 0 && this.#inFlight < MAX_IN_FLIGHT)) this.#begin(command);
     else this.#queue.add(command);
     return command.promise;
   }
@@ -150,14 +150,14 @@ export class Leases implements LeaseHost, CommandTable {
 
   /** Called before a handler runs, so that leases lost during an event-loop stall are reported first. */
   beforeHandler(): void {
-    this.#driver.look();
+    this.#driver.checkExpiry();
   }
 
   remainingMs(key: string, claim: number): number {
     return this.#driver.remainingMs(key, claim);
   }
 
-  look(): void {
+  checkExpiry(): void {
     this.#driver.feed({ kind: "tick" });
   }
 
@@ -167,7 +167,7 @@ export class Leases implements LeaseHost, CommandTable {
 
   /** Releases the process's leases immediately, and cancels its pending registrations. */
   processExited(pid: Pid): void {
-    this.#abandon([...this.#askedFor.get(pid)]);
+    this.#abandon([...this.#requestsByPid.get(pid)]);
     const leases = this.#byPid.get(pid);
     if (leases.size > 0) void this.#release([...leases], `The process ${pid} has ended.`);
   }
@@ -182,7 +182,7 @@ export class Leases implements LeaseHost, CommandTable {
     this.refuseAll(error);
     const leases = this.#held.values();
     if (leases.length === 0) return;
-    await within(this.#options.core.clock, RELEASE_MS, this.#release(leases, "The node was stopped."));
+    await waitAtMost(this.#options.core.clock, RELEASE_MS, this.#release(leases, "The node was stopped."));
   }
 
   /** Idempotent. Never rejects. */
@@ -209,7 +209,7 @@ export class Leases implements LeaseHost, CommandTable {
         this.#driver.feed({ kind: "answer", question: message.question, holds: message.holds });
         return;
       case "leaseTurn":
-        this.#driver.gather({ kind: "yourTurn", name: keyOf(message.scope, message.name) });
+        this.#driver.feedBatched({ kind: "yourTurn", name: keyOf(message.scope, message.name) });
         return;
     }
   }
@@ -230,9 +230,9 @@ export class Leases implements LeaseHost, CommandTable {
     };
   }
 
-  overdue(wait: WaitOptions): Error {
-    const error = this.#driver.noQuorum(wordsFor(wait));
-    if (error === undefined) return new TimeoutError(wordsFor(wait), wait.timeoutMs);
+  timeoutError(wait: WaitOptions): Error {
+    const error = this.#driver.noQuorum(formatOperation(wait));
+    if (error === undefined) return new TimeoutError(formatOperation(wait), wait.timeoutMs);
     this.counts.noQuorum += 1;
     return error;
   }
@@ -241,30 +241,30 @@ export class Leases implements LeaseHost, CommandTable {
     this.#lookups.delete(command);
     const registering = this.#registering.get(command);
     if (registering === undefined) return;
-    if (registering.of.isWaiting) this.#waiters -= 1;
+    if (registering.request.isWaiting) this.#waiters -= 1;
     this.#registering.delete(command);
-    this.#room.requestEnded(registering.of);
-    this.#askedFor.delete(registering.of.process.pid, registering);
+    this.#quota.releaseRequest(registering.request);
+    this.#requestsByPid.delete(registering.request.process.pid, registering);
     this.#queue.delete(registering);
-    if (!registering.hasBegun || registering.of.isWaiting) return;
-    this.#asking -= 1;
+    if (!registering.hasBegun || registering.request.isWaiting) return;
+    this.#inFlight -= 1;
     this.#beginNext();
   }
 
-  withdraw(command: number): void {
+  cancel(command: number): void {
     // The command is still queued, so the quorum machine has nothing to cancel.
     if (this.#registering.get(command)?.hasBegun === false) return;
-    this.#driver.gather({ kind: "cancel", command });
+    this.#driver.feedBatched({ kind: "cancel", command });
   }
 
   #begin(command: RegisterCommand): void {
     const { id, key } = command;
-    const { isWaiting, meta, process } = command.of;
+    const { isWaiting, meta, process } = command.request;
     command.hasBegun = true;
-    if (!isWaiting) this.#asking += 1;
+    if (!isWaiting) this.#inFlight += 1;
     const value = encodeHolder(process.pid, meta);
     const timeoutMs = Math.max(0, command.dueAtMs - BACKSTOP_MS - monotonicNow(this.#options.core.clock));
-    this.#driver.gather({ kind: "acquire", command: id, name: key, value, wait: isWaiting, timeoutMs });
+    this.#driver.feedBatched({ kind: "acquire", command: id, name: key, value, wait: isWaiting, timeoutMs });
   }
 
   #abandon(commands: readonly RegisterCommand[], error?: RollcallError): void {
@@ -277,7 +277,7 @@ export class Leases implements LeaseHost, CommandTable {
   #beginNext(): void {
     if (this.#isAbandoning) return;
     for (const next of this.#queue) {
-      if (this.#asking >= ASKED_AT_ONCE) return;
+      if (this.#inFlight >= MAX_IN_FLIGHT) return;
       this.#queue.delete(next);
       this.#begin(next);
     }
@@ -289,33 +289,33 @@ export class Leases implements LeaseHost, CommandTable {
     } catch (error) {
       this.#options.core.logger.warn({ error }, "Cannot close the connections to the lease servers.");
     }
-    for (const command of this.#releasing.keys()) this.#released(command);
+    for (const command of this.#releasing.keys()) this.#onReleased(command);
   }
 
-  #released(command: number): void {
+  #onReleased(command: number): void {
     this.#releasing.get(command)?.();
     this.#releasing.delete(command);
   }
 
-  #carryOut(effect: TellingEffect): void {
+  #execute(effect: OwnerEffect): void {
     switch (effect.kind) {
       case "granted":
-        this.#granted(effect);
+        this.#onGranted(effect);
         return;
       case "refused":
-        this.#refused(effect.command, effect.refusal);
+        this.#onRefused(effect.command, effect.refusal);
         return;
       case "found":
-        this.#found(effect.command, effect.holder);
+        this.#onFound(effect.command, effect.holder);
         return;
       case "lost":
         this.#leaseLost(effect.name, effect.claim);
         return;
       case "released":
-        this.#released(effect.command);
+        this.#onReleased(effect.command);
         return;
       case "ask":
-        this.#ask(effect);
+        this.#askHolder(effect);
         return;
       case "passOn":
         if (isNodeId(effect.owner))
@@ -324,52 +324,52 @@ export class Leases implements LeaseHost, CommandTable {
     }
   }
 
-  #granted({ claim, command, name: key, token }: Extract<TellingEffect, { kind: "granted" }>): void {
-    const asked = this.#registering.get(command);
-    if (asked?.of.process.alive !== true) {
-      asked?.abandon();
-      this.#driver.gather({ kind: "release", command: this.#nextCommand(), name: key, claim });
+  #onGranted({ claim, command, name: key, token }: Extract<OwnerEffect, { kind: "granted" }>): void {
+    const pending = this.#registering.get(command);
+    if (pending?.request.process.alive !== true) {
+      pending?.abandon();
+      this.#driver.feedBatched({ kind: "release", command: this.#nextCommand(), name: key, claim });
       return;
     }
-    const { meta, name, onLost, process, scope } = asked.of;
+    const { meta, name, onLost, process, scope } = pending.request;
     const { pid } = process;
     const lease = new HeldLease({ host: this, key, scope, name, pid, claim, token: BigInt(token), onLost });
     this.counts.granted += 1;
     this.#held.set(key, lease);
-    this.#room.held(key, asked.of);
+    this.#quota.chargeHeld(key, pending.request);
     this.#byPid.add(pid, lease);
-    this.#heard(key, makeHolder(pid, token, meta));
-    asked.resolve(new LeaseHandle(lease));
+    this.#recordHolder(key, makeHolder(pid, token, meta));
+    pending.resolve(new LeaseHandle(lease));
   }
 
-  #refused(command: number, refusal: Refusal): void {
-    const asked = this.#registering.get(command) ?? this.#lookups.get(command);
+  #onRefused(command: number, refusal: Refusal): void {
+    const pending = this.#registering.get(command) ?? this.#lookups.get(command);
     if (refusal.kind === "noQuorum") this.counts.noQuorum += 1;
-    const pid = asked instanceof RegisterCommand ? asked.of.process.pid : undefined;
-    asked?.reject(this.#errorOf(asked.key, asked.options, refusal, pid));
+    const pid = pending instanceof RegisterCommand ? pending.request.process.pid : undefined;
+    pending?.reject(this.#errorOf(pending.key, pending.options, refusal, pid));
   }
 
   #errorOf(key: string, wait: WaitOptions, refusal: Refusal, asker: Pid | undefined): Error {
     const { name } = nameOfKey(key);
     switch (refusal.kind) {
       case "taken":
-        return this.#takenBy(key, refusal.vote, asker);
+        return this.#takenError(key, refusal.vote, asker);
       case "noQuorum":
-        return new NoQuorumError(wordsFor(wait), this.#options.store.servers.length, refusal);
+        return new NoQuorumError(formatOperation(wait), this.#options.store.servers.length, refusal);
       case "indeterminate":
         return new IndeterminateError(name);
       case "timeout":
-        return new TimeoutError(wordsFor(wait), wait.timeoutMs);
+        return new TimeoutError(formatOperation(wait), wait.timeoutMs);
       case "exhausted":
         return new LimitExceededError("token", MAX_TOKEN, "No higher token", `the highest is ${MAX_TOKEN}`);
     }
   }
 
-  #takenBy(key: string, vote: Vote, asker: Pid | undefined): Error {
+  #takenError(key: string, vote: Vote, asker: Pid | undefined): Error {
     const { name } = nameOfKey(key);
-    const holder = this.#read(key, vote);
+    const holder = this.#decodeHolder(key, vote);
     if (holder instanceof Error) return holder;
-    this.#heard(key, holder);
+    this.#recordHolder(key, holder);
     // Do not suggest `wait` to the holder itself: it would wait for its own lease.
     const isOwn = holder.pid === asker;
     const remedy = isOwn
@@ -378,24 +378,24 @@ export class Leases implements LeaseHost, CommandTable {
     return new NameTakenError(name, holder.pid, remedy);
   }
 
-  #found(command: number, vote: Vote | undefined): void {
-    const asked = this.#lookups.get(command);
-    if (asked === undefined) return;
+  #onFound(command: number, vote: Vote | undefined): void {
+    const pending = this.#lookups.get(command);
+    if (pending === undefined) return;
     if (vote === undefined) {
-      if (!this.#held.has(asked.key)) this.known.free(asked.key);
-      asked.resolve(undefined);
+      if (!this.#held.has(pending.key)) this.known.free(pending.key);
+      pending.resolve(undefined);
       return;
     }
-    const holder = this.#read(asked.key, vote);
+    const holder = this.#decodeHolder(pending.key, vote);
     if (holder instanceof Error) {
-      asked.reject(holder);
+      pending.reject(holder);
       return;
     }
-    this.#heard(asked.key, holder);
-    asked.resolve(holder);
+    this.#recordHolder(pending.key, holder);
+    pending.resolve(holder);
   }
 
-  #read(key: string, vote: Vote): StrictHolder | IndeterminateError {
+  #decodeHolder(key: string, vote: Vote): StrictHolder | IndeterminateError {
     try {
       return readHolder(vote);
     } catch (error) {
@@ -405,9 +405,9 @@ export class Leases implements LeaseHost, CommandTable {
     }
   }
 
-  #heard(key: string, holder: StrictHolder): void {
+  #recordHolder(key: string, holder: StrictHolder): void {
     const isHeldHere = this.#held.get(key)?.token === holder.token;
-    this.known.heard(key, holder, monotonicNow(this.#options.core.clock), isHeldHere);
+    this.known.record(key, holder, monotonicNow(this.#options.core.clock), isHeldHere);
   }
 
   #leaseLost(key: string, claim: number): void {
@@ -415,11 +415,11 @@ export class Leases implements LeaseHost, CommandTable {
     if (lease?.claim !== claim) return;
     this.#drop(lease);
     this.counts.lost += 1;
-    if (this.#lost.push(lease) === 1) this.#driver.afterwards(() => this.#tellLost());
+    if (this.#lost.push(lease) === 1) this.#driver.whenIdle(() => this.#notifyLost());
   }
 
   /** Aborts all signals first, so that no code still relies on a lost lease when the first process is ended or notified. */
-  #tellLost(): void {
+  #notifyLost(): void {
     const { core, log } = this.#options;
     const lost = this.#lost;
     this.#lost = [];
@@ -436,7 +436,7 @@ export class Leases implements LeaseHost, CommandTable {
     lease.end();
     if (this.#held.get(lease.key) === lease) {
       this.#held.delete(lease.key);
-      this.#room.dropped(lease.key);
+      this.#quota.releaseHeld(lease.key);
     }
     this.#byPid.delete(lease.pid, lease);
     this.known.free(lease.key, lease.token);
@@ -445,22 +445,22 @@ export class Leases implements LeaseHost, CommandTable {
   #release(leases: readonly HeldLease[], why: string): Promise<void> {
     for (const lease of leases) this.#drop(lease);
     this.counts.released += leases.length;
-    this.#driver.afterwards(() => {
+    this.#driver.whenIdle(() => {
       for (const lease of leases) lease.announceEnd(() => new DOMException(why, "AbortError"));
     });
     const command = this.#nextCommand();
     return new Promise((resolve) => {
       this.#releasing.set(command, resolve);
       const claims = leases.map(({ claim, key }) => ({ name: key, claim }));
-      this.#driver.gather({ kind: "releaseAll", command, claims });
+      this.#driver.feedBatched({ kind: "releaseAll", command, claims });
       if (this.#closing !== undefined) resolve();
     });
   }
 
-  #ask({ claim, name: key, owner, question, token }: Extract<TellingEffect, { kind: "ask" }>): void {
+  #askHolder({ claim, name: key, owner, question, token }: Extract<OwnerEffect, { kind: "ask" }>): void {
     if (!isNodeId(owner) || !this.#options.core.machine.isUp(owner)) return;
     this.#questions.set(question, owner);
-    forgetOldest(this.#questions, QUESTIONS_KEPT);
+    evictOldest(this.#questions, MAX_PENDING_QUESTIONS);
     this.#send(owner, { kind: "leaseAsk", question, ...nameOfKey(key), claim, token });
   }
 
@@ -470,8 +470,8 @@ export class Leases implements LeaseHost, CommandTable {
   }
 
   #checkCommands(wait: WaitOptions): void {
-    this.waits.checkRoom(wait);
-    this.#room.checkCommands(this.#registering.size + this.#lookups.size);
+    this.waits.checkCapacity(wait);
+    this.#quota.checkCommands(this.#registering.size + this.#lookups.size);
   }
 
   #nextCommand(): number {

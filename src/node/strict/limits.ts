@@ -2,10 +2,10 @@
  * The maximum number of cached holders, excluding names held on this node. Beyond it, the oldest entry is evicted, which is safe
  * because entries are only hints.
  */
-export const HOLDERS_KEPT = 10_000;
+export const MAX_CACHED_HOLDERS = 10_000;
 
 /** The number of most recent `leaseAsk` questions whose answers are accepted. No more than this are sent in a sixth of `ttlMs`. */
-export const QUESTIONS_KEPT = 10_000;
+export const MAX_PENDING_QUESTIONS = 10_000;
 
 /**
  * How long a stopping node waits for the lease servers, in milliseconds. A server that misses the release lets the leases expire.
@@ -22,7 +22,7 @@ export const BACKSTOP_MS = 100;
  * The maximum number of strict registrations in flight, excluding those with `wait`: about 50 ms of work. With more, replies
  * would arrive after their timeouts, and all requests would be retried. Further registrations are queued.
  */
-export const ASKED_AT_ONCE = 512;
+export const MAX_IN_FLIGHT = 512;
 
 /**
  * The initial and maximum backoff before a call is retried because its recipient did not hold the strict name. It doubles each

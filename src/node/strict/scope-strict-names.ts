@@ -4,7 +4,7 @@ import { printAs } from "../../kernel/print.ts";
 import { checkText } from "../../kernel/text.ts";
 import { Deadline, type Deadlines } from "../../runtime/deadlines.ts";
 import { EventStreams } from "../../runtime/event-streams.ts";
-import { checkSignal, waiting } from "../../runtime/option-checks.ts";
+import { checkSignal, toWaitOptions } from "../../runtime/option-checks.ts";
 import type { PidLike, WaitingOptions, WatchIterator, WatchOptions } from "../../runtime/types.ts";
 import type { WaitOptions } from "../../runtime/waits.ts";
 import { checkOptions, toPid } from "../arguments.ts";
@@ -15,13 +15,13 @@ import type { Leases } from "./leases.ts";
 import type { Lease, StrictHolder, StrictNameEvent, StrictNames, StrictRegisterOptions } from "./types.ts";
 
 /** How many times a watched name is looked up per `ttlMs`. */
-const LOOKS_PER_TTL = 3;
+const POLLS_PER_TTL = 3;
 
 /**
  * The minimum default timeout, in multiples of `ttlMs`. A server that is new, or that no node was connected to, sits out a guard
  * period of a little over one `ttlMs`. A request with `wait` may also have to wait for the lease of a crashed holder to expire.
  */
-const PATIENCE = { asking: 1.5, inLine: 3 } as const;
+const MIN_TIMEOUT_TTLS = { noWait: 1.5, withWait: 3 } as const;
 
 /** The public `StrictNames` of one scope. */
 export class ScopeStrictNames implements StrictNames {
@@ -52,7 +52,7 @@ export class ScopeStrictNames implements StrictNames {
 
   async register(name: string, target: PidLike, options?: StrictRegisterOptions): Promise<Lease> {
     const core = this.#core;
-    const leases = this.#open();
+    const leases = this.#requireLeases();
     checkText(name, "name");
     const pid = toPid(target);
     const { meta, onLost = "exit", wait = false } = checkOptions(options, "strictNames.register") ?? {};
@@ -60,27 +60,27 @@ export class ScopeStrictNames implements StrictNames {
     if (onLost !== "exit" && onLost !== "notify") {
       throw new InvalidArgumentError("onLost", onLost, '"exit" or "notify"');
     }
-    const refusal = core.requests.refusal();
+    const refusal = core.requests.rejectIfFull();
     if (refusal !== undefined) return refusal;
     const encoded = encodeMeta(core, meta);
-    const patience = wait ? PATIENCE.inLine : PATIENCE.asking;
-    const waits = this.#waiting("strictNames.register", name, options, patience);
+    const minTtls = wait ? MIN_TIMEOUT_TTLS.withWait : MIN_TIMEOUT_TTLS.noWait;
+    const waits = this.#waitOptions("strictNames.register", name, options, minTtls);
     const process = core.processes.checkLocal(pid, "strictNames.register");
-    core.checkTakesWork(pid);
+    core.checkAcceptsWork(pid);
     const scope = this.#scope;
     return leases.register({ scope, name, process, meta: encoded, isWaiting: wait, onLost }, waits);
   }
 
   async lookup(name: string, options?: WaitingOptions): Promise<StrictHolder | undefined> {
-    const leases = this.#open();
+    const leases = this.#requireLeases();
     checkText(name, "name");
     const known = checkOptions(options, "lookup");
-    const wait = this.#waiting("strictNames.lookup", name, known, PATIENCE.asking);
+    const wait = this.#waitOptions("strictNames.lookup", name, known, MIN_TIMEOUT_TTLS.noWait);
     return leases.lookup(keyOf(this.#scope, name), wait);
   }
 
   whereis(name: string): (StrictHolder & { readonly ageMs: number }) | undefined {
-    const leases = this.#open();
+    const leases = this.#requireLeases();
     const key = keyOf(this.#scope, checkText(name, "name"));
     const known = leases.known.get(key);
     if (known === undefined) return undefined;
@@ -93,7 +93,7 @@ export class ScopeStrictNames implements StrictNames {
   }
 
   watch(name?: string, options?: WatchOptions): WatchIterator<StrictNameEvent> {
-    const leases = this.#open();
+    const leases = this.#requireLeases();
     const signal = checkSignal(checkOptions(options, "watch")?.signal);
     const watch = this.streams.open(name === undefined ? undefined : checkText(name, "name"), signal);
     if (name !== undefined && !this.#polled.has(name) && this.streams.isWatched(name))
@@ -103,33 +103,35 @@ export class ScopeStrictNames implements StrictNames {
 
   /** Polls a name until it has no watchers. `Leases.known` emits the resulting changes. */
   #poll(leases: Leases, name: string): void {
-    const everyMs = leases.settings.ttlMs / LOOKS_PER_TTL;
-    const look = new Deadline(this.#deadlines, () => {
+    const everyMs = leases.settings.ttlMs / POLLS_PER_TTL;
+    const timer = new Deadline(this.#deadlines, () => {
       if (!this.streams.isWatched(name)) {
         this.#polled.delete(name);
         return;
       }
-      const again = (): void => look.set(everyMs);
-      leases.lookup(keyOf(this.#scope, name), { operation: "watch", timeoutMs: everyMs }).then(again, again);
+      const reschedule = (): void => timer.set(everyMs);
+      leases
+        .lookup(keyOf(this.#scope, name), { operation: "watch", timeoutMs: everyMs })
+        .then(reschedule, reschedule);
     });
     this.#polled.add(name);
-    look.set(0);
+    timer.set(0);
   }
 
   /** @throws BusClosedError, NoLeasesError */
-  #open(): Leases {
+  #requireLeases(): Leases {
     this.#core.checkOpen();
     if (this.#leases === undefined) throw new NoLeasesError();
     return this.#leases;
   }
 
-  #waiting(
+  #waitOptions(
     operation: string,
     name: string,
     options: WaitingOptions | undefined,
-    patience: number,
+    minTtls: number,
   ): WaitOptions {
-    const leastMs = patience * (this.#leases?.settings.ttlMs ?? 0);
-    return waiting(operation, options, Math.max(this.#core.limits.registerMs, leastMs), name);
+    const minMs = minTtls * (this.#leases?.settings.ttlMs ?? 0);
+    return toWaitOptions(operation, options, Math.max(this.#core.limits.registerMs, minMs), name);
   }
 }

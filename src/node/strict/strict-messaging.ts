@@ -1,10 +1,10 @@
 import { monotonicNow } from "../../kernel/clock.ts";
 import { LimitExceededError, NoLeasesError, NoSuchNameError, TimeoutError } from "../../kernel/errors.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
-import { doubled } from "../../kernel/random.ts";
+import { exponentialBackoff } from "../../kernel/random.ts";
 import type { Value } from "../../kernel/value.ts";
 import { NotHolderError } from "../../runtime/reply.ts";
-import { Wait, type WaitOptions, wordsFor } from "../../runtime/waits.ts";
+import { formatOperation, Wait, type WaitOptions } from "../../runtime/waits.ts";
 import type { CallChain } from "../../wire/call-chain.ts";
 import { checkName } from "../addressing.ts";
 import type { NodeCore } from "../core.ts";
@@ -26,7 +26,7 @@ interface PidMessaging {
   call(to: Pid, value: Value, caller: Caller, wait: WaitOptions, holding: ScopedName): Promise<unknown>;
 }
 
-interface Queued {
+interface QueuedMessage {
   readonly value: Value;
   readonly from: Pid | undefined;
 }
@@ -44,7 +44,7 @@ export class StrictMessaging {
   readonly #leases: Leases | undefined;
   readonly #messaging: PidMessaging;
   /** Messages that wait for the lookup of their recipient, by the key of the strict name. */
-  readonly #queued = new Map<string, Queued[]>();
+  readonly #queued = new Map<string, QueuedMessage[]>();
   #queuedBytes = 0;
 
   constructor(core: NodeCore, leases: Leases | undefined, messaging: PidMessaging) {
@@ -64,7 +64,7 @@ export class StrictMessaging {
   send(to: ScopedName, value: Value, from: Pid | undefined): void {
     const key = keyOf(to.scope, to.name);
     const queue = this.#queued.get(key);
-    const holder = queue === undefined ? this.#holderHeardOf(key) : undefined;
+    const holder = queue === undefined ? this.#cachedHolder(key) : undefined;
     if (holder !== undefined) {
       this.#deliver(holder, { value, from }, to);
       return;
@@ -94,11 +94,11 @@ export class StrictMessaging {
     const endsAtMs = monotonicNow(clock) + wait.timeoutMs;
     const left = (): WaitOptions => {
       const timeoutMs = endsAtMs - monotonicNow(clock);
-      if (timeoutMs <= 0) throw new TimeoutError(wordsFor(wait), wait.timeoutMs);
+      if (timeoutMs <= 0) throw new TimeoutError(formatOperation(wait), wait.timeoutMs);
       return { ...wait, timeoutMs };
     };
     const key = keyOf(to.scope, to.name);
-    let holder = this.#holderHeardOf(key);
+    let holder = this.#cachedHolder(key);
     for (let tries = 0; ; tries += 1) {
       holder ??= (await this.#lookUp(key, left()))?.pid;
       if (holder === undefined)
@@ -110,8 +110,10 @@ export class StrictMessaging {
         if (!(error instanceof NotHolderError)) throw error;
       }
       holder = undefined;
-      await new Pause(waits, { ...left(), timeoutMs: Math.min(doubled(RETRY_MS, tries), left().timeoutMs) })
-        .promise;
+      await new Pause(waits, {
+        ...left(),
+        timeoutMs: Math.min(exponentialBackoff(RETRY_MS, tries), left().timeoutMs),
+      }).promise;
     }
   }
 
@@ -123,12 +125,12 @@ export class StrictMessaging {
     for (const queued of queue) {
       this.#queuedBytes -= QUEUED_BYTES + queued.value.bytes.length;
       if (holder === undefined) this.#core.counts.messages.undelivered += 1;
-      else this.#deliverLate(holder.pid, queued, to);
+      else this.#deliverQueued(holder.pid, queued, to);
     }
   }
 
   /** Delivers a queued message. Its `send` has already returned, so a full outbox can only be counted, not thrown. */
-  #deliverLate(pid: Pid, queued: Queued, to: ScopedName): void {
+  #deliverQueued(pid: Pid, queued: QueuedMessage, to: ScopedName): void {
     try {
       this.#deliver(pid, queued, to);
     } catch {
@@ -136,7 +138,7 @@ export class StrictMessaging {
     }
   }
 
-  #deliver(pid: Pid, { from, value }: Queued, to: ScopedName): void {
+  #deliver(pid: Pid, { from, value }: QueuedMessage, to: ScopedName): void {
     if (!this.#messaging.deliver(pid, value, from, to)) this.#core.counts.messages.undelivered += 1;
   }
 
@@ -146,7 +148,7 @@ export class StrictMessaging {
   }
 
   /** Returns the cached holder, if the entry is younger than `ttlMs` and the holder's node is up. */
-  #holderHeardOf(key: string): Pid | undefined {
+  #cachedHolder(key: string): Pid | undefined {
     const { clock, machine, self } = this.#core;
     const known = this.#leases?.known.get(key);
     if (this.#leases === undefined || known === undefined) return undefined;

@@ -7,7 +7,14 @@ import type { AnyObjectType } from "../types.ts";
  * Properties that test runners and loggers probe on any value. pino treats a value with `socket` or `setHeader` as an HTTP
  * request or response.
  */
-const PROBED = new Set(["inspect", "asymmetricMatch", "toISOString", "getMonth", "socket", "setHeader"]);
+const PROBED_PROPERTIES = new Set([
+  "inspect",
+  "asymmetricMatch",
+  "toISOString",
+  "getMonth",
+  "socket",
+  "setHeader",
+]);
 
 /**
  * Creates the proxy that `node.object()` returns. Every property is a remote call, because the program may not have the type's
@@ -23,7 +30,7 @@ export function makeHandle(
   // Without the type's definition, `inspect` could be one of its methods.
   const isReserved = (method: string): boolean =>
     method in ObjectHandle.prototype ||
-    (PROBED.has(method) && ("state" in definition || method !== "inspect"));
+    (PROBED_PROPERTIES.has(method) && ("state" in definition || method !== "inspect"));
   return new Proxy(Object.freeze(new ObjectHandle(name, key)), {
     get(target, method) {
       if (method === "then") return undefined;

@@ -1,23 +1,23 @@
 import { monotonicNow } from "../../kernel/clock.ts";
-import { forgetOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/forget-oldest.ts";
 import type { Process } from "../../runtime/types.ts";
 import type { Cluster } from "../cluster.ts";
 
 /** Members of this group list the object types that their node has called but that no node hosts. */
-export const MISSED_GROUP = "objects-missed";
+export const UNHOSTED_GROUP = "objects-missed";
 
-const LOOK_MS = 1_000;
+const REFRESH_MS = 1_000;
 /** How long a type stays listed, and how many are listed. Both are bounded because type names may come from outside input. */
-const KEPT_MS = 300_000;
-const MOST = 16;
+const RETENTION_MS = 300_000;
+const MAX_TYPES = 16;
 
 /** Publishes the types that this node called recently but that no node hosts, so that operators see the problem too. */
-export class MissedTypes {
+export class UnhostedTypes {
   readonly #cluster: Cluster;
   readonly #missedAtMs = new Map<string, number>();
   #process: Process | undefined;
-  #told = "";
-  #isLooking = false;
+  #published = "";
+  #isScheduled = false;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -26,46 +26,46 @@ export class MissedTypes {
   add(type: string): void {
     this.#missedAtMs.delete(type);
     this.#missedAtMs.set(type, this.#nowMs);
-    forgetOldest(this.#missedAtMs, MOST);
-    this.#lookLater();
+    evictOldest(this.#missedAtMs, MAX_TYPES);
+    this.#scheduleRefresh();
   }
 
   get #nowMs(): number {
     return monotonicNow(this.#cluster.clock);
   }
 
-  #lookLater(): void {
-    if (this.#isLooking) return;
-    this.#isLooking = true;
-    this.#cluster.clock.after(LOOK_MS, () => {
-      this.#isLooking = false;
-      this.#look();
+  #scheduleRefresh(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#cluster.clock.after(REFRESH_MS, () => {
+      this.#isScheduled = false;
+      this.#refresh();
     });
   }
 
-  #look(): void {
-    const oldestMs = this.#nowMs - KEPT_MS;
+  #refresh(): void {
+    const oldestMs = this.#nowMs - RETENTION_MS;
     for (const [type, atMs] of this.#missedAtMs) if (atMs < oldestMs) this.#missedAtMs.delete(type);
     try {
-      this.#tell([...this.#missedAtMs.keys()].sort());
+      this.#publish([...this.#missedAtMs.keys()].sort());
     } catch {
       // The node is shutting down, so there is nothing more to publish.
       return;
     }
-    if (this.#missedAtMs.size > 0) this.#lookLater();
+    if (this.#missedAtMs.size > 0) this.#scheduleRefresh();
   }
 
   /** @throws BusClosedError */
-  #tell(types: readonly string[]): void {
-    const said = JSON.stringify(types);
-    if (said === this.#told) return;
-    this.#told = said;
+  #publish(types: readonly string[]): void {
+    const json = JSON.stringify(types);
+    if (json === this.#published) return;
+    this.#published = json;
     if (types.length === 0) {
       this.#process?.exit();
       this.#process = undefined;
     } else if (this.#process === undefined) {
       this.#process = this.#cluster.spawn(() => undefined, {});
-      this.#cluster.join(MISSED_GROUP, this.#process, types);
-    } else this.#cluster.update(MISSED_GROUP, this.#process, types);
+      this.#cluster.join(UNHOSTED_GROUP, this.#process, types);
+    } else this.#cluster.update(UNHOSTED_GROUP, this.#process, types);
   }
 }

@@ -14,26 +14,26 @@ import {
 import type { Pid } from "../../kernel/ids.ts";
 import { quote } from "../../kernel/quote.ts";
 import { Value } from "../../kernel/value.ts";
-import { thawed } from "../../pubsub/mutable-copy.ts";
+import { mutableCopy } from "../../pubsub/mutable-copy.ts";
 import { isUnsentAnswer } from "../../runtime/reply.ts";
 import type { Cluster } from "../cluster.ts";
 import { TOGETHER_DIFFERS } from "../host-meta.ts";
 import {
-  type Answer,
   CALL,
-  CIRCLE,
+  CYCLE,
   FULL,
+  type HostReply,
+  type HostRequest,
   MOVED,
   NO_METHOD,
   NOT_STARTED,
   PARTLY_SAVED,
-  type Question,
   REPORT,
   RETURNED,
   VALUE,
 } from "../messages.ts";
 import type { Key } from "../store.ts";
-import type { RoutedCall, Routes } from "./routes.ts";
+import type { CallRouter, RoutedCall } from "./routes.ts";
 
 export interface CallSettings {
   readonly type: string;
@@ -47,11 +47,11 @@ export interface CallSettings {
 /** Estimated memory of a call besides its arguments: promises, closures and its queue entry. */
 const CALL_BYTES = 1_024;
 
-function memoryOf(question: Question): number {
-  return CALL_BYTES + (question[0] === CALL ? question[3].length : 0);
+function memoryOf(request: HostRequest): number {
+  return CALL_BYTES + (request[0] === CALL ? request[3].length : 0);
 }
 
-const NO_QUESTION: Question = [REPORT];
+const EMPTY_REQUEST: HostRequest = [REPORT];
 
 /** Returns the name of a call for error messages, such as `list("home").add()`. */
 export function nameOfCall({ key, method, type }: Pick<CallSettings, "key" | "method" | "type">): string {
@@ -62,11 +62,11 @@ export function nameOfCall({ key, method, type }: Pick<CallSettings, "key" | "me
 export class ObjectCall implements RoutedCall {
   shard: number;
   corrections = 0;
-  question: Question;
+  request: HostRequest;
   readonly promise: Promise<unknown>;
   readonly signal: AbortSignal | undefined;
   readonly #cluster: Cluster;
-  readonly #routes: Routes;
+  readonly #routes: CallRouter;
   readonly #settings: CallSettings;
   readonly #endsAtMs: number;
   #resolve: (value: unknown) => void = () => undefined;
@@ -76,60 +76,66 @@ export class ObjectCall implements RoutedCall {
    * instead.
    */
   #bytes = 0;
-  #isOver = false;
+  #isDone = false;
   /** True if the call was sent, and so may have started. */
   #wasSent = false;
   /** True if an earlier attempt may have started. Only calls with an `id` are retried in that case. */
   #wasRepeated = false;
   #cancelTimer: Cancel | undefined;
 
-  constructor(cluster: Cluster, routes: Routes, shard: number, settings: CallSettings, question: Question) {
+  constructor(
+    cluster: Cluster,
+    routes: CallRouter,
+    shard: number,
+    settings: CallSettings,
+    request: HostRequest,
+  ) {
     const { signal, timeoutMs } = settings;
     this.#cluster = cluster;
     this.#routes = routes;
     this.#settings = settings;
     this.shard = shard;
     this.signal = signal;
-    this.question = question;
+    this.request = request;
     this.#endsAtMs = monotonicNow(cluster.clock) + timeoutMs;
     this.promise = new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
     });
-    if (!cluster.pending.hasRoom(memoryOf(question))) {
+    if (!cluster.pending.hasRoom(memoryOf(request))) {
       this.fail(cluster.pending.error("Waiting requests take too much memory"));
       return;
     }
     routes.submit(this);
     // Most calls have been sent by now, and the request to the host handles their timeout and abort.
-    if (!this.#wasSent && !this.#isOver) this.#wait();
+    if (!this.#wasSent && !this.#isDone) this.#wait();
   }
 
-  isOver(): boolean {
-    return this.#isOver;
+  isDone(): boolean {
+    return this.#isDone;
   }
 
   remainingMs(): number {
     return Math.max(1, this.#endsAtMs - monotonicNow(this.#cluster.clock));
   }
 
-  sent(): void {
+  onSent(): void {
     this.#wasSent = true;
     this.#stopWaiting();
   }
 
-  sentBack(): void {
+  onSentBack(): void {
     this.#wasSent = this.#wasRepeated;
     this.#wait();
   }
 
-  answered(answer: Answer, by: Pid): void {
+  onReply(answer: HostReply, by: Pid): void {
     const { id, key, type } = this.#settings;
     switch (answer[0]) {
       case VALUE:
         this.#end();
         // The caller gets its own mutable copy, as the types promise.
-        this.#resolve(thawed(answer[1]));
+        this.#resolve(mutableCopy(answer[1]));
         break;
       case RETURNED:
         this.#end();
@@ -144,7 +150,7 @@ export class ObjectCall implements RoutedCall {
       case FULL:
         this.fail(this.#refusal(answer[1], answer[2]), "none");
         break;
-      case CIRCLE: {
+      case CYCLE: {
         const circle = [...answer[1], ...answer[1].slice(0, 1)];
         const names = circle.map(([ofType, ofKey]) => `${ofType} ${quote(ofKey)}`);
         this.fail(
@@ -159,7 +165,7 @@ export class ObjectCall implements RoutedCall {
       case MOVED:
         if (id === undefined || answer[2] === true)
           this.fail(new ObjectMovedError(type, key, answer[1]), answer[1]);
-        else this.#again();
+        else this.#resend();
         break;
       case NO_METHOD: {
         const { method } = this.#settings;
@@ -173,14 +179,14 @@ export class ObjectCall implements RoutedCall {
     }
   }
 
-  failed(error: unknown): boolean {
+  onError(error: unknown): boolean {
     const isGone = error instanceof NodeDownError || error instanceof NoSuchProcessError;
-    if (isGone && this.#settings.id !== undefined && !this.#isOver) {
+    if (isGone && this.#settings.id !== undefined && !this.#isDone) {
       this.#wasRepeated = true;
       this.#wait();
       return true;
     }
-    this.fail(this.#named(error), outcomeOf(error));
+    this.fail(this.#withCallName(error), outcomeOf(error));
     return false;
   }
 
@@ -189,7 +195,7 @@ export class ObjectCall implements RoutedCall {
   }
 
   /** Rewrites an error to name the object call. The original names the underlying call to the host process. */
-  #named(error: unknown): unknown {
+  #withCallName(error: unknown): unknown {
     if (error instanceof CallFailedError) return new CallFailedError(error.callee, error.cause, this.#name);
     if (error instanceof TimeoutError)
       return this.#timeout(" It may have changed the object.", error.blockedBy);
@@ -198,7 +204,7 @@ export class ObjectCall implements RoutedCall {
 
   #refusal(limit: string, allowed: number): LimitExceededError {
     if (limit !== "timeoutMs")
-      return new LimitExceededError(limit, allowed, FULL_OF[limit] ?? "The node is full");
+      return new LimitExceededError(limit, allowed, LIMIT_MESSAGES[limit] ?? "The node is full");
     const { timeoutMs } = this.#settings;
     const what = `${this.#name} has not begun: the object or its store is too busy to answer it in time`;
     return new LimitExceededError(limit, timeoutMs, what, `timeoutMs is ${timeoutMs}`);
@@ -210,7 +216,7 @@ export class ObjectCall implements RoutedCall {
   }
 
   fail(error: unknown, outcome: Outcome = this.#wasSent ? "unknown" : "none"): void {
-    if (this.#isOver) return;
+    if (this.#isDone) return;
     this.#end();
     // A host that refuses the call does not know about earlier attempts, which may have run.
     const value = outcome === "none" && this.#wasRepeated ? "unknown" : outcome;
@@ -219,7 +225,7 @@ export class ObjectCall implements RoutedCall {
   }
 
   /** Sends the call again. It has an `id`, so it changes the state only once. */
-  #again(): void {
+  #resend(): void {
     this.#wasRepeated = true;
     this.#wait();
     this.#routes.submit(this);
@@ -227,8 +233,8 @@ export class ObjectCall implements RoutedCall {
 
   #wait(): void {
     this.#stopWaiting();
-    if (this.#isOver) return;
-    this.#bytes = memoryOf(this.question);
+    if (this.#isDone) return;
+    this.#bytes = memoryOf(this.request);
     this.#cluster.pending.take(this.#bytes);
     this.signal?.addEventListener("abort", this.#abort);
     if (this.signal?.aborted === true) this.#abort();
@@ -244,10 +250,10 @@ export class ObjectCall implements RoutedCall {
   }
 
   #end(): void {
-    this.#isOver = true;
+    this.#isDone = true;
     this.#stopWaiting();
     // The call may stay in a queue for a few more seconds, so release its arguments now.
-    this.question = NO_QUESTION;
+    this.request = EMPTY_REQUEST;
   }
 
   readonly #abort = (): void => {
@@ -264,7 +270,7 @@ export class ObjectCall implements RoutedCall {
   }
 }
 
-const FULL_OF: Readonly<Record<string, string>> = {
+const LIMIT_MESSAGES: Readonly<Record<string, string>> = {
   mailbox: "Too many calls wait for the object or its owner",
   objectBytes: "Objects take too much memory on their node, and none can be evicted",
   mailboxBytes: "The calls that wait for the object take too much memory",

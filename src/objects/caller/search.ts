@@ -3,78 +3,78 @@ import { BusClosedError } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { type Deferred, deferred } from "../../runtime/waits.ts";
 import type { Cluster } from "../cluster.ts";
-import { type Answer, FIND, type Question, VALUE } from "../messages.ts";
+import { FIND, type HostReply, type HostRequest, VALUE } from "../messages.ts";
 import type { Key } from "../store.ts";
-import type { RoutedCall, Routes } from "./routes.ts";
+import type { CallRouter, RoutedCall } from "./routes.ts";
 
 /** How often to check that some node still hosts the type. */
-const LOOK_MS = 1_000;
+const HOST_CHECK_MS = 1_000;
 
 /**
  * Looks up the current pid of an object without starting it. The lookup is routed like a call, so it finds objects that earlier
  * calls have started.
  */
-export class Search implements RoutedCall {
+export class PidLookup implements RoutedCall {
   shard: number;
-  readonly question: Question;
+  readonly request: HostRequest;
   readonly signal: AbortSignal;
   readonly #cluster: Cluster;
-  readonly #routes: Routes;
+  readonly #routes: CallRouter;
   readonly #found: Deferred<Pid | undefined> = deferred();
-  #isOver = false;
-  #cancelLook: Cancel | undefined;
+  #isDone = false;
+  #cancelCheck: Cancel | undefined;
 
-  constructor(cluster: Cluster, routes: Routes, shard: number, key: Key, signal: AbortSignal) {
+  constructor(cluster: Cluster, routes: CallRouter, shard: number, key: Key, signal: AbortSignal) {
     this.#cluster = cluster;
     this.#routes = routes;
     this.shard = shard;
-    this.question = [FIND, key];
+    this.request = [FIND, key];
     this.signal = signal;
   }
 
   /** Resolves with the pid, or undefined if the object is not running. Never settles if the signal aborts or the node stops. */
   run(): Promise<Pid | undefined> {
-    this.#look();
-    if (!this.isOver()) this.#routes.submit(this);
+    this.#checkHosts();
+    if (!this.isDone()) this.#routes.submit(this);
     return this.#found.promise;
   }
 
-  isOver(): boolean {
-    return this.#isOver || this.signal.aborted;
+  isDone(): boolean {
+    return this.#isDone || this.signal.aborted;
   }
 
   remainingMs(): number {
     return this.#cluster.callMs;
   }
 
-  sent(): void {}
+  onSent(): void {}
 
-  sentBack(): void {}
+  onSentBack(): void {}
 
-  answered([kind, value]: Answer): void {
+  onReply([kind, value]: HostReply): void {
     this.#end(kind === VALUE ? (value as Pid | undefined) : undefined);
   }
 
   /** If this owner does not reply, the lookup is retried with the next owner. */
-  failed(error: unknown): boolean {
-    if (error instanceof BusClosedError) this.#isOver = true;
-    return !this.isOver();
+  onError(error: unknown): boolean {
+    if (error instanceof BusClosedError) this.#isDone = true;
+    return !this.isDone();
   }
 
   /** Called when the node has stopped. No caller is left to notify. */
   fail(): void {
-    this.#isOver = true;
+    this.#isDone = true;
   }
 
-  #look(): void {
-    if (this.isOver()) return;
+  #checkHosts(): void {
+    if (this.isDone()) return;
     if (!this.#routes.hasHosts) this.#end(undefined);
-    else this.#cancelLook = this.#cluster.clock.after(LOOK_MS, () => this.#look());
+    else this.#cancelCheck = this.#cluster.clock.after(HOST_CHECK_MS, () => this.#checkHosts());
   }
 
   #end(pid: Pid | undefined): void {
-    this.#isOver = true;
-    this.#cancelLook?.();
+    this.#isDone = true;
+    this.#cancelCheck?.();
     this.#found.resolve(pid);
   }
 }

@@ -1,11 +1,11 @@
 import { monotonicNow } from "../../kernel/clock.ts";
-import { forgetOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/forget-oldest.ts";
 import type { NodeId } from "../../kernel/ids.ts";
 import type { Cluster, HostView, NodeChange } from "../cluster.ts";
 import { hostMetaOf } from "../host-meta.ts";
 
 /** Limit on remembered hosts and nodes. Equal to the number of shards, as no more hosts can own objects of a type. */
-const KEPT = 1_024;
+const MAX_TRACKED = 1_024;
 /** A host that is lost this soon after a reconnect may have left while this node was disconnected from the bus. */
 const AFTER_RECONNECT_MS = 30_000;
 
@@ -16,9 +16,9 @@ const AFTER_RECONNECT_MS = 30_000;
  * A lost host that never returns looks like a crash. That is treated as a split if any other node returns from being down, or if
  * this node was disconnected from the bus.
  */
-export class Absences {
+export class SplitDetector {
   readonly #cluster: Cluster;
-  #present: readonly HostView[] = [];
+  #hosts: readonly HostView[] = [];
   /** Node names of the lost hosts. */
   readonly #lost = new Map<string, true>();
   readonly #down = new Map<NodeId, true>();
@@ -33,10 +33,10 @@ export class Absences {
   }
 
   /** Records a node going up or down. @returns true if the node may come from a lost host's side of a split */
-  noteNode({ kind, node }: NodeChange): boolean {
+  recordNodeChange({ kind, node }: NodeChange): boolean {
     if (kind === "down") {
       this.#down.set(node.id, true);
-      forgetOldest(this.#down, KEPT);
+      evictOldest(this.#down, MAX_TRACKED);
       return false;
     }
     const isBack = this.#down.delete(node.id);
@@ -51,22 +51,22 @@ export class Absences {
     return this.#lostAtMs !== undefined && this.#reconnectedAtMs > this.#lostAtMs - AFTER_RECONNECT_MS;
   }
 
-  noteReload(): void {
+  recordReload(): void {
     this.#lostAtMs = undefined;
   }
 
   /** Records the current hosts. @returns true if one of them may be returning from a split */
-  note(hosts: readonly HostView[]): boolean {
+  recordHosts(hosts: readonly HostView[]): boolean {
     const present = new Set(hosts.map(({ pid }) => pid));
     // A host that shuts down cleanly leaves the group while its node is still up.
-    for (const { name, node, pid } of this.#present) {
+    for (const { name, node, pid } of this.#hosts) {
       if (present.has(pid) || this.#cluster.isUp(node)) continue;
       this.#lost.set(name, true);
       this.#lostAtMs = this.#nowMs;
     }
-    forgetOldest(this.#lost, KEPT);
-    const known = new Set(this.#present.map(({ pid }) => pid));
-    this.#present = hosts;
+    evictOldest(this.#lost, MAX_TRACKED);
+    const known = new Set(this.#hosts.map(({ pid }) => pid));
+    this.#hosts = hosts;
     let isBack = hosts.some((host) => !known.has(host.pid) && hostMetaOf(host)?.hasServed === true);
     for (const { name } of hosts) if (this.#lost.delete(name)) isBack = true;
     return isBack;

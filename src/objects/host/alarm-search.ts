@@ -1,21 +1,21 @@
 import { type Clock, monotonicNow, pause } from "../../kernel/clock.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import type { Key, StoreRequest } from "../store.ts";
-import { readTimeoutMs, type StoreAnswer } from "../stores/client/ask-store.ts";
+import { readTimeoutMs, type StoreResult } from "../stores/client/ask-store.ts";
 import { readDue, readDueShards } from "../stores/client/replies.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
 import { NEAR_MS } from "./activation/alarm.ts";
 
 /** How often each shard is searched. Shorter than `NEAR_MS`, so that every alarm is found before it is due. */
-const ALARMS_MS = 30_000;
-const ALARMS_AT_ONCE = 1_000;
-const LOOK_MS = 1_000;
+const SEARCH_INTERVAL_MS = 30_000;
+const ALARMS_PER_REQUEST = 1_000;
+const POLL_MS = 1_000;
 
 /**
- * Each polling round starts a few requests, and only a success starts more. So a healthy store soon has `most` in flight (1,024
+ * Each polling round starts a few requests, and only a success starts more. So a healthy store soon has `max` in flight (1,024
  * shards take 1 s at 50 ms each), and a store that is down gets one per round.
  */
-const REQUESTS = { perLook: 4, perLookWhileFailing: 1, perSuccess: 4, most: 64 } as const;
+const REQUESTS = { perPoll: 4, perPollWhileFailing: 1, perSuccess: 4, max: 64 } as const;
 
 /** Failures are reported at most this often. */
 const REPORT_MS = 30_000;
@@ -34,7 +34,7 @@ export interface AlarmSearchOwner {
 }
 
 /** When the last search of a shard began, and its owner at that time. */
-interface Seen {
+interface LastSearch {
   readonly atMs: number;
   readonly owner: Pid | undefined;
 }
@@ -44,7 +44,7 @@ export class AlarmSearch {
   readonly #owner: AlarmSearchOwner;
   readonly #type: string;
   readonly #client: StoreClient;
-  readonly #seen = new Map<number, Seen>();
+  readonly #lastSearches = new Map<number, LastSearch>();
   /** Shards that are waiting for a `due` request. */
   readonly #queued = new Set<number>();
   /** Shards whose last `due` failed, oldest failure first, each with its number of timeouts. */
@@ -65,32 +65,32 @@ export class AlarmSearch {
   /** Polls until the signal aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      await pause(this.#owner.clock, LOOK_MS, signal);
-      if (!signal.aborted) this.#look(signal);
+      await pause(this.#owner.clock, POLL_MS, signal);
+      if (!signal.aborted) this.#poll(signal);
     }
   }
 
   /** Searches the shard again within a second: another node may have set an alarm in it, as during a network split. */
-  lookAgain(shard: number): void {
-    this.#seen.delete(shard);
+  invalidate(shard: number): void {
+    this.#lastSearches.delete(shard);
   }
 
   /** Searches all shards again within a second. */
-  lookAgainAll(): void {
-    this.#seen.clear();
+  invalidateAll(): void {
+    this.#lastSearches.clear();
   }
 
-  #look(signal: AbortSignal): void {
+  #poll(signal: AbortSignal): void {
     this.#owner.beforeSearch?.();
     const { assigned } = this.#owner;
-    for (const shards of [this.#seen, this.#queued, this.#failed])
+    for (const shards of [this.#lastSearches, this.#queued, this.#failed])
       for (const shard of shards.keys()) if (!assigned.has(shard)) shards.delete(shard);
     const stale = this.#isListing ? [] : this.#takeStale();
     if (stale.length > 1 && typeof this.#client.store.dueShards === "function")
       void this.#list(stale, signal);
     else for (const shard of stale) this.#queued.add(shard);
     this.#retries = [...this.#failed.keys()].filter((shard) => !this.#running.has(shard));
-    this.#start(this.#isFailing ? REQUESTS.perLookWhileFailing : REQUESTS.perLook, signal);
+    this.#start(this.#isFailing ? REQUESTS.perPollWhileFailing : REQUESTS.perPoll, signal);
   }
 
   /**
@@ -100,12 +100,12 @@ export class AlarmSearch {
     const atMs = monotonicNow(this.#owner.clock);
     const stale: number[] = [];
     for (const shard of this.#owner.assigned) {
-      const seen = this.#seen.get(shard);
+      const seen = this.#lastSearches.get(shard);
       const owner = this.#owner.ownerOf(shard);
       // The previous owner may have set more alarms.
-      const isFresh = seen !== undefined && seen.owner === owner && atMs - seen.atMs < ALARMS_MS;
+      const isFresh = seen !== undefined && seen.owner === owner && atMs - seen.atMs < SEARCH_INTERVAL_MS;
       if (isFresh || this.#running.has(shard) || this.#failed.has(shard)) continue;
-      this.#seen.set(shard, { atMs, owner });
+      this.#lastSearches.set(shard, { atMs, owner });
       stale.push(shard);
     }
     return stale;
@@ -114,22 +114,22 @@ export class AlarmSearch {
   /** Queues the shards that have due alarms. If `dueShards` fails, queues all of them, since the cause may be one damaged shard. */
   async #list(shards: readonly number[], signal: AbortSignal): Promise<void> {
     this.#isListing = true;
-    const asked = await this.#ask(
+    const result = await this.#request(
       signal,
       0,
       (request) => this.#client.store.dueShards?.(this.#type, this.#beforeMs, request),
       readDueShards,
     );
     this.#isListing = false;
-    if (asked === undefined || signal.aborted) return;
-    for (const shard of shards) if ("failure" in asked || asked.answer.has(shard)) this.#queued.add(shard);
-    this.#isFailing = "failure" in asked;
-    if ("failure" in asked) this.#report(asked.failure);
-    this.#start(this.#isFailing ? REQUESTS.perLookWhileFailing : REQUESTS.most, signal);
+    if (result === undefined || signal.aborted) return;
+    for (const shard of shards) if ("failure" in result || result.answer.has(shard)) this.#queued.add(shard);
+    this.#isFailing = "failure" in result;
+    if ("failure" in result) this.#report(result.failure);
+    this.#start(this.#isFailing ? REQUESTS.perPollWhileFailing : REQUESTS.max, signal);
   }
 
   #start(count: number, signal: AbortSignal): void {
-    for (let started = 0; started < count && this.#running.size < REQUESTS.most; started += 1) {
+    for (let started = 0; started < count && this.#running.size < REQUESTS.max; started += 1) {
       const [queued] = this.#queued;
       const shard = queued ?? this.#retries.shift();
       if (shard === undefined) return;
@@ -142,27 +142,27 @@ export class AlarmSearch {
   async #search(shard: number, signal: AbortSignal): Promise<void> {
     const timeouts = this.#failed.get(shard) ?? 0;
     this.#running.add(shard);
-    const asked = await this.#ask(
+    const result = await this.#request(
       signal,
       timeouts,
-      (request) => this.#client.store.due(this.#type, shard, this.#beforeMs, ALARMS_AT_ONCE, request),
+      (request) => this.#client.store.due(this.#type, shard, this.#beforeMs, ALARMS_PER_REQUEST, request),
       readDue,
     );
     this.#running.delete(shard);
     this.#failed.delete(shard);
-    if (asked === undefined || signal.aborted) return;
-    this.#isFailing = "failure" in asked;
-    if ("failure" in asked) {
-      this.#failed.set(shard, asked.late === undefined ? timeouts : timeouts + 1);
-      this.#report(asked.failure);
+    if (result === undefined || signal.aborted) return;
+    this.#isFailing = "failure" in result;
+    if ("failure" in result) {
+      this.#failed.set(shard, result.late === undefined ? timeouts : timeouts + 1);
+      this.#report(result.failure);
       return;
     }
-    const { error, keys } = asked.answer;
+    const { error, keys } = result.answer;
     if (error !== undefined) {
       this.#failed.set(shard, 0);
       this.#report(error);
     }
-    if (keys.length >= ALARMS_AT_ONCE) this.lookAgain(shard);
+    if (keys.length >= ALARMS_PER_REQUEST) this.invalidate(shard);
     try {
       if (keys.length > 0 && this.#owner.assigned.has(shard)) this.#owner.wake(shard, keys);
     } catch (failure) {
@@ -171,13 +171,13 @@ export class AlarmSearch {
     this.#start(REQUESTS.perSuccess, signal);
   }
 
-  #ask<T>(
+  #request<T>(
     signal: AbortSignal,
     timeouts: number,
     send: (request: StoreRequest) => unknown,
     read: (reply: unknown) => T,
-  ): Promise<StoreAnswer<T> | undefined> {
-    return this.#client.searches.ask({
+  ): Promise<StoreResult<T> | undefined> {
+    return this.#client.searches.submit({
       isRetry: timeouts > 0,
       isWanted: () => !signal.aborted,
       bytes: () => 0,

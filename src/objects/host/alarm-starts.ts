@@ -1,20 +1,20 @@
 import type { Cancel } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
-import { doubled } from "../../kernel/random.ts";
+import { exponentialBackoff } from "../../kernel/random.ts";
 import type { Cluster } from "../cluster.ts";
-import { type Answer, FULL, NOT_STARTED } from "../messages.ts";
+import { FULL, type HostReply, NOT_STARTED } from "../messages.ts";
 import { textOfKey } from "../shards.ts";
 import type { ObjectId } from "../store.ts";
 import { WAKE_AHEAD_MS } from "./activation/alarm.ts";
-import type { Errand } from "./starting.ts";
+import type { PendingRequest } from "./starting.ts";
 
 /** Retry backoff for failed starts. */
 const RETRY_MS = { first: 500, last: 30_000 } as const;
 /** How many objects can wait for a retry. The next search for alarms finds the others. */
-const MOST_RETRIES = 10_000;
+const MAX_RETRIES = 10_000;
 /** Limits on objects being loaded for their alarms, and on those queued for loading. The next search finds any others. */
-const MOST_LOADING = 256;
-const MOST_QUEUED = 250_000;
+const MAX_LOADING = 256;
+const MAX_QUEUED = 250_000;
 /** Estimated memory of the timer that restarts an evicted object. */
 const TIMER_BYTES = 512;
 
@@ -26,7 +26,7 @@ interface AlarmStartsOwner {
   mayStart(shard: number): boolean;
   /** True if the object is running or starting. */
   has(id: ObjectId): boolean;
-  bring(id: ObjectId, errand: Errand): void;
+  deliver(id: ObjectId, request: PendingRequest): void;
 }
 
 /** Starts objects whose alarm is due soon. No caller waits for them, so a failure is logged and retried here. */
@@ -53,18 +53,18 @@ export class AlarmStarts {
     const text = textOfKey(id.key);
     if (!isAwaited() || this.#timers.get(id.shard)?.has(text) === true) return;
     if (!this.#owner.has(id)) {
-      if (this.#loading.size >= MOST_LOADING) {
-        if (this.#queued.size < MOST_QUEUED) this.#queued.set(text, id);
+      if (this.#loading.size >= MAX_LOADING) {
+        if (this.#queued.size < MAX_QUEUED) this.#queued.set(text, id);
         return;
       }
       this.#loading.add(text);
     }
-    this.#owner.bring(id, {
+    this.#owner.deliver(id, {
       chain: [],
       isAwaited,
       perform: () => undefined,
       refuse: (answer) => {
-        this.#refused(id, answer, failures);
+        this.#onRefused(id, answer, failures);
         this.loaded(text);
       },
     });
@@ -74,7 +74,7 @@ export class AlarmStarts {
   loaded(text: string): void {
     if (!this.#loading.delete(text) || this.#isDequeuing) return;
     this.#isDequeuing = true;
-    while (this.#queued.size > 0 && this.#loading.size < MOST_LOADING) {
+    while (this.#queued.size > 0 && this.#loading.size < MAX_LOADING) {
       this.#queue ??= this.#queued.entries();
       const [next, id] = this.#queue.next().value as [string, ObjectId];
       this.#queued.delete(next);
@@ -120,18 +120,18 @@ export class AlarmStarts {
     for (const shard of this.#timers.keys()) this.cancelTimers(shard);
   }
 
-  #refused(id: ObjectId, answer: Answer, failures: number): void {
+  #onRefused(id: ObjectId, answer: HostReply, failures: number): void {
     const { key, type } = id;
     if (answer[0] === NOT_STARTED || answer[0] === FULL) {
       const error = answer[0] === FULL ? `${answer[1]} (${answer[2]}) is reached.` : messageOf(answer[1]);
       this.#cluster.logger.warn({ object: type, key, error }, FAILED);
     }
     const text = textOfKey(key);
-    if (this.#retries.has(text) || this.#retries.size >= MOST_RETRIES) return;
+    if (this.#retries.has(text) || this.#retries.size >= MAX_RETRIES) return;
     const retry = (): void => {
       this.#retries.delete(text);
       this.start(id, failures + 1);
     };
-    this.#retries.set(text, this.#cluster.clock.after(doubled(RETRY_MS, failures), retry));
+    this.#retries.set(text, this.#cluster.clock.after(exponentialBackoff(RETRY_MS, failures), retry));
   }
 }

@@ -6,12 +6,12 @@ import type { HandlerContext } from "../../runtime/types.ts";
 import { readArguments } from "../arguments.ts";
 import type { Cluster } from "../cluster.ts";
 import {
-  type Answer,
-  type CallQuestion,
+  type CallLink,
+  type CallRequest,
   FULL,
-  type Link,
+  type HostReply,
   MOVED,
-  NOT_MINE,
+  NOT_OWNER,
   PARTLY_SAVED,
   RETURNED,
   VALUE,
@@ -19,8 +19,8 @@ import {
 import type { Turn } from "../turn.ts";
 import type { AnyDefinition, Self } from "../types.ts";
 import type { Activation } from "./activation/activation.ts";
-import { refusalOf, tooLate } from "./activation/turn-backlog.ts";
-import { answerBy, type Errand } from "./starting.ts";
+import { refusalOf, timeoutRefusal } from "./activation/turn-backlog.ts";
+import { type PendingRequest, replyDeadline } from "./starting.ts";
 
 /** Bytes of the array header and reply kind that precede a read's result. The size limit is checked on the whole reply. */
 const READ_OVERHEAD_BYTES = 2;
@@ -28,15 +28,15 @@ const READ_OVERHEAD_BYTES = 2;
 const NO_ARGUMENTS = new Uint8Array(0);
 
 /** An incoming call or read on the host's side, from its admission until its reply. */
-export class ArrivedCall implements Errand, Turn {
+export class IncomingCall implements PendingRequest, Turn {
   readonly name: string;
   readonly caller: BlockedCall | undefined;
   readonly id: string | undefined;
-  readonly chain: readonly Link[];
+  readonly chain: readonly CallLink[];
   readonly isAwaited: () => boolean;
   readonly answerByMs: number | undefined;
   /** Resolves with the reply, or rejects with the error that the call threw. */
-  readonly answered: Promise<Answer | Envelope<Answer>>;
+  readonly answered: Promise<HostReply | Envelope<HostReply>>;
   readonly #definition: AnyDefinition;
   readonly #context: HandlerContext;
   #args: Uint8Array;
@@ -44,12 +44,12 @@ export class ArrivedCall implements Errand, Turn {
   readonly #cluster: Cluster;
   readonly #type: string;
   #activation: Activation | undefined;
-  #resolve: (answer: Answer | Envelope<Answer>) => void = () => undefined;
+  #resolve: (answer: HostReply | Envelope<HostReply>) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
 
   constructor(
     { cluster, definition }: { readonly cluster: Cluster; readonly definition: AnyDefinition },
-    [, , method, args, id, chain]: CallQuestion,
+    [, , method, args, id, chain]: CallRequest,
     context: HandlerContext,
     type: string,
     onSentBack: () => void,
@@ -60,7 +60,7 @@ export class ArrivedCall implements Errand, Turn {
     const caller = callerOf(context);
     this.#context = context;
     this.isAwaited = context.isAwaited;
-    this.answerByMs = caller && answerBy(caller.expiresAtMs, monotonicNow(cluster.clock));
+    this.answerByMs = caller && replyDeadline(caller.expiresAtMs, monotonicNow(cluster.clock));
     this.#definition = definition;
     this.name = method;
     this.caller = caller;
@@ -108,16 +108,16 @@ export class ArrivedCall implements Errand, Turn {
     // Wait for pending saves, because the error may reveal changes made by earlier calls.
     this.#activation?.saver.whenSaved(
       () => (hasSaved ? this.#resolve([PARTLY_SAVED, error]) : this.#reject(error)),
-      (outcome) => this.lose(hasSaved ? outcome : "unsaved"),
+      (outcome) => this.reportUnsaved(hasSaved ? outcome : "unsaved"),
     );
   }
 
-  lose(...[outcome, isFinal]: Parameters<Turn["lose"]>): void {
+  reportUnsaved(...[outcome, isFinal]: Parameters<Turn["reportUnsaved"]>): void {
     this.#resolve([MOVED, outcome, isFinal]);
   }
 
-  refuse(answer: Answer): void {
-    if (answer[0] === NOT_MINE) this.#onSentBack?.();
+  refuse(answer: HostReply): void {
+    if (answer[0] === NOT_OWNER) this.#onSentBack?.();
     if (answer[0] === FULL && answer[1] === "timeoutMs" && this.isAwaited()) this.#cluster.onShed(this.#type);
     this.#resolve(answer);
   }
@@ -132,29 +132,29 @@ export class ArrivedCall implements Errand, Turn {
   #readLater(activation: Activation): void {
     const { caller } = this;
     if (!this.isAwaited() || (caller !== undefined && !this.#cluster.runQueue.mayBegin(caller)))
-      this.refuse(tooLate(this));
+      this.refuse(timeoutRefusal(this));
     else if (activation.isCurrent && !activation.state.isDeleted) this.#read(activation);
-    else this.refuse([NOT_MINE, activation.id.shard]);
+    else this.refuse([NOT_OWNER, activation.id.shard]);
   }
 
   /** Answers from the last saved state, without waiting for calls. */
   #read(activation: Activation): void {
     const { saver, state } = activation;
-    const sendBack = (): void => this.refuse([NOT_MINE, activation.id.shard]);
-    const { showsUnsaved } = state;
+    const sendBack = (): void => this.refuse([NOT_OWNER, activation.id.shard]);
+    const { readsUnsaved: showsUnsaved } = state;
     const answer = (value: unknown): void => {
-      const reply = new Envelope<Answer>([VALUE, value], READ_OVERHEAD_BYTES);
+      const reply = new Envelope<HostReply>([VALUE, value], READ_OVERHEAD_BYTES);
       if (!showsUnsaved) {
         this.#resolve(reply);
         return;
       }
-      state.keepForRead();
+      state.ensureSavedForRead();
       saver.whenSaved(() => this.#resolve(reply), sendBack);
     };
     try {
       const read = this.#definition.reads?.[this.name];
       const args = readArguments(this.#args) as never[];
-      const result = activation.runBeside(
+      const result = activation.runUnqueued(
         this.name,
         () => read?.(state.forReads() as never, ...args),
         this.caller,

@@ -1,24 +1,24 @@
 import { type Clock, monotonicNow } from "../../kernel/clock.ts";
-import { forgetOldest } from "../../kernel/forget-oldest.ts";
-import { doubled } from "../../kernel/random.ts";
-import { type FailingObject, MOST_FAILING, reasonOf } from "../host-report.ts";
+import { evictOldest } from "../../kernel/forget-oldest.ts";
+import { exponentialBackoff } from "../../kernel/random.ts";
+import { type FailingObject, MAX_FAILING, reasonOf } from "../host-report.ts";
 import { keyOfText } from "../shards.ts";
 
 /** Backoff after a failed start. Calls are refused meanwhile, so that the failing code does not run for every call. */
-const REST_MS = { first: 100, last: 30_000 } as const;
+const BACKOFF_MS = { first: 100, last: 30_000 } as const;
 /** Maximum number of objects whose failed starts are counted. */
-const KEPT = 10_000;
+const MAX_FAILURES = 10_000;
 /** Maximum number of error objects kept. An error may reference a whole state, so older failures keep only a truncated message. */
-const CAUSES = 100;
+const MAX_CAUSES = 100;
 /** How long a failure stays in host reports after its backoff has ended. */
-const TOLD_MS = 300_000;
+const REPORT_MS = 300_000;
 
 interface Failure {
   readonly reason: string;
   readonly untilMs: number;
   readonly times: number;
   /** How many of these failures caused a backoff. */
-  readonly rests: number;
+  readonly backoff: number;
 }
 
 /** Tracks the objects of one type whose last start on this node failed, by key string. */
@@ -32,28 +32,28 @@ export class FailedStarts {
   }
 
   /** Returns the last error if the object is still in backoff, or undefined if it may start. */
-  resting(text: string): { readonly cause: unknown } | undefined {
+  activeBackoff(text: string): { readonly cause: unknown } | undefined {
     const failure = this.#failures.get(text);
     if (failure === undefined || failure.untilMs <= this.#nowMs) return undefined;
     return { cause: this.#causes.has(text) ? this.#causes.get(text) : new Error(failure.reason) };
   }
 
-  /** @param rests false to skip the backoff, because the store failed and the object can start as soon as it recovers */
-  failed(text: string, cause: unknown, rests = true): void {
-    const former = this.#failures.get(text) ?? { times: 0, rests: 0 };
-    const untilMs = this.#nowMs + (rests ? doubled(REST_MS, former.rests) : 0);
+  /** @param backoff false to skip the backoff, because the store failed and the object can start as soon as it recovers */
+  failed(text: string, cause: unknown, backoff = true): void {
+    const former = this.#failures.get(text) ?? { times: 0, backoff: 0 };
+    const untilMs = this.#nowMs + (backoff ? exponentialBackoff(BACKOFF_MS, former.backoff) : 0);
     this.#failures.delete(text);
     this.#failures.set(text, {
       // Copy the string, because a slice keeps the whole original message alive.
       reason: Buffer.from(reasonOf(cause)).toString(),
       untilMs,
       times: former.times + 1,
-      rests: former.rests + (rests ? 1 : 0),
+      backoff: former.backoff + (backoff ? 1 : 0),
     });
-    forgetOldest(this.#failures, KEPT);
+    evictOldest(this.#failures, MAX_FAILURES);
     this.#causes.delete(text);
     this.#causes.set(text, cause);
-    forgetOldest(this.#causes, CAUSES);
+    evictOldest(this.#causes, MAX_CAUSES);
   }
 
   succeeded(text: string): void {
@@ -62,11 +62,11 @@ export class FailedStarts {
 
   /** Returns the objects that failed recently, most failures first. */
   report(): readonly FailingObject[] {
-    const afterMs = this.#nowMs - TOLD_MS;
+    const afterMs = this.#nowMs - REPORT_MS;
     return [...this.#failures]
       .filter(([, { untilMs }]) => untilMs > afterMs)
       .sort(([, one], [, other]) => other.times - one.times)
-      .slice(0, MOST_FAILING)
+      .slice(0, MAX_FAILING)
       .map(([text, { reason, times }]) => ({ key: keyOfText(text), times, reason }));
   }
 

@@ -5,9 +5,9 @@ import type { ObjectRecord } from "../store.ts";
 const ENTRY_BYTES = 512;
 
 /** Records of objects without a store, each with its key string. */
-export type HandedRecords = readonly (readonly [string, ObjectRecord])[];
+export type HandoverRecords = readonly (readonly [string, ObjectRecord])[];
 
-interface Handed {
+interface HandoverEntry {
   /** There can be several after a network split, if the type has `merge`. */
   readonly records: readonly ObjectRecord[];
   readonly atMs: number;
@@ -17,9 +17,9 @@ interface Handed {
 /**
  * Holds the states of inactive objects without a store until their next call. They come from a handover or an earlier activation.
  */
-export class HandedStates {
+export class HandoverStates {
   readonly #memory: ObjectMemory;
-  readonly #shards = new Map<number, Map<string, Handed>>();
+  readonly #shards = new Map<number, Map<string, HandoverEntry>>();
 
   constructor(memory: ObjectMemory) {
     this.#memory = memory;
@@ -34,7 +34,7 @@ export class HandedStates {
   }
 
   set(shard: number, text: string, records: readonly ObjectRecord[], atMs: number): void {
-    const handed = this.#shards.get(shard) ?? new Map<string, Handed>();
+    const handed = this.#shards.get(shard) ?? new Map<string, HandoverEntry>();
     const bytes = records.reduce((sum, { state }) => sum + ENTRY_BYTES + state.length, text.length);
     this.#count(bytes - (handed.get(text)?.bytes ?? 0));
     handed.set(text, { records, atMs, bytes });
@@ -51,7 +51,7 @@ export class HandedStates {
   }
 
   /** Removes the states of a shard, and returns them. */
-  takeShard(shard: number): HandedRecords {
+  takeShard(shard: number): HandoverRecords {
     const handed = [...(this.#shards.get(shard) ?? [])];
     for (const [text] of handed) this.delete(shard, text);
     return handed.flatMap(([text, { records }]) => records.map((record) => [text, record] as const));

@@ -2,14 +2,14 @@ import { pause } from "../../kernel/clock.ts";
 import { LimitExceededError, messageOf } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import type { Cluster } from "../cluster.ts";
-import { HAND, type Question } from "../messages.ts";
+import { HANDOVER, type HostRequest } from "../messages.ts";
 import type { Placement } from "../placement.ts";
 import { keyOfText } from "../shards.ts";
 import type { ObjectRecord } from "../store.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
 import type { AnyDefinition } from "../types.ts";
 import { ownCopy } from "./activation/record.ts";
-import type { HandedRecords } from "./handed-states.ts";
+import type { HandoverRecords } from "./handed-states.ts";
 import type { ObjectTable } from "./object-table.ts";
 import type { Ownership } from "./ownership.ts";
 
@@ -48,33 +48,34 @@ interface HandoverOptions {
 export class Handover {
   readonly #options: HandoverOptions;
   /** States of shards that this node is releasing but that are already assigned to it again. */
-  readonly #staying = new Map<number, HandedRecords>();
+  readonly #retained = new Map<number, HandoverRecords>();
 
   constructor(options: HandoverOptions) {
     this.#options = options;
   }
 
   /** Hands over a shard whose objects have all stopped. Never rejects. @param winner the host that won a clash over the shard */
-  async give(shard: number, records: HandedRecords, winner: Pid | undefined): Promise<void> {
+  async handOver(shard: number, records: HandoverRecords, winner: Pid | undefined): Promise<void> {
     const { pid, placement, settings } = this.#options;
     // Releasing the shard's name ends an unresolved clash, so the other owner would never learn of it unless notified here.
-    const rival = winner ?? (settings.definition.strict === true ? undefined : placement.rivalOf(shard, pid));
-    if (records.length > 0 || rival !== undefined) await this.#passOn(shard, records, rival);
+    const rival =
+      winner ?? (settings.definition.strict === true ? undefined : placement.otherOwnerOf(shard, pid));
+    if (records.length > 0 || rival !== undefined) await this.#forward(shard, records, rival);
   }
 
   /** Called when this node has released the shard's name, and may register it again. */
   released(shard: number): void {
-    const records = this.#staying.get(shard);
-    this.#staying.delete(shard);
-    if (records !== undefined) this.take(shard, records);
+    const records = this.#retained.get(shard);
+    this.#retained.delete(shard);
+    if (records !== undefined) this.receive(shard, records);
   }
 
   /** Receives handed-over states, and acquires their shard. Otherwise the shard's next owner would start without them. */
-  take(shard: number, records: HandedRecords): void {
+  receive(shard: number, records: HandoverRecords): void {
     const { cluster, onTaken, ownership, settings, table } = this.#options;
-    const tell = (isOwned: boolean): void => {
+    const notify = (isOwned: boolean): void => {
       if (!isOwned) {
-        void this.#passOn(shard, records);
+        void this.#forward(shard, records);
         return;
       }
       // Another node may have changed the objects in the store, so the next call must reload them.
@@ -87,26 +88,26 @@ export class Handover {
           continue;
         }
         const id = { type: settings.type, key: keyOfText(text), shard };
-        table.take(id, ownCopy(record));
+        table.receiveState(id, ownCopy(record));
         if (record.alarmMs !== undefined) table.wake(id);
       }
       if (dropped > 0) cluster.logger.warn({ object: settings.type, objects: dropped }, NO_ROOM);
     };
-    if (!ownership.want(shard, { isAwaited: () => true, tell })) tell(false);
+    if (!ownership.acquire(shard, { isAwaited: () => true, notify })) notify(false);
   }
 
   /** Sends states to the next owner. If the shard is assigned to this node again, keeps them until it has been released. */
-  async #passOn(
+  async #forward(
     shard: number,
-    records: HandedRecords,
+    records: HandoverRecords,
     to = this.#options.placement.assignedTo(shard)?.pid,
   ): Promise<void> {
     const { cluster, ownership, pid, settings } = this.#options;
     if (to === pid && ownership.isClosing(shard))
-      this.#staying.set(shard, [...(this.#staying.get(shard) ?? []), ...records]);
+      this.#retained.set(shard, [...(this.#retained.get(shard) ?? []), ...records]);
     if (to === undefined || to === pid) return;
-    for (const part of partsOf(records, cluster.message.bytes / 2)) {
-      const question: Question = [HAND, shard, part];
+    for (const part of batchesOf(records, cluster.messageLimit.bytes / 2)) {
+      const question: HostRequest = [HANDOVER, shard, part];
       try {
         await this.#send(to, question);
       } catch (error) {
@@ -116,7 +117,7 @@ export class Handover {
   }
 
   /** An overloaded node refuses the message without taking the states, so retry until `callMs` has passed. */
-  async #send(to: Pid, question: Question): Promise<void> {
+  async #send(to: Pid, question: HostRequest): Promise<void> {
     const { cluster } = this.#options;
     for (let leftMs = cluster.callMs; ; leftMs -= RETRY_MS) {
       try {
@@ -132,7 +133,7 @@ export class Handover {
 }
 
 /** Splits records into batches of at most `bytes`, so that each fits in a message. */
-function* partsOf(records: HandedRecords, bytes: number): Iterable<HandedRecords> {
+function* batchesOf(records: HandoverRecords, bytes: number): Iterable<HandoverRecords> {
   let part: (readonly [string, ObjectRecord])[] = [];
   let size = 0;
   for (const entry of records) {

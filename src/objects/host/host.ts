@@ -3,26 +3,26 @@ import { messageOf, ObjectMovedError } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import type { ByteLimit } from "../../kernel/value-walk.ts";
 import type { HandlerContext, Process } from "../../runtime/types.ts";
-import { followFrom, type Probe } from "../circles.ts";
+import { type CycleProbe, continueCycleSearch } from "../circles.ts";
 import type { Cluster, NodeChange } from "../cluster.ts";
 import { groupOf, type HostMeta, hostMetaOf, TOGETHER_DIFFERS } from "../host-meta.ts";
 import type { HostReport } from "../host-report.ts";
 import {
-  type Answer,
   CALL,
-  type CallQuestion,
-  CIRCLE,
-  type CircleSearch,
+  type CallLink,
+  type CallRequest,
+  CYCLE,
+  type CycleSearch,
   FIND,
   FULL,
-  HAND,
-  type Link,
+  HANDOVER,
+  type HostReply,
+  type HostRequest,
   NO_METHOD,
-  NOT_MINE,
+  NOT_OWNER,
   PROBE,
-  type Question,
   REPORT,
-  readQuestion,
+  readRequest,
   VALUE,
   WAKE,
 } from "../messages.ts";
@@ -31,27 +31,27 @@ import { bitsOf, checkKey, SHARDS, shardOfObject, textOfKey } from "../shards.ts
 import type { Key, ObjectId } from "../store.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
 import type { AnyDefinition, StopReason } from "../types.ts";
-import { Absences } from "./absences.ts";
+import { SplitDetector } from "./absences.ts";
 import type { Activation } from "./activation/activation.ts";
 import type { ActivationHost } from "./activation/activation-host.ts";
-import { tooLate } from "./activation/turn-backlog.ts";
+import { timeoutRefusal } from "./activation/turn-backlog.ts";
 import { AlarmSearch, type AlarmSearchOwner } from "./alarm-search.ts";
-import { ArrivedCall } from "./arrived-call.ts";
+import { IncomingCall } from "./arrived-call.ts";
 import { Handover } from "./handover.ts";
 import { ObjectTable, type ObjectTableHost } from "./object-table.ts";
 import { Ownership } from "./ownership.ts";
-import { Refusals } from "./refusals.ts";
+import { SentBackCalls } from "./refusals.ts";
 import { ShardCloser, type ShardCloserHost } from "./shard-closer.ts";
 
 /** Ownership changes within this window are published in one update. */
-const TELL_MS = 2;
+const PUBLISH_DELAY_MS = 2;
 /** How long a leaving host waits for other nodes to learn of it, so that they can queue for its shards. */
-const LINE_MS = 500;
+const LEAVE_NOTICE_MS = 500;
 /** How often to check that this node can run strict objects, and how long it may be disconnected from the bus. */
-const LOOK_MS = 1_000;
-const ALONE_MS = 10_000;
+const CHECK_MS = 1_000;
+const MAX_OFFLINE_MS = 10_000;
 /** Effectively unlimited, so that calls wait in their objects' queues and not in the mailbox of the host process. */
-const CALLS_AT_ONCE = 1_000_000;
+const HOST_CONCURRENCY = 1_000_000;
 
 type HostedObjects = Pick<ActivationHost<Activation>, "object" | "probe"> &
   Pick<ShardCloserHost, "hasPendingStopsOnNode">;
@@ -70,9 +70,9 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   readonly definition: AnyDefinition;
   readonly store: StoreClient | undefined;
   readonly maxObjects: number;
-  readonly answer: ByteLimit;
+  readonly resultLimit: ByteLimit;
   readonly object: ObjectTableHost["object"];
-  readonly probe: Probe;
+  readonly probe: CycleProbe;
   readonly table: ObjectTable;
   runningTurns = 0;
   readonly #settings: HostSettings;
@@ -84,15 +84,15 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   readonly #closer = new ShardCloser(this);
   readonly #handover: Handover;
   /** Set when the host starts to leave. Resolves when it stops taking new shards. */
-  lastStops: Promise<void> | undefined;
+  finalStops: Promise<void> | undefined;
   #closed: Promise<void> | undefined;
-  #cancelTell: Cancel | undefined;
+  #cancelPublish: Cancel | undefined;
   readonly #placement: Placement;
   readonly #alarms: AlarmSearch | undefined;
-  readonly #refusals = new Refusals();
-  readonly #absences: Absences;
+  readonly #refusals = new SentBackCalls();
+  readonly #splits: SplitDetector;
   #rejoins: number;
-  #isAble = true;
+  #isAvailable = true;
   #hasServed = false;
 
   constructor(cluster: Cluster, objects: HostedObjects, settings: HostSettings) {
@@ -100,27 +100,27 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     this.definition = settings.definition;
     this.store = settings.store;
     this.maxObjects = settings.maxObjects;
-    this.answer = cluster.message;
+    this.resultLimit = cluster.messageLimit;
     this.object = (...given) => objects.object(...given);
     this.probe = objects.probe;
     this.hasPendingStopsOnNode = () => objects.hasPendingStopsOnNode();
     this.#settings = settings;
     this.#placement = new Placement(settings.type);
     this.#rejoins = cluster.rejoins();
-    this.#absences = new Absences(cluster);
+    this.#splits = new SplitDetector(cluster);
     this.table = new ObjectTable(this);
-    this.#process = cluster.spawn((message, context) => this.#handle(readQuestion(message), context), {
-      concurrency: CALLS_AT_ONCE,
-      onNotice: (notice) => (notice.kind === "draining" ? this.close() : this.#ownership.noticed(notice)),
+    this.#process = cluster.spawn((message, context) => this.#handle(readRequest(message), context), {
+      concurrency: HOST_CONCURRENCY,
+      onNotice: (notice) => (notice.kind === "draining" ? this.close() : this.#ownership.onNotice(notice)),
     });
     this.#ownership = new Ownership({
       cluster,
       type: settings.type,
       strict: settings.definition.strict === true,
       process: this.#process,
-      onChanged: () => this.#tellSoon(),
+      onChanged: () => this.#publishSoon(),
       close: async (shard, why, isVoluntary, winner) =>
-        this.#handover.give(shard, await this.#closer.close(shard, why, isVoluntary), winner),
+        this.#handover.handOver(shard, await this.#closer.close(shard, why, isVoluntary), winner),
       isBusy: (shard) => this.table.slotsOf(shard).some((slot) => slot.isRunningHook),
       onLost: (shard, wasLeased) => {
         this.#closer.lost(shard);
@@ -134,7 +134,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     this.#handover = new Handover({
       ...{ cluster, settings, pid: this.#process.pid, table: this.table },
       ...{ ownership: this.#ownership, placement: this.#placement },
-      onTaken: (shard) => this.#alarms?.lookAgain(shard),
+      onTaken: (shard) => this.#alarms?.invalidate(shard),
     });
     cluster.join(this.#group, this.#process, this.#meta());
     this.#unwatch = [
@@ -147,7 +147,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
       this.#closing.abort();
       this.table.abandon();
     });
-    if (this.definition.strict === true) void this.#watchOver();
+    if (this.definition.strict === true) void this.#monitorHealth();
     if (this.store !== undefined && this.definition.onAlarm !== undefined) {
       this.#alarms = new AlarmSearch(this, settings.type, this.store);
       void this.#alarms.run(this.#closing.signal);
@@ -178,12 +178,12 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     return this.#closer.isWithdrawn(shard);
   }
 
-  accepts(shard: number, chain: readonly Link[]): boolean {
+  accepts(shard: number, chain: readonly CallLink[]): boolean {
     return this.#closer.accepts(shard, chain);
   }
 
   onWithdrawn(): void {
-    this.#tellSoon();
+    this.#publishSoon();
   }
 
   checkReachable(caller: ObjectId, { key, type }: Pick<ObjectId, "key" | "type">): void {
@@ -205,7 +205,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
 
   /** True if the host is leaving and calls or `onStop` hooks of its objects have yet to finish. */
   get hasPendingStops(): boolean {
-    return this.lastStops !== undefined && (this.#closer.hasPendingStops ?? this.hasObjectsToStop);
+    return this.finalStops !== undefined && (this.#closer.hasPendingStops ?? this.hasObjectsToStop);
   }
 
   get isLastHost(): boolean {
@@ -226,7 +226,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   }
 
   beforeSearch(): void {
-    this.#lookForRejoins();
+    this.#checkRejoins();
   }
 
   onSearchFailed(error: unknown): void {
@@ -237,7 +237,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     return this.#ownership.tokenOf(shard);
   }
 
-  leave(activation: Activation, why: StopReason): void {
+  deactivate(activation: Activation, why: StopReason): void {
     void this.table.end(activation, why);
   }
 
@@ -265,7 +265,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
       strict: this.definition.strict === true,
       isStored: this.store !== undefined,
       hasTogether: this.definition.together !== undefined,
-      isAble: this.#isAble && !this.#closing.signal.aborted,
+      isAble: this.#isAvailable && !this.#closing.signal.aborted,
     };
   }
 
@@ -273,43 +273,43 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
    * Marks this host unavailable while it cannot get leases, so that its shards go to hosts that can. Does the same while it is
    * disconnected from the bus, where it would keep its leases although its objects are unreachable. Never rejects.
    */
-  async #watchOver(): Promise<void> {
+  async #monitorHealth(): Promise<void> {
     const { clock } = this.cluster;
     let reachedAtMs = monotonicNow(clock);
     let hasOthers = false;
     while (!this.#closing.signal.aborted) {
-      await pause(clock, LOOK_MS, this.#closing.signal);
+      await pause(clock, CHECK_MS, this.#closing.signal);
       const nowMs = monotonicNow(clock);
       if (this.cluster.isConnected()) {
         reachedAtMs = nowMs;
         hasOthers = this.cluster.hosts(this.#group).length > 1;
       }
       // If there are no other hosts, giving up the shards would not help.
-      const isCutOff = hasOthers && nowMs - reachedAtMs >= ALONE_MS;
+      const isCutOff = hasOthers && nowMs - reachedAtMs >= MAX_OFFLINE_MS;
       const isAble = this.cluster.canLease() && !isCutOff;
-      if (isAble === this.#isAble) continue;
-      this.#isAble = isAble;
-      this.#tell();
+      if (isAble === this.#isAvailable) continue;
+      this.#isAvailable = isAble;
+      this.#publish();
     }
   }
 
-  #tellSoon(): void {
-    this.#cancelTell ??= this.cluster.clock.after(TELL_MS, () => this.#tell());
+  #publishSoon(): void {
+    this.#cancelPublish ??= this.cluster.clock.after(PUBLISH_DELAY_MS, () => this.#publish());
   }
 
-  #tell(): void {
-    this.#cancelTell?.();
-    this.#cancelTell = undefined;
+  #publish(): void {
+    this.#cancelPublish?.();
+    this.#cancelPublish = undefined;
     if (!this.#process.signal.aborted) this.cluster.update(this.#group, this.#process, this.#meta());
   }
 
   #assign(): void {
     const hosts = this.cluster.hosts(this.#group);
-    if (this.#absences.note(hosts)) this.#readAnew();
-    else this.#lookForRejoins();
+    if (this.#splits.recordHosts(hosts)) this.#reloadObjects();
+    else this.#checkRejoins();
     if (!this.#placement.update(hosts)) return;
     // A new host may come from the other side of a network split, where alarms were set in any shard.
-    this.#alarms?.lookAgainAll();
+    this.#alarms?.invalidateAll();
     const other = hosts.find(
       (host) => hostMetaOf(host)?.hasTogether === (this.definition.together === undefined),
     );
@@ -326,69 +326,69 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
    * 1. An object runs on both sides, and the other side changes it last. 2. Its owner there leaves before the split heals.
    * 3. This node is never notified, and its next save would be refused.
    */
-  #readAnew(): void {
+  #reloadObjects(): void {
     this.#rejoins = this.cluster.rejoins();
-    this.#absences.noteReload();
-    this.#alarms?.lookAgainAll();
+    this.#splits.recordReload();
+    this.#alarms?.invalidateAll();
     if (this.store === undefined || this.definition.strict === true) return;
     for (const shard of this.owned) this.table.reload(shard);
   }
 
   /** A node may return from the other side of a split, where it ran objects and set alarms, even if it no longer hosts the type. */
   #nodeChanged(change: NodeChange): void {
-    if (this.#absences.noteNode(change)) this.#readAnew();
+    if (this.#splits.recordNodeChange(change)) this.#reloadObjects();
   }
 
   /** Detects splits that this node did not see: other nodes declared it down, or left while it was disconnected from the bus. */
-  #lookForRejoins(): void {
-    if (this.cluster.rejoins() !== this.#rejoins || this.#absences.wasCutOff()) this.#readAnew();
+  #checkRejoins(): void {
+    if (this.cluster.rejoins() !== this.#rejoins || this.#splits.wasCutOff()) this.#reloadObjects();
   }
 
-  #handle(question: Question, context: HandlerContext): Answer | ArrivedCall["answered"] {
-    if (question[0] === HAND) {
-      this.#handover.take(question[1], question[2]);
+  #handle(request: HostRequest, context: HandlerContext): HostReply | IncomingCall["answered"] {
+    if (request[0] === HANDOVER) {
+      this.#handover.receive(request[1], request[2]);
       return [VALUE, undefined];
     }
-    if (question[0] === REPORT) return [VALUE, this.#report()];
-    if (question[0] === PROBE) return this.#search(question[1], question[2]);
+    if (request[0] === REPORT) return [VALUE, this.#report()];
+    if (request[0] === PROBE) return this.#findCycle(request[1], request[2]);
     const { type } = this.#settings;
-    const key = checkKey(question[1]);
+    const key = checkKey(request[1]);
     const shard = this.#shardOf(key);
-    if (question[0] === FIND) {
+    if (request[0] === FIND) {
       if (!this.#ownership.owns(shard) || this.isWithdrawn(shard)) {
         const owner = this.#placement.ownerOf(shard);
         // If the shard is assigned to this host, no node has taken it yet, so the object is not running.
-        return owner?.pid === this.#process.pid ? [VALUE, undefined] : [NOT_MINE, shard];
+        return owner?.pid === this.#process.pid ? [VALUE, undefined] : [NOT_OWNER, shard];
       }
       return new Promise((resolve) => this.table.find({ type, key, shard }, (pid) => resolve([VALUE, pid])));
     }
-    this.#lookForRejoins();
-    if (question[2] === WAKE) {
+    this.#checkRejoins();
+    if (request[2] === WAKE) {
       this.#start(shard, [key]);
       return [VALUE, undefined];
     }
-    return this.#call(question, key, shard, context);
+    return this.#call(request, key, shard, context);
   }
 
   #call(
-    question: CallQuestion,
+    request: CallRequest,
     key: Key,
     shard: number,
     context: HandlerContext,
-  ): Answer | ArrivedCall["answered"] {
-    const [, , method, , , chain] = question;
+  ): HostReply | IncomingCall["answered"] {
+    const [, , method, , , chain] = request;
     const { calls, reads = {} } = this.definition;
     const { type } = this.#settings;
-    const sendBack = (): Answer => [NOT_MINE, shard, this.#refusals.note(question)];
-    if (!this.accepts(shard, chain) || this.#refusals.precede(question)) return sendBack();
+    const sendBack = (): HostReply => [NOT_OWNER, shard, this.#refusals.record(request)];
+    if (!this.accepts(shard, chain) || this.#refusals.wouldOvertake(request)) return sendBack();
     if (!this.#ownership.owns(shard)) {
       // A caller without `together` may reach this host for a shard that its current owner still serves.
-      if (this.#placement.rivalOf(shard, this.#process.pid) !== undefined) return sendBack();
+      if (this.#placement.otherOwnerOf(shard, this.#process.pid) !== undefined) return sendBack();
       return new Promise((resolve) => {
-        const tell = (isOwned: boolean): void =>
-          resolve(isOwned ? this.#call(question, key, shard, context) : sendBack());
+        const notify = (isOwned: boolean): void =>
+          resolve(isOwned ? this.#call(request, key, shard, context) : sendBack());
         const { mailbox } = this.cluster;
-        if (!this.#ownership.want(shard, { isAwaited: context.isAwaited, tell }))
+        if (!this.#ownership.acquire(shard, { isAwaited: context.isAwaited, notify }))
           resolve([FULL, "mailbox", mailbox]);
       });
     }
@@ -397,11 +397,11 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
       return [NO_METHOD, [...Object.keys(calls), ...Object.keys(reads)]];
     const text = textOfKey(key);
     const begin = chain.findIndex(([ofType, ofKey]) => ofType === type && ofKey === text);
-    if (isCall && begin !== -1) return [CIRCLE, chain.slice(begin)];
-    const call = new ArrivedCall(this, question, context, type, sendBack);
+    if (isCall && begin !== -1) return [CYCLE, chain.slice(begin)];
+    const call = new IncomingCall(this, request, context, type, sendBack);
     if (call.caller === undefined || this.cluster.runQueue.admits(call.caller))
-      this.table.bring({ type, key, shard }, call);
-    else call.refuse(tooLate(call));
+      this.table.deliver({ type, key, shard }, call);
+    else call.refuse(timeoutRefusal(call));
     return call.answered;
   }
 
@@ -414,18 +414,18 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   }
 
   /** Continues a search for call cycles from an object on this node. */
-  async #search(key: Key, search: CircleSearch): Promise<Answer> {
+  async #findCycle(key: Key, search: CycleSearch): Promise<HostReply> {
     const shard = this.#shardOf(key);
-    if (!this.#ownership.owns(shard)) return [NOT_MINE, shard];
+    if (!this.#ownership.owns(shard)) return [NOT_OWNER, shard];
     const slot = this.table.slotOf({ type: this.#settings.type, key, shard });
-    return [VALUE, slot && (await followFrom(slot, search, this.probe))];
+    return [VALUE, slot && (await continueCycleSearch(slot, search, this.probe))];
   }
 
   /** Starts the objects whose alarms were found in a shard. They then run their own alarm timers. */
   wake(shard: number, keys: readonly Key[]): void {
     // A shard that was just assigned to this host stays with its previous owner for a few seconds.
     const isElsewhere =
-      !this.ownsShard(shard) && this.#placement.rivalOf(shard, this.#process.pid) !== undefined;
+      !this.ownsShard(shard) && this.#placement.otherOwnerOf(shard, this.#process.pid) !== undefined;
     const here: Key[] = [];
     for (const key of keys) {
       try {
@@ -443,34 +443,34 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   async #wakeElsewhere(shard: number, key: Key): Promise<void> {
     const owner = this.#placement.ownerOf(shard)?.pid;
     if (owner === undefined) return;
-    const question: Question = [CALL, key, WAKE, new Uint8Array(), undefined, []];
-    await this.cluster.call(owner, question, { timeoutMs: this.cluster.callMs }).catch(() => undefined);
+    const request: HostRequest = [CALL, key, WAKE, new Uint8Array(), undefined, []];
+    await this.cluster.call(owner, request, { timeoutMs: this.cluster.callMs }).catch(() => undefined);
   }
 
   #start(shard: number, keys: readonly Key[]): void {
     const { type } = this.#settings;
-    const tell = (): void => {
+    const notify = (): void => {
       for (const key of keys) this.table.wake({ type, key, shard });
     };
-    this.#ownership.want(shard, { isAwaited: () => true, tell });
+    this.#ownership.acquire(shard, { isAwaited: () => true, notify });
   }
 
   async #leave(): Promise<void> {
     // Defer, because a drain notifies all hosts of this node in the same tick.
-    this.lastStops = Promise.resolve().then(() => this.#closer.stopAsLastHost());
-    await this.lastStops;
+    this.finalStops = Promise.resolve().then(() => this.#closer.stopAsLastHost());
+    await this.finalStops;
     this.#closing.abort();
-    this.#tell();
-    const told = async (): Promise<void> => this.cluster.settled().catch(() => undefined);
-    await this.cluster.drainDeadline.wait("calls", LINE_MS, told());
+    this.#publish();
+    const propagated = async (): Promise<void> => this.cluster.settled().catch(() => undefined);
+    await this.cluster.drainDeadline.wait("calls", LEAVE_NOTICE_MS, propagated());
     await this.#ownership.leave("drained");
     if (this.#process.signal.aborted) return;
-    this.#tell();
+    this.#publish();
     this.cluster.leave(this.#group, this.#process);
     // Nodes that have not yet seen this host leave may still send calls. After two round trips, all of those have been answered.
-    await told();
-    await told();
-    this.#cancelTell?.();
+    await propagated();
+    await propagated();
+    this.#cancelPublish?.();
     for (const unwatch of this.#unwatch) unwatch();
     this.#process.exit();
   }

@@ -3,7 +3,7 @@ import { messageOf } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { Value } from "../../kernel/value.ts";
 import type { FailingObject } from "../host-report.ts";
-import { type Answer, FULL, type Link, NOT_MINE, NOT_STARTED } from "../messages.ts";
+import { type CallLink, FULL, type HostReply, NOT_OWNER, NOT_STARTED } from "../messages.ts";
 import { hasRoom } from "../room.ts";
 import { SHARDS, textOfKey } from "../shards.ts";
 import type { Claimed, ObjectId, ObjectRecord } from "../store.ts";
@@ -17,12 +17,12 @@ import { checkReturned, type LoadedState, loadState, type RunHook } from "./acti
 import { Loader } from "./activation/loader.ts";
 import { OBJECT_BYTES } from "./activation/memory-account.ts";
 import { ownCopy } from "./activation/record.ts";
-import { tooLate } from "./activation/turn-backlog.ts";
+import { timeoutRefusal } from "./activation/turn-backlog.ts";
 import { AlarmStarts } from "./alarm-starts.ts";
-import { ArrivedCall } from "./arrived-call.ts";
+import { IncomingCall } from "./arrived-call.ts";
 import { FailedStarts } from "./failed-starts.ts";
-import { type HandedRecords, HandedStates } from "./handed-states.ts";
-import { type Errand, Starting } from "./starting.ts";
+import { type HandoverRecords, HandoverStates } from "./handed-states.ts";
+import { type PendingRequest, StartingObject } from "./starting.ts";
 import { StoreAdmission } from "./store-admission.ts";
 
 /** The search for idle objects is spread over this many steps, so that thousands do not stop at once. */
@@ -31,14 +31,14 @@ const SWEEPS = 32;
 const NOT_MERGED = "merge of an object failed. The object keeps its own state, and the other one is dropped.";
 
 /** An object that is running or starting. */
-export type Slot = Activation | Starting;
+export type Slot = Activation | StartingObject;
 
 export interface ObjectTableHost extends ActivationHost<Activation> {
   ownsShard(shard: number): boolean;
   /** True if the node is giving up the shard. See `ShardCloser` for this and the next two methods. */
   isClosing(shard: number): boolean;
   isWithdrawn(shard: number): boolean;
-  accepts(shard: number, chain: readonly Link[]): boolean;
+  accepts(shard: number, chain: readonly CallLink[]): boolean;
   tokenOf(shard: number): bigint | undefined;
   readonly maxObjects: number;
 }
@@ -49,14 +49,14 @@ export class ObjectTable {
   readonly #shards: (Map<string, Slot> | undefined)[] = new Array(SHARDS).fill(undefined);
   readonly #failures: FailedStarts;
   readonly #alarmStarts: AlarmStarts;
-  readonly #handed: HandedStates;
+  readonly #handed: HandoverStates;
   /** Undefined if the type has no store. */
   readonly #loader: Loader | undefined;
   readonly #admission: StoreAdmission | undefined;
   #size = 0;
   #active = 0;
   #cancelSweep: Cancel | undefined;
-  #swept = 0;
+  #sweepOffset = 0;
 
   constructor(host: ObjectTableHost) {
     this.#host = host;
@@ -64,9 +64,9 @@ export class ObjectTable {
     this.#alarmStarts = new AlarmStarts(host.cluster, {
       mayStart: (shard) => host.ownsShard(shard) && host.accepts(shard, []),
       has: (id) => this.slotOf(id) !== undefined,
-      bring: (id, errand) => this.bring(id, errand),
+      deliver: (id, request) => this.deliver(id, request),
     });
-    this.#handed = new HandedStates(host.cluster.memory);
+    this.#handed = new HandoverStates(host.cluster.memory);
     this.#loader = host.store && new Loader(host.cluster, host.store);
     this.#admission = host.store && new StoreAdmission(host.store, host.cluster.clock, host.definition.calls);
   }
@@ -94,29 +94,29 @@ export class ObjectTable {
   }
 
   /** Delivers a request to an object, starting the object if necessary. Requests for one object are delivered in order. */
-  bring(id: ObjectId, errand: Errand): void {
+  deliver(id: ObjectId, request: PendingRequest): void {
     const text = textOfKey(id.key);
     const found = this.#shards[id.shard]?.get(text);
     // A starting object is already in the store's queue. Its calls go through admission control once it is running.
-    if (!(found instanceof Starting) && this.#admission?.refuses(errand, found) === true) return;
-    if (found instanceof Activation) errand.perform(found);
-    else if (found === undefined) this.#begin(id, text, errand);
+    if (!(found instanceof StartingObject) && this.#admission?.refuses(request, found) === true) return;
+    if (found instanceof Activation) request.perform(found);
+    else if (found === undefined) this.#begin(id, text, request);
     else {
       const { mailbox } = this.#host.cluster;
-      const isAwaited = (one: Errand): boolean => one.isAwaited();
-      const forget = (one: Errand): void => one.refuse([NOT_MINE, id.shard]);
-      if (hasRoom(found.turns, mailbox, isAwaited, forget)) found.add(errand);
-      else errand.refuse([FULL, "mailbox", mailbox]);
+      const isAwaited = (one: PendingRequest): boolean => one.isAwaited();
+      const forget = (one: PendingRequest): void => one.refuse([NOT_OWNER, id.shard]);
+      if (hasRoom(found.turns, mailbox, isAwaited, forget)) found.add(request);
+      else request.refuse([FULL, "mailbox", mailbox]);
     }
   }
 
   /** Passes the object's pid to the callback, or undefined if the object is neither running nor starting. */
-  find({ key, shard }: ObjectId, tell: (pid: Pid | undefined) => void): void {
+  find({ key, shard }: ObjectId, reply: (pid: Pid | undefined) => void): void {
     const found = this.#shards[shard]?.get(textOfKey(key));
-    const perform = (activation: Activation): void => tell(activation.isEnding ? undefined : activation.pid);
-    if (found === undefined) tell(undefined);
+    const perform = (activation: Activation): void => reply(activation.isEnding ? undefined : activation.pid);
+    if (found === undefined) reply(undefined);
     else if (found instanceof Activation) perform(found);
-    else found.turns.push({ chain: [], isAwaited: () => false, perform, refuse: () => tell(undefined) });
+    else found.turns.push({ chain: [], isAwaited: () => false, perform, refuse: () => reply(undefined) });
   }
 
   /** Returns the objects whose last start failed recently. */
@@ -125,7 +125,7 @@ export class ObjectTable {
   }
 
   /** Accepts a handed-over state. If the object is already running here, the two states are merged. */
-  take(id: ObjectId, record: ObjectRecord): void {
+  receiveState(id: ObjectId, record: ObjectRecord): void {
     const text = textOfKey(id.key);
     const found = this.#shards[id.shard]?.get(text);
     if (found instanceof Activation) {
@@ -175,20 +175,20 @@ export class ObjectTable {
     if (!this.#remove(id, activation)) return;
     const { store } = this.#host;
     const isMoving = why === "drained" || (why === "moved" && this.#host.isClosing(id.shard));
-    const kept = store === undefined ? (isMoving && saver.latest) || undefined : saver.saved;
+    const retained = store === undefined ? (isMoving && saver.latest) || undefined : saver.saved;
     // Keep the state for the shard's next owner, or for the next activation on this node.
-    if (store === undefined && kept !== undefined) this.take(id, kept);
+    if (store === undefined && retained !== undefined) this.receiveState(id, retained);
     // Skip entries that are not awaited, such as an alarm's. The object would not start for them, and would refuse the calls
     // behind.
     for (const turn of activation.turns.splice(0)) {
       if (turn.caller !== undefined && !this.#host.accepts(id.shard, turn.chain))
-        turn.refuse([NOT_MINE, id.shard]);
-      else if (turn.isAwaited() && !this.#host.isWithdrawn(id.shard)) this.bring(id, errandOf(turn));
-      else if (turn.caller !== undefined) turn.refuse(tooLate(turn));
+        turn.refuse([NOT_OWNER, id.shard]);
+      else if (turn.isAwaited() && !this.#host.isWithdrawn(id.shard)) this.deliver(id, requestOf(turn));
+      else if (turn.caller !== undefined) turn.refuse(timeoutRefusal(turn));
     }
     // A pending alarm must still fire if the object was evicted, called `self.end()`, or had its last save refused.
     this.#alarmStarts.cancelTimer(id);
-    const alarmMs = activation.hasOnAlarm ? kept?.alarmMs : undefined;
+    const alarmMs = activation.hasOnAlarm ? retained?.alarmMs : undefined;
     if (alarmMs === undefined || !isNear(this.#host.cluster.clock, alarmMs)) return;
     if (why === "idle" && !this.#host.isClosing(id.shard)) this.#alarmStarts.startBefore(id, alarmMs);
     else this.wake(id);
@@ -200,27 +200,27 @@ export class ObjectTable {
     const { id } = slot;
     // Wait for the claim. If it reached the store after the shard moved, it would take the object from its next owner.
     if (slot.activation === undefined)
-      await this.#host.cluster.drainDeadline.wait("abortedCalls", STORE_MS, slot.over);
+      await this.#host.cluster.drainDeadline.wait("abortedCalls", STORE_MS, slot.completion);
     if (slot.activation !== undefined && this.slotOf(id) === slot) await slot.activation.stop(why, finishMs);
     onStopped?.();
     // A start that takes too long is dropped from the table, and later stops by itself.
     if (this.#remove(id, slot))
-      for (const errand of slot.turns.splice(0)) errand.refuse([NOT_MINE, id.shard]);
+      for (const request of slot.turns.splice(0)) request.refuse([NOT_OWNER, id.shard]);
   }
 
   /** Sends back the queued calls that the shard no longer accepts. */
   refuseQueued(shard: number): void {
     for (const slot of this.slotsOf(shard)) {
-      const queue: (Turn | Errand)[] = slot.turns;
+      const queue: (Turn | PendingRequest)[] = slot.turns;
       for (const turn of queue.splice(0)) {
         if (turn.caller === undefined || this.#host.accepts(shard, turn.chain)) queue.push(turn);
-        else turn.refuse([NOT_MINE, shard]);
+        else turn.refuse([NOT_OWNER, shard]);
       }
     }
   }
 
   /** Stops all objects of a shard that no longer accepts calls. Returns their states if the type has no store. */
-  async close(shard: number, why: StopReason): Promise<HandedRecords> {
+  async close(shard: number, why: StopReason): Promise<HandoverRecords> {
     this.refuseQueued(shard);
     // An object that was still starting may be running after the first pass.
     while (this.#shards[shard] !== undefined)
@@ -238,19 +238,19 @@ export class ObjectTable {
     objects.delete(text);
     if (objects.size === 0) this.#shards[shard] = undefined;
     this.#size -= 1;
-    if (slot instanceof Activation) this.#ended();
+    if (slot instanceof Activation) this.#countStop();
     return true;
   }
 
   /** Stops all objects of a shard, so that their next calls reload them from the store. */
   reload(shard: number): void {
-    for (const activation of this.#in(shard)) void this.end(activation, "moved");
+    for (const activation of this.#activationsIn(shard)) void this.end(activation, "moved");
     for (const id of this.#alarmStarts.cancelTimers(shard)) this.wake(id);
   }
 
   /** Aborts `self.signal` of all objects in a shard. */
   abort(shard: number): void {
-    for (const activation of this.#in(shard)) activation.abort();
+    for (const activation of this.#activationsIn(shard)) activation.abort();
   }
 
   /** Stops all objects immediately, because the node has stopped. */
@@ -267,41 +267,41 @@ export class ObjectTable {
   }
 
   *[Symbol.iterator](): IterableIterator<Activation> {
-    for (let shard = 0; shard < SHARDS; shard += 1) yield* this.#in(shard);
+    for (let shard = 0; shard < SHARDS; shard += 1) yield* this.#activationsIn(shard);
   }
 
-  #ended(): void {
+  #countStop(): void {
     this.#active -= 1;
     this.#host.cluster.counts.ends += 1;
   }
 
-  #in(shard: number): readonly Activation[] {
+  #activationsIn(shard: number): readonly Activation[] {
     return this.slotsOf(shard).filter((slot): slot is Activation => slot instanceof Activation);
   }
 
-  #begin(id: ObjectId, text: string, errand: Errand): void {
+  #begin(id: ObjectId, text: string, request: PendingRequest): void {
     const { cluster, maxObjects, probe } = this.#host;
     // Freeze the key, because user callbacks receive it.
     Object.freeze(id.key);
-    const resting = this.#failures.resting(text);
-    if (resting !== undefined || this.#size >= maxObjects) {
+    const backoff = this.#failures.activeBackoff(text);
+    if (backoff !== undefined || this.#size >= maxObjects) {
       cluster.counts.refusedStarts += 1;
-      errand.refuse(resting === undefined ? [FULL, "maxObjects", maxObjects] : [NOT_STARTED, resting.cause]);
+      request.refuse(backoff === undefined ? [FULL, "maxObjects", maxObjects] : [NOT_STARTED, backoff.cause]);
       return;
     }
     this.#size += 1;
-    const starting = new Starting(id, cluster.clock, probe);
-    starting.add(errand);
+    const starting = new StartingObject(id, cluster.clock, probe);
+    starting.add(request);
     const objects = this.#shards[id.shard] ?? new Map<string, Slot>();
     this.#shards[id.shard] = objects;
     objects.set(text, starting);
     this.#sweepLater();
-    starting.over = this.#start(id, text, starting);
+    starting.completion = this.#start(id, text, starting);
   }
 
   /** Never rejects. */
-  async #start(id: ObjectId, text: string, starting: Starting): Promise<void> {
-    let refusal: Answer | undefined;
+  async #start(id: ObjectId, text: string, starting: StartingObject): Promise<void> {
+    let refusal: HostReply | undefined;
     let activation: Activation | undefined;
     /** Records that are already part of the activation's state. */
     const included: (ObjectRecord | undefined)[] = [];
@@ -314,17 +314,17 @@ export class ObjectTable {
       if (claimed === "full" || (claimed && loaded && !this.#fits(claimed, loaded))) {
         refusal = this.#host.cluster.memory.refusal;
         this.#host.cluster.counts.refusedStarts += 1;
-      } else if (claimed === undefined || !loaded || !isWanted()) refusal = [NOT_MINE, id.shard];
+      } else if (claimed === undefined || !loaded || !isWanted()) refusal = [NOT_OWNER, id.shard];
       else {
         included.push(claimed.record);
         activation = new Activation(this.#host, id, token, claimed, loaded);
         starting.activation = activation;
-        starting.enter("onStart");
+        starting.enterHook("onStart");
         await activation.start();
         this.#failures.succeeded(text);
         // Merge handed-over states before any read is answered.
         if (this.#mergeHanded(activation, text, included)) {
-          starting.enter("merge");
+          starting.enterHook("merge");
           while (!activation.isQuiet && !activation.isEnding) await activation.settled();
         }
         // Another node has just taken the object over, or `onStart` called `self.end()`. The next start loads what was saved.
@@ -356,9 +356,9 @@ export class ObjectTable {
       this.#mergeHanded(activation, text, included);
       this.#handed.delete(id.shard, text);
     }
-    for (const errand of starting.turns.splice(0)) {
-      if (activation === undefined) errand.refuse(refusal ?? [NOT_MINE, id.shard]);
-      else if (this.#admission?.refuses(errand, activation, true) !== true) errand.perform(activation);
+    for (const request of starting.turns.splice(0)) {
+      if (activation === undefined) request.refuse(refusal ?? [NOT_OWNER, id.shard]);
+      else if (this.#admission?.refuses(request, activation, true) !== true) request.perform(activation);
     }
   }
 
@@ -371,10 +371,10 @@ export class ObjectTable {
     return others.length > 0;
   }
 
-  async #load(starting: Starting, record: ObjectRecord | undefined): Promise<LoadedState> {
+  async #load(starting: StartingObject, record: ObjectRecord | undefined): Promise<LoadedState> {
     const { cluster, definition } = this.#host;
     const run: RunHook = (name, hook) => {
-      starting.enter(name);
+      starting.enterHook(name);
       const site = { describe: () => callbackName(starting.id, name) };
       return cluster.runQueue.runOrWait(() => cluster.callbacks.run(site, hook));
     };
@@ -393,7 +393,7 @@ export class ObjectTable {
     id: ObjectId,
     text: string,
     token: bigint | undefined,
-    starting: Starting,
+    starting: StartingObject,
   ): Promise<Claimed | "full" | undefined> {
     if (this.#loader === undefined) {
       // Yield once: if a call was waiting for the shard, the handed-over state is delivered right after that call.
@@ -403,7 +403,7 @@ export class ObjectTable {
     }
     try {
       const claimed = await this.#loader.load(id, token, {
-        isAwaited: () => starting.turns.some((errand) => errand.isAwaited()),
+        isAwaited: () => starting.turns.some((request) => request.isAwaited()),
         onFailed: (error) => {
           starting.failure = error;
           this.#failures.failed(text, error, false);
@@ -437,22 +437,22 @@ export class ObjectTable {
 
   #sweep(idleMs: number): void {
     const beforeMs = monotonicNow(this.#host.cluster.clock) - idleMs;
-    for (let shard = this.#swept; shard < SHARDS; shard += SWEEPS)
-      for (const activation of this.#in(shard)) {
+    for (let shard = this.#sweepOffset; shard < SHARDS; shard += SWEEPS)
+      for (const activation of this.#activationsIn(shard)) {
         // Without a store the alarm would be lost with the object.
         const isFar = this.#host.store !== undefined && !activation.alarm.isNear;
         const isNeeded = activation.hasOnAlarm && activation.alarm.atMs !== undefined && !isFar;
         if (activation.usedAtMs <= beforeMs && activation.isIdle && !isNeeded)
           void this.end(activation, "idle");
       }
-    this.#swept = (this.#swept + 1) % SWEEPS;
+    this.#sweepOffset = (this.#sweepOffset + 1) % SWEEPS;
     this.#handed.expire(beforeMs, (shard) => this.#host.isClosing(shard));
   }
 }
 
 /** Converts a queue entry of a stopped activation into a request for the next activation. */
-function errandOf(turn: Turn): Errand {
-  if (turn instanceof ArrivedCall) return turn;
+function requestOf(turn: Turn): PendingRequest {
+  if (turn instanceof IncomingCall) return turn;
   return {
     chain: turn.chain,
     isAwaited: () => turn.isAwaited(),

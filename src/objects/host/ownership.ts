@@ -12,11 +12,11 @@ import type { StopReason } from "../types.ts";
 /** Retry interval for unregistering a shard's name. */
 const UNREGISTER_RETRY_MS = 100;
 /** Shards stay in place for this long after hosts join or leave, because more changes may follow and each move causes a pause. */
-const STEADY_MS = 5_000;
+const REBALANCE_DELAY_MS = 5_000;
 /** Maximum number of shards that a node hands over concurrently. */
-const MOVES = 16;
+const MAX_MOVES = 16;
 /** A move that takes longer than this, because its store is not replying, frees its slot for the next move. */
-const MOVE_MS = 1_000;
+const SLOW_MOVE_MS = 1_000;
 /** A move still waiting for user code after this long lets two more start: waiting is free, and all shards may be just as slow. */
 const BUSY_MS = 100;
 
@@ -29,21 +29,21 @@ interface ShardScope {
   readonly strictNames: ShardLeases;
 }
 
-interface Held {
+interface HeldShard {
   readonly phase: "held" | "closing";
   readonly lease: ShardLease | undefined;
 }
 /** A request that is waiting for this node to acquire a shard. */
-export interface Wanting {
+export interface ShardWaiter {
   /** True if the caller is still waiting. */
   isAwaited(): boolean;
-  tell(isOwned: boolean): void;
+  notify(isOwned: boolean): void;
 }
-interface Asked {
+interface RequestedShard {
   readonly phase: "asked";
-  readonly over: AbortController;
+  readonly controller: AbortController;
   /** Requests that are waiting for the shard, in arrival order. */
-  readonly waiting: Wanting[];
+  readonly waiting: ShardWaiter[];
   readonly sinceMs: number;
 }
 
@@ -75,18 +75,18 @@ export interface OwnershipOptions {
  */
 export class Ownership {
   readonly #options: OwnershipOptions;
-  readonly #shards = new Map<number, Asked | Held>();
-  readonly #over = new AbortController();
+  readonly #shards = new Map<number, RequestedShard | HeldShard>();
+  readonly #leaving = new AbortController();
   #scope: Promise<ShardScope> | undefined;
   /** The shards that this node should own. */
   #assigned: ReadonlySet<number> = new Set();
   #assignedAtMs = Number.NEGATIVE_INFINITY;
   #moves = 0;
-  /** Number of concurrent moves allowed on top of `MOVES`. */
+  /** Number of concurrent moves allowed on top of `MAX_MOVES`. */
   #extraMoves = 0;
-  #cancelLook: Cancel | undefined;
+  #cancelReconcile: Cancel | undefined;
   #onEmpty: (() => void) | undefined;
-  #why: StopReason = "moved";
+  #stopReason: StopReason = "moved";
 
   constructor(options: OwnershipOptions) {
     this.#options = options;
@@ -99,15 +99,15 @@ export class Ownership {
    *
    * @returns false if too many are waiting for the shard. The waiter is then never notified
    */
-  want(shard: number, wanting: Wanting): boolean {
+  acquire(shard: number, waiter: ShardWaiter): boolean {
     const held = this.#shards.get(shard);
     if (held?.phase === "asked") {
       const { mailbox } = this.#options.cluster;
-      const isAwaited = (one: Wanting): boolean => one.isAwaited();
-      if (!hasRoom(held.waiting, mailbox, isAwaited, (one) => one.tell(false))) return false;
-      held.waiting.push(wanting);
-    } else if (held !== undefined || !this.#assigned.has(shard)) wanting.tell(held?.phase === "held");
-    else void this.#ask(shard, wanting);
+      const isAwaited = (one: ShardWaiter): boolean => one.isAwaited();
+      if (!hasRoom(held.waiting, mailbox, isAwaited, (one) => one.notify(false))) return false;
+      held.waiting.push(waiter);
+    } else if (held !== undefined || !this.#assigned.has(shard)) waiter.notify(held?.phase === "held");
+    else void this.#register(shard, waiter);
     return true;
   }
 
@@ -144,23 +144,23 @@ export class Ownership {
   assign(shards: ReadonlySet<number>): void {
     this.#assigned = shards;
     this.#assignedAtMs = this.#nowMs;
-    this.#look();
+    this.#reconcile();
   }
 
   /** Releases all shards. Resolves when none is left. */
   async leave(why: StopReason): Promise<void> {
-    this.#why = why;
-    this.#over.abort();
+    this.#stopReason = why;
+    this.#leaving.abort();
     this.#assigned = new Set();
     const empty = new Promise<void>((resolve) => {
       this.#onEmpty = resolve;
     });
-    this.#look();
+    this.#reconcile();
     await empty;
   }
 
   /** Handles a notice to the host process, which holds the shard names. */
-  noticed(notice: Notice): void {
+  onNotice(notice: Notice): void {
     if (notice.kind === "draining" || notice.scope !== SHARD_SCOPE) return;
     const shard = Number(notice.name.slice(this.#options.type.length + 1));
     const winner = notice.kind === "nameClash" ? notice.winner : undefined;
@@ -174,32 +174,36 @@ export class Ownership {
     return monotonicNow(this.#options.cluster.clock);
   }
 
-  #look(): void {
-    this.#act();
-    if (this.#over.signal.aborted && this.#shards.size === 0) this.#onEmpty?.();
+  #reconcile(): void {
+    this.#releaseUnassigned();
+    if (this.#leaving.signal.aborted && this.#shards.size === 0) this.#onEmpty?.();
   }
 
   /** Releases the shards that are assigned to other hosts. */
-  #act(): void {
-    const steadyInMs = this.#over.signal.aborted ? 0 : this.#assignedAtMs + STEADY_MS - this.#nowMs;
+  #releaseUnassigned(): void {
+    const steadyInMs = this.#leaving.signal.aborted
+      ? 0
+      : this.#assignedAtMs + REBALANCE_DELAY_MS - this.#nowMs;
     let isLate = false;
     for (const [shard, held] of this.#shards) {
       if (this.#assigned.has(shard)) continue;
-      if (held.phase === "asked") held.over.abort();
+      if (held.phase === "asked") held.controller.abort();
       else if (held.phase === "held" && steadyInMs > 0) isLate = true;
-      else if (held.phase === "held" && this.#moves < MOVES + this.#extraMoves) void this.#close(shard, true);
+      else if (held.phase === "held" && this.#moves < MAX_MOVES + this.#extraMoves)
+        void this.#close(shard, true);
     }
-    this.#cancelLook?.();
-    this.#cancelLook = undefined;
-    if (isLate) this.#cancelLook = this.#options.cluster.clock.after(steadyInMs, () => this.#look());
+    this.#cancelReconcile?.();
+    this.#cancelReconcile = undefined;
+    if (isLate)
+      this.#cancelReconcile = this.#options.cluster.clock.after(steadyInMs, () => this.#reconcile());
   }
 
   /** Waits for the shard's name until this node holds it or the shard is assigned elsewhere. Never rejects. */
-  async #ask(shard: number, wanting: Wanting): Promise<void> {
+  async #register(shard: number, waiter: ShardWaiter): Promise<void> {
     const { cluster, process, strict } = this.#options;
     const over = new AbortController();
-    const waiting = [wanting];
-    this.#shards.set(shard, { phase: "asked", over, waiting, sinceMs: this.#nowMs });
+    const waiting = [waiter];
+    this.#shards.set(shard, { phase: "asked", controller: over, waiting, sinceMs: this.#nowMs });
     const wait = { wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: over.signal } as const;
     try {
       const { names, strictNames } = await this.#names();
@@ -217,34 +221,34 @@ export class Ownership {
       }
     }
     const isOwned = this.#shards.has(shard);
-    for (const one of waiting) one.tell(isOwned);
+    for (const one of waiting) one.notify(isOwned);
     // The shard may have been reassigned or lost in the meantime.
-    this.#look();
+    this.#reconcile();
   }
 
-  async #close(shard: number, isMine: boolean, winner?: Pid): Promise<void> {
+  async #close(shard: number, isVoluntary: boolean, winner?: Pid): Promise<void> {
     const held = this.#shards.get(shard);
     if (held?.phase !== "held") return;
     this.#moves += 1;
     let isCounted = true;
-    const makeWay = (): void => {
+    const freeSlot = (): void => {
       if (isCounted) this.#moves -= 1;
       isCounted = false;
-      this.#look();
+      this.#reconcile();
     };
     const { clock } = this.#options.cluster;
     let isBusy = false;
     let cancel = clock.after(BUSY_MS, () => {
       isBusy = this.#options.isBusy(shard);
       if (isBusy) this.#extraMoves += 1;
-      cancel = clock.after(isBusy ? 0 : MOVE_MS - BUSY_MS, makeWay);
+      cancel = clock.after(isBusy ? 0 : SLOW_MOVE_MS - BUSY_MS, freeSlot);
     });
     this.#shards.set(shard, { phase: "closing", lease: held.lease });
-    await this.#options.close(shard, this.#why, isMine, winner);
+    await this.#options.close(shard, this.#stopReason, isVoluntary, winner);
     if (isBusy) this.#extraMoves -= 1;
     try {
       if (held.lease !== undefined) await held.lease.release();
-      else if (isMine) await this.#unregister(shard);
+      else if (isVoluntary) await this.#unregister(shard);
     } catch {
       // The node has stopped, which frees the name anyway.
     }
@@ -253,7 +257,7 @@ export class Ownership {
     this.#options.onChanged();
     cancel();
     // Yield to the event loop. Idle shards close without waiting, so all would move in one go and block calls and probes.
-    clock.endOfTurn(makeWay);
+    clock.endOfTurn(freeSlot);
   }
 
   /** Unregisters the shard's name. Retries on overload, because the next owner waits for the name without a timeout. */

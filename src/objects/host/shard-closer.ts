@@ -1,10 +1,10 @@
-import { LONGEST_MS, monotonicNow, pause } from "../../kernel/clock.ts";
-import { doubled } from "../../kernel/random.ts";
+import { MAX_TIMER_MS, monotonicNow, pause } from "../../kernel/clock.ts";
+import { exponentialBackoff } from "../../kernel/random.ts";
 import type { Cluster } from "../cluster.ts";
-import type { Link } from "../messages.ts";
+import type { CallLink } from "../messages.ts";
 import type { StopReason } from "../types.ts";
 import { FINISH_MS } from "./activation/activation.ts";
-import type { HandedRecords } from "./handed-states.ts";
+import type { HandoverRecords } from "./handed-states.ts";
 import type { ObjectTable, Slot } from "./object-table.ts";
 
 /**
@@ -54,14 +54,14 @@ export class ShardCloser {
   readonly #host: ShardCloserHost;
   readonly #closing = new Map<number, Closing>();
   /** Set while the last host stops its objects: the number of rounds started, and whether one is running. */
-  #last: { rounds: number; isRunning: boolean } | undefined;
+  #finalStop: { rounds: number; isRunning: boolean } | undefined;
 
   constructor(host: ShardCloserHost) {
     this.#host = host;
   }
 
   isClosing(shard: number): boolean {
-    return this.#last !== undefined || this.#closing.has(shard);
+    return this.#finalStop !== undefined || this.#closing.has(shard);
   }
 
   isWithdrawn(shard: number): boolean {
@@ -74,8 +74,8 @@ export class ShardCloser {
   }
 
   /** @param chain the objects that wait for the call */
-  accepts(shard: number, chain: readonly Link[]): boolean {
-    switch (this.#closing.get(shard)?.gate ?? (this.#last === undefined ? "open" : "nested")) {
+  accepts(shard: number, chain: readonly CallLink[]): boolean {
+    switch (this.#closing.get(shard)?.gate ?? (this.#finalStop === undefined ? "open" : "nested")) {
       case "open":
         return true;
       case "nested":
@@ -102,7 +102,7 @@ export class ShardCloser {
   }
 
   /** Stops all objects of a shard. Never rejects. @returns their states, if the type has no store */
-  async close(shard: number, why: StopReason, isVoluntary: boolean): Promise<HandedRecords> {
+  async close(shard: number, why: StopReason, isVoluntary: boolean): Promise<HandoverRecords> {
     const closing: Closing = { gate: "nested", isVoluntary };
     this.#closing.set(shard, closing);
     await this.#windDown(shard, closing, why);
@@ -113,8 +113,8 @@ export class ShardCloser {
 
   /** True if `stopAsLastHost` has objects left to stop. Undefined if it is not running. */
   get hasPendingStops(): boolean | undefined {
-    if (this.#last === undefined) return undefined;
-    return this.#last.isRunning || (this.#last.rounds < STOP_ROUNDS && this.#host.hasObjectsToStop);
+    if (this.#finalStop === undefined) return undefined;
+    return this.#finalStop.isRunning || (this.#finalStop.rounds < STOP_ROUNDS && this.#host.hasObjectsToStop);
   }
 
   /**
@@ -137,7 +137,7 @@ export class ShardCloser {
     // A handler may have used up the wait above on a call that ends only when its signal aborts, so allow a minimum.
     const finishMs = Math.max(STOP_PAUSE_MS, leftMs());
     const last = { rounds: 0, isRunning: false };
-    this.#last = last;
+    this.#finalStop = last;
     while (this.#host.isLastHost && this.#host.hasPendingStopsOnNode()) {
       if (drainDeadline.hasPassed("stopCallbacks") || this.#nowMs >= endsAtMs) break;
       if (this.hasPendingStops === true && !last.isRunning) {
@@ -149,14 +149,14 @@ export class ShardCloser {
       }
       await pause(clock, POLL_MS);
     }
-    this.#last = undefined;
+    this.#finalStop = undefined;
   }
 
   async #stopAll(finishMs: number): Promise<void> {
     const { cluster, hasOnStop, owned, table } = this.#host;
     const stopped: Promise<void>[] = [];
     for (const [index, shard] of owned.entries()) {
-      if (this.#last === undefined) break;
+      if (this.#finalStop === undefined) break;
       table.refuseQueued(shard);
       for (const slot of table.slotsOf(shard))
         if (hasOnStop || !slot.isQuiet) stopped.push(table.stop(slot, "drained", finishMs));
@@ -195,14 +195,14 @@ export class ShardCloser {
         if (left === 0 && closing.gate === "open") setGate("nested");
       };
       const stopped = slow.map((slot) => table.stop(slot, why, finishMs, onStopped));
-      await cluster.drainDeadline.wait("calls", LONGEST_MS, Promise.all(stopped));
+      await cluster.drainDeadline.wait("calls", MAX_TIMER_MS, Promise.all(stopped));
       if (serves) giveUpAtMs = this.#nowMs + FINISH_MS;
     };
     setGate("nested");
     while (this.#nowMs < giveUpAtMs && !cluster.drainDeadline.hasPassed("calls")) {
-      const pauseMs = doubled(PAUSE_MS, pauses);
+      const pauseMs = exponentialBackoff(PAUSE_MS, pauses);
       const busy = table.slotsOf(shard).filter((slot) => !slot.isSettled);
-      const slow = await this.#slowOf(busy, pauseMs, (slot) => slot.settled());
+      const slow = await this.#unfinishedAfter(busy, pauseMs, (slot) => slot.settled());
       if (slow.length > 0) {
         pauses += 1;
         await waitFor(slow, FINISH_MS - pauseMs);
@@ -214,15 +214,17 @@ export class ShardCloser {
       if (slots.length === 0 || !hasOnStop || !closing.isVoluntary || stopRounds === STOP_ROUNDS) return;
       stopRounds += 1;
       setGate("onStop");
-      const stopping = await this.#slowOf(slots, STOP_PAUSE_MS, (slot) => table.stop(slot, why, FINISH_MS));
+      const stopping = await this.#unfinishedAfter(slots, STOP_PAUSE_MS, (slot) =>
+        table.stop(slot, why, FINISH_MS),
+      );
       // Reopen the shard only in the first round, because restarted objects may have an equally slow `onStop`.
       if (stopping.length > 0 && stopRounds === 1) await waitFor(stopping, FINISH_MS);
-      else await this.#slowOf(stopping, LONGEST_MS, (slot) => table.stop(slot, why, FINISH_MS));
+      else await this.#unfinishedAfter(stopping, MAX_TIMER_MS, (slot) => table.stop(slot, why, FINISH_MS));
     }
   }
 
   /** Returns the objects whose `work` has not finished after `ms`. */
-  async #slowOf(
+  async #unfinishedAfter(
     slots: readonly Slot[],
     ms: number,
     work: (slot: Slot) => Promise<void>,

@@ -1,6 +1,6 @@
 import { type Cancel, type Clock, monotonicNow } from "../../kernel/clock.ts";
-import { type BlockedCall, stillRunning } from "../../runtime/callbacks.ts";
-import { CircleWatch, type Probe, type QueuedCall, type Waiting } from "../circles.ts";
+import { type BlockedCall, stillRunningMessage } from "../../runtime/callbacks.ts";
+import { type CycleProbe, DeadlockDetector, type QueuedCall, type WaitGraphNode } from "../circles.ts";
 import { NOT_STARTED } from "../messages.ts";
 import type { ObjectId } from "../store.ts";
 import { callbackName } from "../turn.ts";
@@ -10,16 +10,16 @@ import type { Activation } from "./activation/activation.ts";
  * A reply is sent this long before the caller's timeout, or this fraction of the remaining time if less, so that it arrives in
  * time.
  */
-const AHEAD_MS = 500;
-const AHEAD_PART = 0.2;
+const REPLY_MARGIN_MS = 500;
+const REPLY_MARGIN_SHARE = 0.2;
 
 /** Returns the latest time to reply to a caller that times out at `expiresAtMs`, on the monotonic clock. */
-export function answerBy(expiresAtMs: number, nowMs: number): number {
-  return expiresAtMs - Math.min(AHEAD_MS, Math.max(0, expiresAtMs - nowMs) * AHEAD_PART);
+export function replyDeadline(expiresAtMs: number, nowMs: number): number {
+  return expiresAtMs - Math.min(REPLY_MARGIN_MS, Math.max(0, expiresAtMs - nowMs) * REPLY_MARGIN_SHARE);
 }
 
 /** A request for an object. It is performed once the object is running, or refused if the object cannot start. */
-export interface Errand extends QueuedCall {
+export interface PendingRequest extends QueuedCall {
   /** Undefined if no caller is waiting for a reply. */
   readonly caller?: BlockedCall | undefined;
   /** The latest time to reply before the caller times out, on the monotonic clock. */
@@ -30,32 +30,32 @@ export interface Errand extends QueuedCall {
 }
 
 /** An object that is starting, with the requests that are waiting for it. */
-export class Starting implements Waiting {
+export class StartingObject implements WaitGraphNode {
   readonly id: ObjectId;
-  readonly turns: Errand[] = [];
+  readonly turns: PendingRequest[] = [];
   readonly isQuiet = false;
   readonly isSettled = false;
   /** Resolves when the start has succeeded or failed. */
-  over: Promise<void> = Promise.resolve();
+  completion: Promise<void> = Promise.resolve();
   /** The store's last error while loading the object. */
   failure: unknown;
   /** Set while `onStart` runs. */
   activation: Activation | undefined;
   readonly #clock: Clock;
-  readonly #probe: Probe;
+  readonly #probe: CycleProbe;
   #hook: { readonly name: string; readonly sinceMs: number } | undefined;
-  #circles: CircleWatch | undefined;
-  #tellAtMs = Number.POSITIVE_INFINITY;
+  #deadlocks: DeadlockDetector | undefined;
+  #nextExpiryMs = Number.POSITIVE_INFINITY;
   #cancel: Cancel | undefined;
 
-  constructor(id: ObjectId, clock: Clock, probe: Probe) {
+  constructor(id: ObjectId, clock: Clock, probe: CycleProbe) {
     this.id = id;
     this.#clock = clock;
     this.#probe = probe;
   }
 
-  get asked(): Waiting["asked"] {
-    return this.activation?.asked;
+  get outgoingCalls(): WaitGraphNode["outgoingCalls"] {
+    return this.activation?.outgoingCalls;
   }
 
   get isRunningHook(): boolean {
@@ -63,44 +63,45 @@ export class Starting implements Waiting {
   }
 
   settled(): Promise<void> {
-    return this.over;
+    return this.completion;
   }
 
   /** Records which hook of the definition the start is waiting for, now that the store has replied. */
-  enter(name: string): void {
+  enterHook(name: string): void {
     this.#hook = { name, sinceMs: this.#nowMs };
   }
 
-  add(errand: Errand): void {
-    this.turns.push(errand);
-    if (errand.chain.length > 0) {
-      this.#circles ??= new CircleWatch(this.#clock, this, this.#probe);
-      this.#circles.watch();
+  add(request: PendingRequest): void {
+    this.turns.push(request);
+    if (request.chain.length > 0) {
+      this.#deadlocks ??= new DeadlockDetector(this.#clock, this, this.#probe);
+      this.#deadlocks.watch();
     }
-    const { answerByMs } = errand;
-    if (answerByMs === undefined || answerByMs >= this.#tellAtMs) return;
+    const { answerByMs } = request;
+    if (answerByMs === undefined || answerByMs >= this.#nextExpiryMs) return;
     this.#cancel?.();
-    this.#tellAtMs = answerByMs;
-    this.#cancel = this.#clock.after(Math.max(0, answerByMs - this.#nowMs), () => this.#tell());
+    this.#nextExpiryMs = answerByMs;
+    this.#cancel = this.#clock.after(Math.max(0, answerByMs - this.#nowMs), () => this.#rejectExpired());
   }
 
   /** Stops the timers once the start has succeeded or failed. The table then handles the waiting requests. */
   end(): void {
     this.#cancel?.();
-    this.#circles?.stop();
+    this.#deadlocks?.stop();
   }
 
   /** Refuses the requests that are about to time out, with the reason why the object has not started. */
-  #tell(): void {
-    this.#tellAtMs = Number.POSITIVE_INFINITY;
+  #rejectExpired(): void {
+    this.#nextExpiryMs = Number.POSITIVE_INFINITY;
     const nowMs = this.#nowMs;
     const hook =
-      this.#hook && stillRunning(callbackName(this.id, this.#hook.name), nowMs - this.#hook.sinceMs);
+      this.#hook && stillRunningMessage(callbackName(this.id, this.#hook.name), nowMs - this.#hook.sinceMs);
     const slow = new Error(`The object has not started yet. ${hook ?? "Its store is slow."}`);
     const cause = hook === undefined ? (this.failure ?? slow) : slow;
-    for (const errand of this.turns.splice(0)) {
-      if (errand.answerByMs !== undefined && errand.answerByMs <= nowMs) errand.refuse([NOT_STARTED, cause]);
-      else this.add(errand);
+    for (const request of this.turns.splice(0)) {
+      if (request.answerByMs !== undefined && request.answerByMs <= nowMs)
+        request.refuse([NOT_STARTED, cause]);
+      else this.add(request);
     }
   }
 

@@ -2,10 +2,10 @@ import type { Cancel, Clock } from "../../kernel/clock.ts";
 import type { StoreRequest } from "../store.ts";
 
 /** Timeout for the first attempt of a small store request. */
-export const STORE_MS = 5_000;
+export const STORE_TIMEOUT_MS = 5_000;
 
 /** Upper limit for extending a deadline, even if the reply is still arriving. */
-const LONGEST_TRANSFER_MS = 600_000;
+const MAX_TRANSFER_MS = 600_000;
 
 /** The slowest upload that a first try waits for: 1 MB/s. */
 const BYTES_PER_MS = 1_000;
@@ -69,7 +69,7 @@ export class StoreDeadline implements StoreRequest {
     this.#waitedMs += afterMs;
     const stalledMs = this.#hasProgressed() ? 0 : (this.#stalledMs?.() ?? this.timeoutMs);
     const moreMs = Math.floor(this.timeoutMs - stalledMs);
-    if (this.#waitedMs < LONGEST_TRANSFER_MS && moreMs > 0) {
+    if (this.#waitedMs < MAX_TRANSFER_MS && moreMs > 0) {
       this.#cancel = this.#clock.after(moreMs, () => this.#expire(moreMs));
       return;
     }

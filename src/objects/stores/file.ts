@@ -4,7 +4,7 @@ import { Semaphore } from "../../kernel/semaphore.ts";
 import { SHARDS } from "../shards.ts";
 import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore, StoreRequest } from "../store.ts";
 import { DamageCollector } from "./damage.ts";
-import { entriesByObject, entryName, uselessEntries } from "./file/alarm-entry.ts";
+import { entriesByObject, entryName, obsoleteEntries } from "./file/alarm-entry.ts";
 import {
   hasEntries,
   hashOf,
@@ -16,14 +16,14 @@ import {
   syncFolder,
   touchFile,
 } from "./file/disk.ts";
-import { FIRST_MARK, markName, outdated } from "./file/mark.ts";
+import { FIRST_MARK, markName, obsoleteStateFiles } from "./file/mark.ts";
 import { ObjectFolder } from "./file/object-folder.ts";
-import { checkType, readKey, writeId } from "./id.ts";
+import { checkType, decodeKey, encodeId } from "./id.ts";
 
 /** Limit on concurrent operations. Each has one file open, and most systems allow a process 1,024. Node.js works on 4 at a time. */
-const AT_ONCE = 64;
+const MAX_CONCURRENT = 64;
 /** Number of folders that `dueShards` has open at once. */
-const SHARDS_AT_ONCE = 16;
+const MAX_OPEN_FOLDERS = 16;
 /** Maximum number of times a claim or save starts over because another writer was faster. */
 const MAX_ROUNDS = 1_000;
 
@@ -53,7 +53,7 @@ interface DueAlarm {
  */
 class FileObjects implements ObjectStore {
   readonly #folder: string;
-  readonly #semaphore = new Semaphore(AT_ONCE);
+  readonly #semaphore = new Semaphore(MAX_CONCURRENT);
   readonly #syncs = new SharedSyncs();
 
   constructor(folder: string) {
@@ -97,7 +97,7 @@ class FileObjects implements ObjectStore {
           if (await hasEntries(alarmFolder(folder, shard)).catch(() => true)) shards.push(shard);
         }
       };
-      await Promise.all(Array.from({ length: SHARDS_AT_ONCE }, checkShards));
+      await Promise.all(Array.from({ length: MAX_OPEN_FOLDERS }, checkShards));
       return shards;
     });
   }
@@ -144,16 +144,16 @@ class FileObjects implements ObjectStore {
           await syncFolder(folder.path);
           return "saved";
         }
-        if (record !== undefined) state ??= await folder.writeState(writeId(id), turn, seq, record);
+        if (record !== undefined) state ??= await folder.writeState(encodeId(id), turn, seq, record);
         const alarmMs = record?.alarmMs;
-        if (alarmMs !== undefined && mark.alarmMs === undefined) await this.#noteAlarm(id, turn, seq);
+        if (alarmMs !== undefined && mark.alarmMs === undefined) await this.#writeAlarmEntry(id, turn, seq);
         const own = { ...mark, seq, alarmMs, state };
         if (!(await folder.replaceMark(mark, own))) continue;
         state = undefined;
         await syncFolder(folder.path);
         // Make the object's folder itself durable. Only the first save needs to.
         if (mark.state === undefined) await this.#syncs.sync(dirname(folder.path));
-        await removeFiles(folder.path, outdated(names, own));
+        await removeFiles(folder.path, obsoleteStateFiles(names, own));
         return "saved";
       }
       throw tooManyRounds(folder);
@@ -173,14 +173,14 @@ class FileObjects implements ObjectStore {
       if (mark === undefined) continue;
       if (mark.alarmMs !== undefined && mark.alarmMs < beforeMs && mark.state !== undefined)
         found.push({ folder, state: mark.state, atMs: mark.alarmMs });
-      await removeFiles(alarms, uselessEntries(entries, mark));
+      await removeFiles(alarms, obsoleteEntries(entries, mark));
     }
     const due: DueAlarm[] = [];
     for (const { atMs, folder, state } of found.sort((one, other) => one.atMs - other.atMs)) {
       if (due.length >= limit) break;
       const saved = await damage.skip(folder.readState(state));
       // If the object was saved again in the meantime, the next search finds it.
-      if (saved !== undefined) due.push({ key: readKey(saved.key), atMs });
+      if (saved !== undefined) due.push({ key: decodeKey(saved.key), atMs });
     }
     return damage.throwIfEmpty(due);
   }
@@ -189,14 +189,14 @@ class FileObjects implements ObjectStore {
   async #restoreAlarmEntry(id: ObjectId, turn: bigint): Promise<void> {
     const { name } = this.#folderOf(id);
     const entries = await namesIn(alarmFolder(this.#folderOfType(id.type), id.shard));
-    if (entries?.some((entry) => entry.startsWith(name)) !== true) await this.#noteAlarm(id, turn, 0);
+    if (entries?.some((entry) => entry.startsWith(name)) !== true) await this.#writeAlarmEntry(id, turn, 0);
   }
 
   /**
    * Writes an alarm entry. It must precede the mark's update, or a crash between the two would leave an alarm that is never
    * found.
    */
-  async #noteAlarm(id: ObjectId, turn: bigint, seq: number): Promise<void> {
+  async #writeAlarmEntry(id: ObjectId, turn: bigint, seq: number): Promise<void> {
     const alarms = alarmFolder(this.#folderOfType(id.type), id.shard);
     await makeFolder(alarms, this.#syncs);
     await touchFile(join(alarms, entryName(this.#folderOf(id).name, turn, seq)));
@@ -204,7 +204,7 @@ class FileObjects implements ObjectStore {
   }
 
   #folderOf(id: ObjectId): ObjectFolder {
-    return new ObjectFolder(this.#folderOfType(id.type), hashOf(writeId(id).key));
+    return new ObjectFolder(this.#folderOfType(id.type), hashOf(encodeId(id).key));
   }
 
   #folderOfType(type: string): string {

@@ -6,20 +6,20 @@ import type { Key, ObjectId } from "../store.ts";
  * Maximum size of a key as JSON, in UTF-8 bytes. It is the same for all stores, so that a program can switch between them.
  * PostgreSQL is the most restrictive: an index entry, which also holds the type, has at most 2,704 bytes.
  */
-const KEY_BYTES = 1_024;
+const MAX_KEY_BYTES = 1_024;
 
-/** An object's type and key as strings that any store accepts. They are unique per object, and `readKey` restores the key. */
-export interface WrittenId {
+/** An object's type and key as strings that any store accepts. They are unique per object, and `decodeKey` restores the key. */
+export interface EncodedId {
   readonly type: string;
   /** The key as JSON, which distinguishes `"a"` from `["a"]` and escapes NUL and invalid Unicode. */
   readonly key: string;
 }
 
 /** @throws InvalidArgumentError if the key is too long, or the type name is not valid in every store */
-export function writeId({ type, key }: Pick<ObjectId, "type" | "key">): WrittenId {
+export function encodeId({ type, key }: Pick<ObjectId, "type" | "key">): EncodedId {
   const written = JSON.stringify(key);
-  if (Buffer.byteLength(written) > KEY_BYTES)
-    throw new InvalidArgumentError("key", key, `at most ${KEY_BYTES} bytes long, written as JSON`);
+  if (Buffer.byteLength(written) > MAX_KEY_BYTES)
+    throw new InvalidArgumentError("key", key, `at most ${MAX_KEY_BYTES} bytes long, written as JSON`);
   return { type: checkType(type), key: written };
 }
 
@@ -28,6 +28,6 @@ export function checkType(type: string): string {
   throw new InvalidArgumentError("type", type, "a string without NUL characters");
 }
 
-export function readKey(written: string): Key {
+export function decodeKey(written: string): Key {
   return JSON.parse(written) as Key;
 }

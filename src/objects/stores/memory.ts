@@ -1,6 +1,6 @@
-import { forgetOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/forget-oldest.ts";
 import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore } from "../store.ts";
-import { checkType, readKey, writeId } from "./id.ts";
+import { checkType, decodeKey, encodeId } from "./id.ts";
 
 /**
  * Maximum number of claims remembered for objects without a state, so that reading unknown keys cannot fill the memory. If a
@@ -30,9 +30,9 @@ export function memoryObjects(): ObjectStore {
 class MemoryObjects implements ObjectStore {
   /** One claim counter for all objects, so that forgetting an object cannot cause a `turn` to be reused. */
   #turn = 0n;
-  readonly #full = new Map<string, Entry>();
+  readonly #withState = new Map<string, Entry>();
   /** Objects without a state, in the order in which they were claimed or deleted. */
-  readonly #empty = new Map<string, Entry>();
+  readonly #withoutState = new Map<string, Entry>();
   /** Alarm times by type, then shard, then key. */
   readonly #alarms = new Map<string, Map<number, Map<string, number>>>();
 
@@ -71,7 +71,7 @@ class MemoryObjects implements ObjectStore {
       .filter(([, atMs]) => atMs < beforeMs)
       .sort(([, one], [, other]) => one - other)
       .slice(0, limit)
-      .map(([key, atMs]) => ({ key: readKey(key), atMs }));
+      .map(([key, atMs]) => ({ key: decodeKey(key), atMs }));
   }
 
   async dueShards(type: string, beforeMs: number): Promise<readonly number[]> {
@@ -81,23 +81,23 @@ class MemoryObjects implements ObjectStore {
   }
 
   #find(text: string): Entry | undefined {
-    return this.#full.get(text) ?? this.#empty.get(text);
+    return this.#withState.get(text) ?? this.#withoutState.get(text);
   }
 
   #put(id: ObjectId, text: string, entry: Entry): void {
-    const former = this.#full.get(text);
+    const former = this.#withState.get(text);
     if (former?.record?.alarmMs !== undefined) this.#setAlarm(id, former.shard, undefined);
     if (entry.record?.alarmMs !== undefined) this.#setAlarm(id, entry.shard, entry.record.alarmMs);
-    this.#empty.delete(text);
+    this.#withoutState.delete(text);
     if (entry.record === undefined) {
-      this.#full.delete(text);
-      this.#empty.set(text, entry);
-      forgetOldest(this.#empty, MAX_EMPTY);
-    } else this.#full.set(text, entry);
+      this.#withState.delete(text);
+      this.#withoutState.set(text, entry);
+      evictOldest(this.#withoutState, MAX_EMPTY);
+    } else this.#withState.set(text, entry);
   }
 
   #setAlarm(id: ObjectId, shard: number, atMs: number | undefined): void {
-    const { key, type } = writeId(id);
+    const { key, type } = encodeId(id);
     const shards = this.#alarms.get(type) ?? new Map<number, Map<string, number>>();
     const alarms = shards.get(shard) ?? new Map<string, number>();
     if (atMs === undefined) alarms.delete(key);
@@ -110,7 +110,7 @@ class MemoryObjects implements ObjectStore {
 }
 
 function textOf(id: ObjectId): string {
-  const { key, type } = writeId(id);
+  const { key, type } = encodeId(id);
   return `${type}\0${key}`;
 }
 

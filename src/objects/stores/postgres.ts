@@ -1,5 +1,5 @@
 import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore, StoreRequest } from "../store.ts";
-import { checkType, readKey, writeId } from "./id.ts";
+import { checkType, decodeKey, encodeId } from "./id.ts";
 import type { PostgresPool } from "./postgres/connections.ts";
 import { Database } from "./postgres/database.ts";
 import { asLocked, LOCKED, retryWhileLocked } from "./postgres/locks.ts";
@@ -12,7 +12,7 @@ import { withRequest } from "./request.ts";
 
 /** Once per this many claims of objects without a state, rows that have had no state for a day are deleted. */
 const CLAIMS_PER_CLEANING = 1_000;
-const MOST_CLEANED = 10_000;
+const MAX_CLEANED = 10_000;
 
 /**
  * Keeps the states of objects in PostgreSQL, version 12 or later. Any number of nodes can share the table. It is created on first
@@ -50,7 +50,7 @@ class PostgresObjects implements ObjectStore {
     record: ObjectRecord | undefined,
     given?: StoreRequest,
   ): Promise<"saved" | "superseded"> {
-    const written = writeId(id);
+    const written = encodeId(id);
     const run = (request: StoreRequest) =>
       retryWhileLocked<"saved" | "superseded">(request, (wasLocked) =>
         this.#saves.save({ id: written, turn, seq, record, wasLocked }, request),
@@ -66,7 +66,7 @@ class PostgresObjects implements ObjectStore {
     given?: StoreRequest,
   ): Promise<readonly { readonly key: Key; readonly atMs: number }[]> {
     const rows = await this.#run("due", [checkType(type), shard, beforeMs, limit], given);
-    return rows.map((row) => ({ key: readKey(textOf(row, "key")), atMs: numberOf(row, "alarm") }));
+    return rows.map((row) => ({ key: decodeKey(textOf(row, "key")), atMs: numberOf(row, "alarm") }));
   }
 
   async dueShards(type: string, beforeMs: number, given?: StoreRequest): Promise<readonly number[]> {
@@ -79,7 +79,7 @@ class PostgresObjects implements ObjectStore {
     token: bigint | undefined,
     request: StoreRequest,
   ): Promise<Claimed | "superseded" | typeof LOCKED> {
-    const { key, type } = writeId(id);
+    const { key, type } = encodeId(id);
     const rows = await this.#run("claim", [type, key, id.shard, token], request).catch(asLocked);
     if (rows === LOCKED) return LOCKED;
     const [row] = rows;
@@ -89,7 +89,7 @@ class PostgresObjects implements ObjectStore {
       throw unexpected("the claim returned no row");
     }
     const claimed = { turn: bigintOf(row, "turn"), record: recordOf(row) };
-    if (claimed.record === undefined) this.#cleanNowAndThen();
+    if (claimed.record === undefined) this.#cleanPeriodically();
     return claimed;
   }
 
@@ -120,10 +120,10 @@ class PostgresObjects implements ObjectStore {
   }
 
   /** Periodically deletes old rows without a state, so that reading unknown keys cannot fill the table. */
-  #cleanNowAndThen(): void {
+  #cleanPeriodically(): void {
     if (this.#emptyClaims % CLAIMS_PER_CLEANING === 0)
       // After a failure, the next cleanup deletes these rows.
-      this.#run("clean", [MOST_CLEANED], undefined).catch(() => undefined);
+      this.#run("clean", [MAX_CLEANED], undefined).catch(() => undefined);
     this.#emptyClaims += 1;
   }
 

@@ -15,7 +15,7 @@ export interface S3ObjectsOptions {
   readonly prefix?: string | undefined;
 }
 
-const TAKES = {
+const EXPECTED = {
   client: "an S3Client of @aws-sdk/client-s3",
   bucket: "the name of a bucket",
   prefix: "a string of at most 256 characters",
@@ -34,7 +34,7 @@ const schema: z.ZodType<S3ObjectsOptions> = z.strictObject({
  * @throws InvalidArgumentError naming the invalid option
  */
 export function s3Objects(options: S3ObjectsOptions): ObjectStore {
-  const { bucket, client, prefix = "rollcall/" } = checkBusOptions("s3Objects", schema, options, TAKES);
+  const { bucket, client, prefix = "rollcall/" } = checkBusOptions("s3Objects", schema, options, EXPECTED);
   const random = new SystemRandom();
   return new S3ObjectStore(new BucketFiles(client, bucket, prefix, random), random);
 }

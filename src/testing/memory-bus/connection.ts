@@ -2,7 +2,7 @@ import type { BusConnection, BusConnectOptions } from "../../bus/port.ts";
 import { BusClosedError } from "../../kernel/errors.ts";
 
 /** The operations that a connection needs from its network. */
-export interface Carrier {
+export interface Transport {
   readonly maxPayload: number;
   add(subscription: MemorySubscription): void;
   remove(subscription: MemorySubscription): void;
@@ -10,7 +10,7 @@ export interface Carrier {
   probe(from: MemoryConnection, subject: string): void;
   /** Calls back when the bus has accepted everything published so far. */
   flush(from: MemoryConnection, taken: () => void): void;
-  left(connection: MemoryConnection): void;
+  onGone(connection: MemoryConnection): void;
 }
 
 export interface MemorySubscription {
@@ -31,7 +31,7 @@ export class MemoryConnection implements BusConnection {
   confirmed = 0;
   serverId: string;
   epoch = 1;
-  readonly #carrier: Carrier;
+  readonly #transport: Transport;
   readonly #options: BusConnectOptions;
   readonly #subscriptions = new Map<string, MemorySubscription>();
   readonly #flushes = new Set<(error: Error) => void>();
@@ -40,13 +40,13 @@ export class MemoryConnection implements BusConnection {
   #knowsOfDrop = false;
   #hasEnded = false;
   /** Callbacks buffered while the node is paused. */
-  #kept: (() => void)[] | undefined;
+  #buffered: (() => void)[] | undefined;
 
-  constructor(name: string, serverId: string, carrier: Carrier, options: BusConnectOptions) {
+  constructor(name: string, serverId: string, transport: Transport, options: BusConnectOptions) {
     this.name = name;
     this.clientName = options.clientName;
     this.serverId = serverId;
-    this.#carrier = carrier;
+    this.#transport = transport;
     this.#options = options;
   }
 
@@ -65,14 +65,14 @@ export class MemoryConnection implements BusConnection {
   }
 
   get maxPayload(): number {
-    return this.#carrier.maxPayload;
+    return this.#transport.maxPayload;
   }
 
   subscribe(subject: string): void {
     if (this.#hasEnded || this.#subscriptions.has(subject)) return;
     const subscription = { connection: this, pattern: subject, isLive: true };
     this.#subscriptions.set(subject, subscription);
-    if (this.#isUp) this.#carrier.add(subscription);
+    if (this.#isUp) this.#transport.add(subscription);
   }
 
   unsubscribe(subject: string): void {
@@ -80,19 +80,19 @@ export class MemoryConnection implements BusConnection {
     if (subscription === undefined) return;
     subscription.isLive = false;
     this.#subscriptions.delete(subject);
-    this.#carrier.remove(subscription);
+    this.#transport.remove(subscription);
   }
 
   publish(subject: string, data: Uint8Array): boolean {
     if (!this.connected || data.length > this.maxPayload) return false;
     // An empty message is a probe that wants no reply, so it is not delivered. Until a drop is noticed, frames are silently lost.
-    if (data.length > 0 && this.#isUp) this.#carrier.publish(this, subject, data);
+    if (data.length > 0 && this.#isUp) this.#transport.publish(this, subject, data);
     return true;
   }
 
   probe(subject: string): boolean {
     if (!this.connected) return false;
-    if (this.#isUp) this.#carrier.probe(this, subject);
+    if (this.#isUp) this.#transport.probe(this, subject);
     return true;
   }
 
@@ -101,7 +101,7 @@ export class MemoryConnection implements BusConnection {
     return new Promise((resolve, reject) => {
       this.#flushes.add(reject);
       if (!this.#isUp) return;
-      this.#carrier.flush(this, () => {
+      this.#transport.flush(this, () => {
         this.#flushes.delete(reject);
         resolve();
       });
@@ -118,7 +118,7 @@ export class MemoryConnection implements BusConnection {
   }
 
   receive(subscriptions: readonly MemorySubscription[], subject: string, data: Uint8Array): void {
-    this.#tell(() => {
+    this.#dispatch(() => {
       for (const subscription of subscriptions) {
         if (subscription.isLive && !this.#hasEnded) this.#options.onMessage(subject, data);
       }
@@ -126,68 +126,68 @@ export class MemoryConnection implements BusConnection {
   }
 
   receiveNoResponders(subject: string): void {
-    this.#tell(() => this.#options.onNoResponders(subject));
+    this.#dispatch(() => this.#options.onNoResponders(subject));
   }
 
   receiveAdvisory(clientName: string): void {
-    this.#tell(() => this.#options.onStatus({ kind: "advisory", clientName }));
+    this.#dispatch(() => this.#options.onStatus({ kind: "advisory", clientName }));
   }
 
   drop(): void {
-    this.lose();
+    this.dropSilently();
     this.noticeDrop();
   }
 
   /** Drops the connection without notifying the node. Its publishes still succeed, but are lost. */
-  lose(): void {
+  dropSilently(): void {
     if (!this.isUp) return;
     this.#isUp = false;
     this.#knowsOfDrop = false;
     this.drops += 1;
-    for (const subscription of this.#subscriptions.values()) this.#carrier.remove(subscription);
-    this.#carrier.left(this);
+    for (const subscription of this.#subscriptions.values()) this.#transport.remove(subscription);
+    this.#transport.onGone(this);
   }
 
   noticeDrop(): void {
     if (this.#isUp || this.#knowsOfDrop || this.#hasEnded) return;
     this.#knowsOfDrop = true;
     this.#rejectFlushes();
-    this.#tell(() => this.#options.onStatus({ kind: "disconnected" }));
+    this.#dispatch(() => this.#options.onStatus({ kind: "disconnected" }));
   }
 
-  revive(serverId: string): void {
+  reconnect(serverId: string): void {
     if (this.#isUp || this.#hasEnded) return;
     this.noticeDrop();
     this.#isUp = true;
     this.epoch += 1;
     this.serverId = serverId;
-    for (const subscription of this.#subscriptions.values()) this.#carrier.add(subscription);
+    for (const subscription of this.#subscriptions.values()) this.#transport.add(subscription);
     const epoch = this.epoch;
-    this.#tell(() => this.#options.onStatus({ kind: "connected", epoch, serverId }));
+    this.#dispatch(() => this.#options.onStatus({ kind: "connected", epoch, serverId }));
   }
 
   /** Ends the connection permanently, without notifying its own node. */
   end(): void {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
-    this.#kept = undefined;
-    for (const subscription of this.#subscriptions.values()) this.#carrier.remove(subscription);
-    if (this.#isUp) this.#carrier.left(this);
+    this.#buffered = undefined;
+    for (const subscription of this.#subscriptions.values()) this.#transport.remove(subscription);
+    if (this.#isUp) this.#transport.onGone(this);
   }
 
   pause(): void {
-    this.#kept ??= [];
+    this.#buffered ??= [];
   }
 
   resume(): void {
-    const kept = this.#kept;
-    this.#kept = undefined;
-    for (const call of kept ?? []) this.#tell(call);
+    const buffered = this.#buffered;
+    this.#buffered = undefined;
+    for (const call of buffered ?? []) this.#dispatch(call);
   }
 
-  #tell(call: () => void): void {
+  #dispatch(call: () => void): void {
     if (this.#hasEnded) return;
-    if (this.#kept !== undefined) this.#kept.push(call);
+    if (this.#buffered !== undefined) this.#buffered.push(call);
     else call();
   }
 

@@ -9,15 +9,15 @@ export interface DelayRange {
 /** A one-way FIFO channel between two connections. Each frame gets its own random delay. */
 export class Link {
   /** The loss rate of each active fault on this link. */
-  readonly lossy: number[] = [];
+  readonly lossRates: number[] = [];
   /** The number of active faults that duplicate frames. */
-  repeating = 0;
-  slowerByMs = 0;
+  duplicateFaults = 0;
+  extraDelayMs = 0;
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #losses: Random;
   readonly #delayMs: DelayRange;
-  readonly #underWay: (() => void)[] = [];
+  readonly #inFlight: (() => void)[] = [];
   #lastAtMs = 0;
 
   constructor(clock: Clock, random: Random, delayMs: DelayRange) {
@@ -34,17 +34,17 @@ export class Link {
 
   /** Decides at random whether the next frame is lost. */
   losesNext(): boolean {
-    return this.lossy.some((share) => fraction(this.#losses) < share);
+    return this.lossRates.some((share) => fraction(this.#losses) < share);
   }
 
   send(arrive: () => void, notBeforeMs = 0): void {
     const { min, max } = this.#delayMs;
     const now = this.#clock.now().monotonicMs;
-    const delay = min + fraction(this.#random) * (max - min) + this.slowerByMs;
+    const delay = min + fraction(this.#random) * (max - min) + this.extraDelayMs;
     const at = Math.max(now + delay, this.#lastAtMs, notBeforeMs);
     this.#lastAtMs = at;
-    this.#underWay.push(arrive);
+    this.#inFlight.push(arrive);
     // Each timer delivers the oldest frame, so that order is kept even if timers with the same due time fire out of order.
-    this.#clock.after(at - now, () => this.#underWay.shift()?.());
+    this.#clock.after(at - now, () => this.#inFlight.shift()?.());
   }
 }

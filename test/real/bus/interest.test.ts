@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { Interest } from "../../../src/bus/interest.ts";
+import { SubscriberIndex } from "../../../src/bus/interest.ts";
 
 const token = fc.constantFrom("a", "b", "*", ">", "a*");
 const pattern = fc.array(token, { minLength: 1, maxLength: 3 }).map((tokens) => tokens.join("."));
@@ -18,7 +18,7 @@ function isMatch(pattern: string, subject: string): boolean {
 }
 
 test("as many as there are have their say, and no more is remembered than may be", () => {
-  const interest = new Interest<number>();
+  const interest = new SubscriberIndex<number>();
   const many = Array.from({ length: 600_000 }, (_, index) => index);
   for (const subscriber of many) interest.add("a.*", subscriber);
   // Compared by hand: an assertion on lists of this length looks at each of their items.
@@ -44,7 +44,7 @@ test("interest matches as the rule of NATS says, through any additions and remov
   const step = fc.record({ remove: fc.option(fc.nat()), pattern, subscriber: fc.nat(3), subject });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
-      const interest = new Interest<number>();
+      const interest = new SubscriberIndex<number>();
       const model = new Set<string>();
       for (const { remove, pattern, subscriber, subject } of steps) {
         const old = remove === null ? undefined : [...model][remove % Math.max(1, model.size)];

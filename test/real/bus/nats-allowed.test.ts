@@ -122,7 +122,7 @@ test("a scope that NATS keeps the node from is refused in time, and the node liv
 
 test("a scope that is forbidden takes none along that are opened at the same time", async () => {
   const subjects = new Subjects("allowed", makeNodeId("a", makeIncarnation(1, [0, 1])));
-  const forbidden = Subjects.fromAnyone(subjects.scope("forbidden"));
+  const forbidden = Subjects.withAnySender(subjects.scope("forbidden"));
   const config = user(`subscribe: { allow: [">"], deny: ["${forbidden}"] }`);
   const node = await join(keep(await NatsServer.start({ config })), "a", login);
   const scopes = ["one", "forbidden", "two"].map((scope) => node.scope(scope));

@@ -7,7 +7,7 @@ import { createSecureContext, TLSSocket } from "node:tls";
 import { connect as connectV3 } from "@nats-io/transport-node";
 import { connect as connectV2 } from "nats";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { firstOf } from "../../../src/bus/nats/first-of.ts";
+import { firstSuccessful } from "../../../src/bus/nats/first-of.ts";
 import { natsBus } from "../../../src/bus/nats.ts";
 import type { Bus } from "../../../src/bus/port.ts";
 import { readGreeting } from "../../../src/clients/nats/greeting.ts";
@@ -170,7 +170,7 @@ describe("of several addresses", () => {
   test("the next is tried when one has failed, and when one shows no life, until somebody answers", async () => {
     const begun: string[] = [];
     const given = new Map<string, AbortSignal>();
-    const outcome = firstOf(
+    const outcome = firstSuccessful(
       ["dead", "silent", "well", "never"],
       (address, attempt) => {
         begun.push(address);
@@ -195,7 +195,7 @@ describe("of several addresses", () => {
   });
 
   test("the reason of each is told when all have failed, and what came too late is discarded", async () => {
-    const failing = firstOf(
+    const failing = firstSuccessful(
       ["a", "b"],
       (address) => Promise.reject(new Error(address)),
       () => undefined,
@@ -203,7 +203,7 @@ describe("of several addresses", () => {
     );
     await expect(failing).rejects.toMatchObject({ errors: [{ message: "a" }, { message: "b" }] });
     const discarded: string[] = [];
-    const slow = firstOf(
+    const slow = firstSuccessful(
       ["late", "first"],
       (address) =>
         new Promise<string>((resolve) => clock.after(address === "late" ? 400 : 100, () => resolve(address))),

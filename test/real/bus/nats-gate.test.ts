@@ -84,7 +84,7 @@ beforeEach(async () => {
   peer = new BusPeer("me@1");
   const options = peer.options({ clock: new VirtualClock() });
   const follow = (take: (event: NatsEvent) => void) => followStatuses(client, take);
-  const settings = { ours: false, follow, inbox: "_INBOX.x", advisories: "adv" };
+  const settings = { ownsClient: false, follow, inbox: "_INBOX.x", advisories: "adv" };
   peer.attach(new NatsBusConnection(client, infoOf(1), options, settings));
   peer.connection.subscribe("t.x");
   await Promise.resolve();

@@ -2,7 +2,7 @@ import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { credsAuthenticator, nkeys } from "nats";
 import { afterEach, describe, expect, test } from "vitest";
-import { Refusals } from "../../../src/bus/nats/refusals.ts";
+import { AuthFailureTracker } from "../../../src/bus/nats/refusals.ts";
 import { natsBus } from "../../../src/bus/nats.ts";
 import type { NatsBusOptions } from "../../../src/clients/nats/options.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
@@ -93,7 +93,7 @@ describe("a refusal that passes does not end a connection", () => {
   });
 
   test("a break, or a login in between, begins the minute anew", () => {
-    const refusals = new Refusals();
+    const refusals = new AuthFailureTracker();
     const everySecond = (fromMs: number, toMs: number): boolean[] => {
       const verdicts = [];
       for (let nowMs = fromMs; nowMs <= toMs; nowMs += 1_000) verdicts.push(refusals.refused(nowMs));

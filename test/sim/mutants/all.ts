@@ -21,7 +21,7 @@ export const CANARY: Mutant = {
   edits: [
     {
       file: "src/machine/node-machine.ts",
-      find: "this.#take(input);",
+      find: "this.#handleInput(input);",
       replace: 'throw new Error("the canary");',
     },
   ],

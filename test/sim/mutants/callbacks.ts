@@ -47,7 +47,7 @@ export const CALLBACKS: readonly Mutant[] = [
     [RINGS],
     90,
     "src/objects/host/activation/alarm.ts",
-    "return this.atMs ?? this.#ringingMs;",
+    "return this.atMs ?? this.#firingMs;",
     "return this.atMs;",
   ),
   planted(
@@ -103,7 +103,7 @@ export const CALLBACKS: readonly Mutant[] = [
     [SLOW_STORE],
     760,
     "src/objects/stores/client/ask-store.ts",
-    "return doubled(READ_MS, timeouts);",
+    "return exponentialBackoff(READ_MS, timeouts);",
     "return READ_MS.first;",
   ),
   planted(
@@ -135,7 +135,7 @@ export const CALLBACKS: readonly Mutant[] = [
     [HANDED],
     140,
     SINGLETON,
-    "this.#say({ hands: true });",
+    "this.#updateStatus({ hands: true });",
     "",
   ),
   planted(
@@ -143,7 +143,7 @@ export const CALLBACKS: readonly Mutant[] = [
     [HANDED],
     480,
     SINGLETON,
-    "FINISH_MS, role.idle)",
+    "HANDLER_GRACE_MS, role.idle)",
     "0, role.idle)",
   ),
   planted(

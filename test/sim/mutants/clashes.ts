@@ -99,7 +99,7 @@ export const CLASHES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/clash-coordinator.ts",
-        find: 'this.#judge(decision, { kind: "failed" }, nowMs);',
+        find: 'this.#applyOutcome(decision, { kind: "failed" }, nowMs);',
         replace: "",
       },
     ],
@@ -148,7 +148,7 @@ export const CLASHES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/heard-clashes.ts",
-        find: "if (this.#heard.has(key)) return false;",
+        find: "if (this.#seen.has(key)) return false;",
         replace: "",
       },
     ],
@@ -244,9 +244,9 @@ export const CLASHES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/name-table.ts",
-        find: "this.#lookups?.forget(name);",
+        find: "this.#lookups?.invalidate(name);",
         replace:
-          "if (before === undefined || !this.visible(name).includes(before)) this.#lookups?.forget(name);",
+          "if (before === undefined || !this.visible(name).includes(before)) this.#lookups?.invalidate(name);",
       },
     ],
     by: ["while a clash is open all show the same holder"],

@@ -55,7 +55,7 @@ export const DETECTION: readonly Mutant[] = [
         file: "src/machine/node-machine.ts",
         find: "this.#scopes.suspicionChanged(this.#now);",
         replace:
-          'this.#scopes.suspicionChanged(this.#now);\n    if (kind === "suspect") this.#monitor({ kind: "peerDown", node, cause: "silent" });',
+          'this.#scopes.suspicionChanged(this.#now);\n    if (kind === "suspect") this.#stepMonitors({ kind: "peerDown", node, cause: "silent" });',
       },
     ],
     by: ["a node is down only to whom it is not up", "no down before a cause"],
@@ -91,7 +91,7 @@ export const DETECTION: readonly Mutant[] = [
     edits: [
       {
         file: "src/monitor/detector.ts",
-        find: "if (nowMs >= deadAtMs || (nowMs >= suspectAtMs && peer.doubted)) {",
+        find: "if (nowMs >= deadAtMs || (nowMs >= suspectAtMs && peer.maybeReplaced)) {",
         replace: "if (nowMs >= deadAtMs || nowMs >= suspectAtMs) {",
       },
     ],
@@ -147,7 +147,7 @@ export const DETECTION: readonly Mutant[] = [
     edits: [
       {
         file: "src/monitor/watches/incoming.ts",
-        find: "this.#watchersOf.add(serial, watcher);\n    }\n    this.#tell(watcher, record, dead);",
+        find: "this.#watchersOf.add(serial, watcher);\n    }\n    this.#notifyExits(watcher, record, dead);",
         replace: "this.#watchersOf.add(serial, watcher);\n    }",
       },
     ],
@@ -159,8 +159,8 @@ export const DETECTION: readonly Mutant[] = [
     edits: [
       {
         file: "src/monitor/watches/incoming.ts",
-        find: "if (!all.has(serial)) this.release(watcher, serial);",
-        replace: "if (all.size < 0) this.release(watcher, serial);",
+        find: "if (!all.has(serial)) this.removeWatch(watcher, serial);",
+        replace: "if (all.size < 0) this.removeWatch(watcher, serial);",
       },
     ],
     by: ["what is watched is settled in the end"],
@@ -220,7 +220,7 @@ export const DETECTION: readonly Mutant[] = [
     edits: [
       {
         file: "src/monitor/membership.ts",
-        find: "    this.#admission.gone(peer, this.#clock.nowMs);\n",
+        find: "    this.#admission.peerDown(peer, this.#clock.nowMs);\n",
         replace: "",
       },
     ],
@@ -232,9 +232,9 @@ export const DETECTION: readonly Mutant[] = [
     edits: [
       {
         file: "src/monitor/membership.ts",
-        find: "if (message.scopesRevision > peer.scopesRevision) this.#admission.inquire(peer);",
+        find: "if (message.scopesRevision > peer.scopesRevision) this.#admission.requestHello(peer);",
         replace:
-          "if (message.scopesRevision > peer.scopesRevision) {\n          peer.scopesRevision = message.scopesRevision;\n          this.#admission.inquire(peer);\n        }",
+          "if (message.scopesRevision > peer.scopesRevision) {\n          peer.scopesRevision = message.scopesRevision;\n          this.#admission.requestHello(peer);\n        }",
       },
     ],
     by: SCOPES,

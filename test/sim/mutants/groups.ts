@@ -48,8 +48,8 @@ export const GROUPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/group-table.ts",
-        find: "group, serial, sequence, owner.termsOf(operation));",
-        replace: "group, serial, sequence, owner.termsOf({ ...operation, meta: entry.meta }));",
+        find: "group, serial, sequence, owner.sharedFieldsFor(operation));",
+        replace: "group, serial, sequence, owner.sharedFieldsFor({ ...operation, meta: entry.meta }));",
       },
     ],
     by: [SAID_LAST],
@@ -60,8 +60,8 @@ export const GROUPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/entry.ts",
-        find: "Buffer.compare(this.#latest.meta.bytes, meta.bytes) === 0",
-        replace: "this.#latest.meta.bytes.length === meta.bytes.length",
+        find: "Buffer.compare(this.#latestFields.meta.bytes, meta.bytes) === 0",
+        replace: "this.#latestFields.meta.bytes.length === meta.bytes.length",
       },
     ],
     by: [SAID_LAST],
@@ -96,8 +96,8 @@ export const GROUPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/group.ts",
-        find: "link(there, there.last, entry);",
-        replace: "link(there, there.size === 1 ? undefined : there.last, entry);",
+        find: "link(list, list.last, entry);",
+        replace: "link(list, list.size === 1 ? undefined : list.last, entry);",
       },
     ],
     by: [READS, COUNTED],
@@ -108,7 +108,7 @@ export const GROUPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/group.ts",
-        find: "if (there.size === 0) this.#byNode.delete(entry.owner.id);",
+        find: "if (list.size === 0) this.#byNode.delete(entry.owner.id);",
         replace: "",
       },
     ],

@@ -21,8 +21,8 @@ export const INTERFACE: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/shell.ts",
-        find: "    void told.then(() => {\n      telling -= 1;\n    });",
-        replace: "    void told.then(() => {\n      telling = 0;\n    });",
+        find: "    void notified.then(() => {\n      pendingNotices -= 1;\n    });",
+        replace: "    void notified.then(() => {\n      pendingNotices = 0;\n    });",
       },
     ],
     by: ["who drains waits for its processes"],
@@ -56,8 +56,8 @@ export const INTERFACE: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/running-node.ts",
-        find: "else this.#withdraw = this.#shell.onceFlowing(this.#attempt);",
-        replace: "else this.#withdraw = this.#shell.onceFlowing(() => this.resolve());",
+        find: "else this.#cancelRetry = this.#shell.onceResumed(this.#attempt);",
+        replace: "else this.#cancelRetry = this.#shell.onceResumed(() => this.resolve());",
       },
     ],
     by: ["what was flushed outlives its node"],
@@ -82,8 +82,8 @@ export const INTERFACE: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/running-node.ts",
-        find: 'waiting("flushed", checkOptions(options, "flushed"), this',
-        replace: 'waiting("flushed", checkOptions(undefined as typeof options, "flushed"), this',
+        find: 'toWaitOptions("flushed", checkOptions(options, "flushed"), this',
+        replace: 'toWaitOptions("flushed", checkOptions(undefined as typeof options, "flushed"), this',
       },
     ],
     by: ["a caller waits no longer than it said"],

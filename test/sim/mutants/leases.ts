@@ -83,7 +83,7 @@ export const LEASES: readonly Mutant[] = [
     edits: [
       {
         file: `${QUORUM}/ballot.ts`,
-        find: "if (same.length >= core.needed) this.#win(same);",
+        find: "if (same.length >= core.majority) this.#win(same);",
         replace: "if (same.length >= 0) this.#win(granted);",
       },
     ],

@@ -14,8 +14,8 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/owner.ts",
-        find: "if (others > 0) this.#reasked.set(name, others - 1);\n    else this.execute",
-        replace: "if (others < 0) this.#reasked.set(name, others - 1);\n    else this.execute",
+        find: "if (others > 0) this.#repeatCounts.set(name, others - 1);\n    else this.execute",
+        replace: "if (others < 0) this.#repeatCounts.set(name, others - 1);\n    else this.execute",
       },
     ],
     by: ["nobody's name is released unasked"],
@@ -26,8 +26,8 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/owner.ts",
-        find: "this.#giveUp(task);\n    this.#next(task);",
-        replace: "this.#giveUp(task);",
+        find: "this.#abort(task);\n    this.#next(task);",
+        replace: "this.#abort(task);",
       },
     ],
     by: ["nothing is left half done"],
@@ -87,8 +87,8 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/owner.ts",
-        find: "const over = allOver(end.current, table.supersededUnder(command.name), ended, taken);",
-        replace: "const over: readonly Superseded[] = [];",
+        find: "const replaced = collectSuperseded(end.current, table.supersededFor(command.name), ended, taken);",
+        replace: "const replaced: readonly Superseded[] = [];",
       },
     ],
     by: [...TWO_HOLD, "every request is answered"],
@@ -99,8 +99,8 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/owner.ts",
-        find: "if (supersedes.length > 0) this.#bury(",
-        replace: "if (supersedes.length < 0) this.#bury(",
+        find: "if (supersedes.length > 0) this.#writeTombstone(",
+        replace: "if (supersedes.length < 0) this.#writeTombstone(",
       },
     ],
     by: [...TWO_HOLD, "what is over does not come back"],
@@ -111,8 +111,8 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/arbiter.ts",
-        find: "if (queue.granted !== undefined) {\n        this.#askOwner(",
-        replace: "if (queue.granted === first) {\n        this.#askOwner(",
+        find: "if (queue.granted !== undefined) {\n        this.#requestConfirm(",
+        replace: "if (queue.granted === first) {\n        this.#requestConfirm(",
       },
     ],
     by: TWO_HOLD,
@@ -135,8 +135,8 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/arbiter-membership.ts",
-        find: 'standing: "joining",',
-        replace: 'standing: "active",',
+        find: 'status: "joining",',
+        replace: 'status: "active",',
       },
     ],
     by: TWO_HOLD,
@@ -147,8 +147,8 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/arbiter-membership.ts",
-        find: 'const active = peer.standing === "active";',
-        replace: 'const active = peer.standing !== "joining";',
+        find: 'const active = peer.status === "active";',
+        replace: 'const active = peer.status !== "joining";',
       },
     ],
     by: TWO_HOLD,
@@ -183,7 +183,7 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/node-machine.ts",
-        find: "if (this.#unsent && this.#mustFollowWrites(effect)) this.#flush();",
+        find: "if (this.#hasUnsentWrites && this.#mustFollowWrites(effect)) this.#flush();",
         replace: "",
       },
     ],
@@ -207,7 +207,7 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/remote-commands.ts",
-        find: "this.#owner.giveBack(serving.name, serving.registered);",
+        find: "this.#owner.undoRegistration(serving.name, serving.registered);",
         replace: "",
       },
     ],
@@ -219,8 +219,8 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/name-table.ts",
-        find: "this.#table(entry.owner).held += by;",
-        replace: "if (by > 0) this.#table(entry.owner).held += by;",
+        find: "this.#table(entry.owner).heldCount += by;",
+        replace: "if (by > 0) this.#table(entry.owner).heldCount += by;",
       },
     ],
     by: ["all ways to read say the same"],
@@ -316,7 +316,7 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/owner.ts",
-        find: "this.#keepResolver(entry.name, 0);\n    this.#end(entry, reason);",
+        find: "this.#setResolver(entry.name, 0);\n    this.#end(entry, reason);",
         replace: "this.#end(entry, reason);",
       },
     ],

@@ -97,8 +97,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: "src/replication/feed.ts",
-        find: "if (last) this.#position = upTo;\n    this.#port.extend(entries, last);",
-        replace: "this.#port.extend(entries, last);",
+        find: "if (last) this.#position = upTo;\n    this.#port.applySnapshotPart(entries, last);",
+        replace: "this.#port.applySnapshotPart(entries, last);",
       },
     ],
     by: ["nothing is left half done", "all nodes agree on the names"],

@@ -9,8 +9,8 @@ export const SHELL: readonly Mutant[] = [
       { file: "src/node/shell.ts", find: "    monitors.close();\n", replace: "" },
       {
         file: "src/node/shell.ts",
-        find: "await this.#tellExits(processes);",
-        replace: "await this.#tellExits(processes);\n    monitors.close();",
+        find: "await this.#reportExits(processes);",
+        replace: "await this.#reportExits(processes);\n    monitors.close();",
       },
     ],
     by: ["a node is not told of its own stop"],
@@ -61,8 +61,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/mailbox.ts",
-        find: "?? this.taken) < this.taken)",
-        replace: "?? this.taken) < this.taken - 1)",
+        find: "?? this.dequeuedCount) < this.dequeuedCount)",
+        replace: "?? this.dequeuedCount) < this.dequeuedCount - 1)",
       },
     ],
     by: ["what is missed comes before what is heard", "what is missed adds up"],
@@ -74,7 +74,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "this.#fail(delivery, error);\n        this.#goOn();",
+        find: "this.#fail(delivery, error);\n        this.#runNext();",
         replace: "this.#fail(delivery, error);",
       },
     ],
@@ -91,7 +91,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "if (delivery.reply === undefined) lost += 1;\n      else delivery.reply.fail({ cause: causeOfLoss(delivery) });",
+        find: "if (delivery.reply === undefined) lost += 1;\n      else delivery.reply.fail({ cause: undeliveredCause(delivery) });",
         replace: "lost += 1;",
       },
     ],
@@ -130,8 +130,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/shell.ts",
-        find: "() => telling === 0 && core.processes.idle",
-        replace: "() => telling === 0 || core.processes.idle",
+        find: "() => pendingNotices === 0 && core.processes.idle",
+        replace: "() => pendingNotices === 0 || core.processes.idle",
       },
     ],
     by: ["who drains waits for its processes", "who drains answers first"],
@@ -169,8 +169,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/deadlines.ts",
-        find: "this.#rise(last, index);\n    this.#sink(last, last.heapIndex);",
-        replace: "this.#rise(last, index);",
+        find: "this.#siftUp(last, index);\n    this.#siftDown(last, last.heapIndex);",
+        replace: "this.#siftUp(last, index);",
       },
     ],
     by: ["a caller waits no longer than it said", "nobody waits long when all is well"],
@@ -183,7 +183,7 @@ export const SHELL: readonly Mutant[] = [
       {
         file: "src/runtime/event-streams.ts",
         find: "if (key === undefined) return;\n    for",
-        replace: "if (key === undefined || this.#ofAll.size > 0) return;\n    for",
+        replace: "if (key === undefined || this.#tableWatchers.size > 0) return;\n    for",
       },
     ],
     by: ["who watches knows what the tables hold"],
@@ -195,8 +195,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/event-streams.ts",
-        find: "if (key !== undefined && watchers.size === 0) this.#ofKey.delete(key);",
-        replace: "if (key !== undefined && watchers.size <= 1) this.#ofKey.delete(key);",
+        find: "if (key !== undefined && watchers.size === 0) this.#keyWatchers.delete(key);",
+        replace: "if (key !== undefined && watchers.size <= 1) this.#keyWatchers.delete(key);",
       },
     ],
     by: ["who watches knows what the tables hold"],
@@ -208,8 +208,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/event-streams.ts",
-        find: "return this.#ofAll.size === 0 && this.#ofKey.size === 0;",
-        replace: "return this.#ofAll.size === 0;",
+        find: "return this.#tableWatchers.size === 0 && this.#keyWatchers.size === 0;",
+        replace: "return this.#tableWatchers.size === 0;",
       },
     ],
     by: ["who watches knows what the tables hold"],
@@ -219,7 +219,11 @@ export const SHELL: readonly Mutant[] = [
     name: "who falls behind is told the state for ever",
     tier: "shell",
     edits: [
-      { file: "src/runtime/event-stream.ts", find: "this.#behind = false;\n      return", replace: "return" },
+      {
+        file: "src/runtime/event-stream.ts",
+        find: "this.#needsResync = false;\n      return",
+        replace: "return",
+      },
     ],
     by: ["who falls behind is told the state once"],
     seeds: 120,
@@ -269,7 +273,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/settling.ts",
-        find: "settling.wants === undefined && !this.#port.isBusyBefore(request)",
+        find: "settling.wants === undefined && !this.#port.hasPendingBefore(request)",
         replace: "settling.wants === undefined",
       },
     ],
@@ -282,8 +286,9 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/scope-set.ts",
-        find: "return [...this.#scopes].flatMap(([name, scope]) =>\n      [...scope.written]",
-        replace: "return [...this.#scopes].slice(0, 1).flatMap(([name, scope]) =>\n      [...scope.written]",
+        find: "return [...this.#scopes].flatMap(([name, scope]) =>\n      [...scope.writePositions]",
+        replace:
+          "return [...this.#scopes].slice(0, 1).flatMap(([name, scope]) =>\n      [...scope.writePositions]",
       },
     ],
     by: ["who has settled is known everywhere"],
@@ -352,8 +357,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/group-messaging.ts",
-        find: "const meant = node === spared ? members - 1 : members;",
-        replace: "const meant = members;",
+        find: "const nodeRecipients = node === excludedNode ? members - 1 : members;",
+        replace: "const nodeRecipients = members;",
       },
     ],
     by: ["a publish is for every member"],
@@ -365,8 +370,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/deadlines.ts",
-        find: "    this.#rise(last, index);\n    this.#sink(last, last.heapIndex);",
-        replace: "    this.#sink(last, index);",
+        find: "    this.#siftUp(last, index);\n    this.#siftDown(last, last.heapIndex);",
+        replace: "    this.#siftDown(last, index);",
       },
     ],
     by: ["a caller waits no longer than it said"],
@@ -378,7 +383,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "if (this.#handling > 0 && this.#begun === message)",
+        find: "if (this.#handling > 0 && this.#started === message)",
         replace: "if (this.#handling > 0)",
       },
     ],
@@ -391,8 +396,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/local-commands.ts",
-        find: "this.#wroteAt(outcome.owner, outcome.position)",
-        replace: "this.#wroteAt(pending.owner, outcome.position)",
+        find: "this.#recordRemoteWrite(outcome.owner, outcome.position)",
+        replace: "this.#recordRemoteWrite(pending.owner, outcome.position)",
       },
     ],
     by: ["nobody waits long when all is well", "who has settled is known everywhere"],
@@ -404,9 +409,9 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/scope-names.ts",
-        find: "this.resolve(event.registration);\n  }\n\n  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */\n  end(): void {}\n\n  protected override forget(): void {\n    this.#streams.remove(this, this.#name);",
+        find: "this.resolve(event.registration);\n  }\n\n  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */\n  end(): void {}\n\n  protected override onSettled(): void {\n    this.#streams.remove(this, this.#name);",
         replace:
-          "this.resolve(event.registration);\n  }\n\n  end(): void {}\n\n  protected override forget(): void {\n    void this.#streams;\n    void this.#name;",
+          "this.resolve(event.registration);\n  }\n\n  end(): void {}\n\n  protected override onSettled(): void {\n    void this.#streams;\n    void this.#name;",
       },
     ],
     by: ["nothing is left half done"],

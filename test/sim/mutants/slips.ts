@@ -7,12 +7,12 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/owner.ts",
-        find: "    this.#reasked.delete(name);\n    const kept",
+        find: "    this.#repeatCounts.delete(name);\n    const kept",
         replace: "    const kept",
       },
       {
         file: "src/global/owner.ts",
-        find: "    if (resolver === 0 && this.#reasked.size > 0) this.#reasked.delete(name);\n",
+        find: "    if (resolver === 0 && this.#repeatCounts.size > 0) this.#repeatCounts.delete(name);\n",
         replace: "",
       },
     ],
@@ -37,8 +37,8 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/claimer.ts",
-        find: "    open.askedAtMs = nowMs;\n    open.heardAtMs = nowMs;\n    if (next",
-        replace: "    open.askedAtMs = nowMs;\n    if (next",
+        find: "    open.sentAtMs = nowMs;\n    open.lastReplyAtMs = nowMs;\n    if (next",
+        replace: "    open.sentAtMs = nowMs;\n    if (next",
       },
     ],
     by: ["no arbiter is passed over before its time"],
@@ -78,7 +78,7 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/replication/feed.ts",
-        find: "this.#port.reset(arriving.entries);\n    this.#release(nowMs);",
+        find: "this.#port.reset(arriving.entries);\n    this.#applyBuffered(nowMs);",
         replace: "this.#port.reset(arriving.entries);\n    void nowMs;",
       },
     ],
@@ -108,7 +108,7 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/monitor/watches/watcher-record.ts",
-        find: "    this.#base = incoming.base;\n",
+        find: "    this.#sentBeforeResync = incoming.base;\n",
         replace: "",
       },
     ],
@@ -147,8 +147,8 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/messaging.ts",
-        find: "this.#latest?.to === to && this.#latest.from === from",
-        replace: "this.#latest?.to === to",
+        find: "this.#lastStream?.to === to && this.#lastStream.from === from",
+        replace: "this.#lastStream?.to === to",
       },
     ],
     by: ["messages tell who sent them"],
@@ -186,7 +186,7 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/waits.ts",
-        find: "    if (this.#settled) return;\n    this.gaveUp();\n    this.reject(this.#options.signal?.reason);",
+        find: "    if (this.#settled) return;\n    this.onAbandoned();\n    this.reject(this.#options.signal?.reason);",
         replace: "    if (this.#settled) return;\n    this.reject(this.#options.signal?.reason);",
       },
     ],
@@ -226,7 +226,7 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/local-commands.ts",
-        find: '    else if (outcome.kind === "flag" && outcome.value) this.#wroteAt(pending.owner, outcome.position);\n',
+        find: 'else if (outcome.kind === "flag" && outcome.value)\n      this.#recordRemoteWrite(pending.owner, outcome.position);',
         replace: "",
       },
     ],
@@ -342,7 +342,7 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/owner.ts",
-        find: "      if (task.resolver !== 0) this.#keepResolver(command.name, task.resolver);\n",
+        find: "      if (task.resolver !== 0) this.#setResolver(command.name, task.resolver);\n",
         replace: "",
       },
     ],
@@ -355,8 +355,8 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/owner.ts",
-        find: 'this.#keepResolver(command.name, command.kind === "register" ? task.resolver : 0);',
-        replace: "if (task.resolver !== 0) this.#keepResolver(command.name, task.resolver);",
+        find: 'this.#setResolver(command.name, command.kind === "register" ? task.resolver : 0);',
+        replace: "if (task.resolver !== 0) this.#setResolver(command.name, task.resolver);",
       },
     ],
     by: ["the resolver of the oldest holder decides"],
@@ -394,8 +394,8 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "return reply !== undefined && !reply.isOver(this.#host.nowMs());",
-        replace: "return reply?.isOver(this.#host.nowMs()) !== true;",
+        find: "return reply !== undefined && !reply.isAbandoned(this.#host.nowMs());",
+        replace: "return reply?.isAbandoned(this.#host.nowMs()) !== true;",
       },
     ],
     by: ["a call has the outcome of what its handler did"],
@@ -407,8 +407,8 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/scope-names.ts",
-        find: 'if (kind === "unregistered") this.over();',
-        replace: 'if (kind === "updated") this.over();',
+        find: 'if (kind === "unregistered") this.wake();',
+        replace: 'if (kind === "updated") this.wake();',
       },
     ],
     by: ["who waits for a name has its turn"],

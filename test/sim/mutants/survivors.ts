@@ -14,8 +14,8 @@ export const SURVIVORS: readonly Survivor[] = [
     edits: [
       {
         file: "src/global/claimer.ts",
-        find: 'this.#giveBack(open, nowMs);\n    this.#ended(open.subject, { kind: "refused"',
-        replace: 'this.#ended(open.subject, { kind: "refused"',
+        find: 'this.#releaseGrants(open, nowMs);\n    this.#onEnded(open.subject, { kind: "refused"',
+        replace: 'this.#onEnded(open.subject, { kind: "refused"',
       },
     ],
     by: ["a grant is not kept for nothing", "nothing is left half done"],
@@ -66,7 +66,7 @@ export const SURVIVORS: readonly Survivor[] = [
     edits: [
       {
         file: "src/node/inbox.ts",
-        find: "for (const segment of this.#options.early.take(node)) this.#takeFromProcesses(node, segment);",
+        find: "for (const segment of this.#options.early.take(node)) this.#handleUserSegment(node, segment);",
         replace: "this.#options.early.take(node);",
       },
     ],

@@ -10,8 +10,8 @@ const TABLES_DIFFER = [...GROUPS_DIFFER, "all nodes agree on the names", "no nam
 /** So short that nodes have to take snapshots of each other. */
 const SHORT_TAIL = {
   file: "src/replication/limits.ts",
-  find: "export const TAIL_OPERATIONS = 65_536;",
-  replace: "export const TAIL_OPERATIONS = 2;",
+  find: "export const RETAINED_OPERATIONS = 65_536;",
+  replace: "export const RETAINED_OPERATIONS = 2;",
 } as const;
 
 /** Of groups, and of the logs that all tables come from. */
@@ -113,8 +113,8 @@ export const TABLES: readonly Mutant[] = [
     edits: [
       {
         file: "src/replication/feed.ts",
-        find: "if (first > this.#position + 1 || this.#arriving !== undefined) {",
-        replace: "if (this.#arriving !== undefined) {",
+        find: "if (first > this.#position + 1 || this.#incomingSnapshot !== undefined) {",
+        replace: "if (this.#incomingSnapshot !== undefined) {",
       },
     ],
     by: ["nothing is left half done", ...TABLES_DIFFER],
@@ -125,8 +125,8 @@ export const TABLES: readonly Mutant[] = [
     edits: [
       {
         file: "src/replication/feed.ts",
-        find: "if (first > this.#position + 1 || this.#arriving !== undefined) {",
-        replace: "if (this.#arriving !== undefined) {",
+        find: "if (first > this.#position + 1 || this.#incomingSnapshot !== undefined) {",
+        replace: "if (this.#incomingSnapshot !== undefined) {",
       },
       {
         file: "src/replication/feed.ts",
@@ -166,9 +166,9 @@ export const TABLES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/name-table.ts",
-        find: "    this.extend(owner, entries);\n    const table = this.#table(owner);\n",
+        find: "    this.applySnapshotPart(owner, entries);\n    const table = this.#table(owner);\n",
         replace:
-          "    const table = this.#table(owner);\n    for (const { operation, sequence } of entries)\n      if (this.entryOf(owner, operation.name)?.sequence !== sequence) this.#drop(table, operation.name, RELEASED);\n    this.extend(owner, entries);\n",
+          "    const table = this.#table(owner);\n    for (const { operation, sequence } of entries)\n      if (this.entryOf(owner, operation.name)?.sequence !== sequence) this.#drop(table, operation.name, RELEASED);\n    this.applySnapshotPart(owner, entries);\n",
       },
     ],
     by: ["who is said to have left has left"],

@@ -11,8 +11,8 @@ export const WIRE: readonly Mutant[] = [
     edits: [
       {
         file: "src/wire/outbox.ts",
-        find: "#catchUp(): void {\n    if (this.#expectsState) this.#fetchState();",
-        replace: "#catchUp(): void {",
+        find: "#flushState(): void {\n    if (this.#expectsState) this.#fetchState();",
+        replace: "#flushState(): void {",
       },
     ],
     by: ["who hears a message knows what its sender wrote before"],
@@ -24,7 +24,7 @@ export const WIRE: readonly Mutant[] = [
     edits: [
       {
         file: "src/wire/outbox.ts",
-        find: "if (this.#wide !== undefined) this.#closeWide();\n    const route",
+        find: "if (this.#broadcastFrame !== undefined) this.#closeBroadcast();\n    const route",
         replace: "const route",
       },
     ],
@@ -76,7 +76,7 @@ export const WIRE: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/inbox.ts",
-        find: "this.#waiting.get(node)?.get(message.call)?.takeBack();",
+        find: "this.#pendingReplies.get(node)?.get(message.call)?.cancel();",
         replace: "",
       },
     ],
@@ -99,7 +99,7 @@ export const WIRE: readonly Mutant[] = [
   {
     name: "a call to a node that was given up is not taken back",
     tier: "shell",
-    edits: [{ file: "src/runtime/calls.ts", find: "      call.remote?.takeBack();\n", replace: "" }],
+    edits: [{ file: "src/runtime/calls.ts", find: "      call.remote?.cancel();\n", replace: "" }],
     by: OVER,
     seeds: 800,
   },
@@ -161,8 +161,8 @@ export const WIRE: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/piece-table.ts",
-        find: "this.drop(from);\n    this.#arriving.set(",
-        replace: "this.#arriving.set(",
+        find: "this.drop(from);\n    this.#incomplete.set(",
+        replace: "this.#incomplete.set(",
       },
     ],
     by: ["nothing is left half done"],

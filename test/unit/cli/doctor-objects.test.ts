@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { judgeObjects } from "../../../src/cli/doctor/objects.ts";
+import { checkObjects } from "../../../src/cli/doctor/objects.ts";
 import type { NodeId } from "../../../src/kernel/ids.ts";
 import type { ObjectHostView, ObjectTypeView } from "../../../src/node/overview.ts";
 
@@ -16,7 +16,7 @@ const TYPE: ObjectTypeView = {
 };
 
 const judged = (type: Partial<ObjectTypeView>, host: Partial<ObjectHostView> = {}) =>
-  judgeObjects([{ ...TYPE, hosts: [{ ...HOST, ...host }], ...type }], 10_000).map(
+  checkObjects([{ ...TYPE, hosts: [{ ...HOST, ...host }], ...type }], 10_000).map(
     ({ level, what }) => `${level}: ${what}`,
   );
 

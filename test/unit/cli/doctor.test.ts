@@ -1,34 +1,34 @@
 import { describe, expect, test } from "vitest";
-import { isLoopback, judgeNodeVersion, judgeRedisEncryption } from "../../../src/cli/doctor/machine.ts";
-import { judgeServer } from "../../../src/cli/doctor/nats.ts";
-import { judgeRedis, type RedisSeen } from "../../../src/cli/doctor/redis-servers.ts";
+import { checkNodeVersion, checkRedisEncryption, isLoopback } from "../../../src/cli/doctor/machine.ts";
+import { checkNatsServer } from "../../../src/cli/doctor/nats.ts";
+import { evaluateProbes, type RedisProbe } from "../../../src/cli/doctor/redis-servers.ts";
 
-const well = (address: string, more: Partial<RedisSeen> = {}): RedisSeen => ({
+const well = (address: string, more: Partial<RedisProbe> = {}): RedisProbe => ({
   address,
   info: `redis_version:7.0.0\r\nrun_id:${address}\r\nconnected_slaves:0\r\n`,
   clock: { aheadMs: 3, withinMs: 1 },
   state: "kept",
   ...more,
 });
-const silent = (address: string): RedisSeen => ({
+const silent = (address: string): RedisProbe => ({
   address,
   info: undefined,
   error: "refused",
   state: "none",
 });
-const badIn = (seen: readonly RedisSeen[]): readonly string[] =>
-  judgeRedis(seen)
+const badIn = (seen: readonly RedisProbe[]): readonly string[] =>
+  evaluateProbes(seen)
     .findings.filter(({ level }) => level !== "ok")
     .map(({ level, what }) => `${level}: ${what}`);
 
 describe("the doctor", () => {
   test("the doctor finds nothing wrong with three servers as they should be", () => {
-    const report = judgeRedis(["a", "b", "c"].map((address) => well(address)));
+    const report = evaluateProbes(["a", "b", "c"].map((address) => well(address)));
     expect(report.isUsed).toBe(true);
     expect(report.findings.map(({ level }) => level)).toStrictEqual(Array(6).fill("ok"));
   });
 
-  test.each<[string, readonly RedisSeen[], RegExp]>([
+  test.each<[string, readonly RedisProbe[], RegExp]>([
     [
       "a majority that is silent",
       [well("a"), silent("b"), silent("c")],
@@ -92,19 +92,19 @@ describe("the doctor", () => {
 
   test("the doctor takes part with lease servers only where a majority has been used", () => {
     const none = (address: string) => well(address, { state: "none" });
-    expect(judgeRedis([well("a"), none("b"), none("c")]).isUsed).toBe(false);
-    expect(judgeRedis([well("a"), well("b"), none("c")]).isUsed).toBe(true);
+    expect(evaluateProbes([well("a"), none("b"), none("c")]).isUsed).toBe(false);
+    expect(evaluateProbes([well("a"), well("b"), none("c")]).isUsed).toBe(true);
   });
 
   test("the doctor has a remedy for whatever is not well", () => {
     const findings = [
-      judgeNodeVersion("v18.0.0"),
-      ...judgeRedisEncryption({ redis: ["redis://10.0.0.1"] }),
-      ...judgeServer(
+      checkNodeVersion("v18.0.0"),
+      ...checkRedisEncryption({ redis: ["redis://10.0.0.1"] }),
+      ...checkNatsServer(
         { host: "10.0.0.1", text: "10.0.0.1:4222", tls: false },
         { version: "2.8.0", max_payload: 1_024 },
       ),
-      ...judgeRedis([silent("a")]).findings,
+      ...evaluateProbes([silent("a")]).findings,
     ];
     expect(findings.length).toBe(7);
     for (const { level, remedy } of findings) expect([level === "ok", remedy ?? ""]).not.toContainEqual("");
@@ -114,7 +114,7 @@ describe("the doctor", () => {
     const address = { host: "a", text: "a:4222", tls: false };
     const greeting = { version: "2.10.1", max_payload: 1_048_576 };
     const levels = (more: object, tls = false): string =>
-      judgeServer({ ...address, tls }, { ...greeting, ...more })
+      checkNatsServer({ ...address, tls }, { ...greeting, ...more })
         .map(({ check, level }) => `${check} ${level}`)
         .join();
     expect(levels({})).toBe("bus ok,encryption warn");

@@ -24,7 +24,7 @@ describe("a guard", () => {
   test("a guard leaves a command alone whose deadline is far", () => {
     const { step, guard } = begun();
     expect(step("tick", at(7_999))).toStrictEqual([]);
-    expect(guard.nextLookMs(at(7_999))).toBe(1);
+    expect(guard.nextTickMs(at(7_999))).toBe(1);
   });
 
   test("a guard asks it to end before the deadline, and kills it a margin before: once each", () => {
@@ -75,7 +75,7 @@ describe("a guard", () => {
   });
 
   test("a guard looks at the calendar every quarter of a second, with nothing due", () => {
-    expect(begun().guard.nextLookMs(at(0))).toBe(250);
+    expect(begun().guard.nextTickMs(at(0))).toBe(250);
   });
 
   test("a guard kills at once when the runner is gone", () => {
@@ -92,7 +92,7 @@ describe("a guard", () => {
       signal("SIGKILL"),
       { kind: "report", end: { code: 3, signal: null, isLost: false } },
     ]);
-    expect(guard.isOver).toBe(true);
+    expect(guard.isFinished).toBe(true);
     expect(step("runnerGone", at(2))).toStrictEqual([]);
   });
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { pictureOf, type Snapshot } from "../../../src/cli/top/picture.ts";
+import { renderSnapshot, type Snapshot } from "../../../src/cli/top/picture.ts";
 import type { NodeId } from "../../../src/index.ts";
 
 const node = (name: string, state: "up" | "suspect" = "up") => ({
@@ -20,7 +20,7 @@ const snapshot: Snapshot = {
   events: [{ atMs: Date.UTC(2024, 0, 1, 12, 34, 55), text: "+ name billing" }],
 };
 const textOf = (size: { columns: number; rows: number }, of = snapshot): readonly string[] =>
-  pictureOf(of, size).map(({ text }) => text);
+  renderSnapshot(of, size).map(({ text }) => text);
 
 test("a picture has nodes, counts, rates and events", () => {
   expect(textOf({ columns: 120, rows: 40 })).toStrictEqual([
@@ -35,7 +35,7 @@ test("a picture has nodes, counts, rates and events", () => {
     "LAST EVENTS",
     "12:34:55  + name billing",
   ]);
-  const styles = pictureOf(snapshot, { columns: 120, rows: 40 }).map(({ style }) => style);
+  const styles = renderSnapshot(snapshot, { columns: 120, rows: 40 }).map(({ style }) => style);
   expect(styles.filter((style) => style === "warning")).toHaveLength(1);
 });
 

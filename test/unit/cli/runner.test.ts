@@ -123,7 +123,7 @@ describe("a runner", () => {
   test("a runner kills the group itself when the watchdog has not by the deadline, then the watchdog, and ends with 5", () => {
     const play = new Play().running();
     expect(play.at(9_949, { kind: "tick" })).toStrictEqual([]);
-    expect(play.runner.nextLookMs(at(9_949))).toBe(1);
+    expect(play.runner.nextTickMs(at(9_949))).toBe(1);
     expect(play.at(9_950, { kind: "tick" })).toStrictEqual([
       { kind: "killGroup", group: GROUP },
       { kind: "sayLost" },

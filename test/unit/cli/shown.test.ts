@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { jsonDocument, shownJson, shownText, shownValue } from "../../../src/cli/shown.ts";
+import { escapeText, formatJson, formatValue, jsonDocument } from "../../../src/cli/shown.ts";
 
 describe("what reaches a terminal", () => {
   test.each<[string, string]>([
@@ -10,14 +10,14 @@ describe("what reaches a terminal", () => {
     ["a\u202eb", "a\\u202eb"],
     ["a\u2028b", "a\\u2028b"],
   ])("what reaches a terminal of %j is %j", (text, shown) => {
-    expect(shownText(text)).toBe(shown);
-    expect(JSON.parse(shownJson(text))).toBe(text);
+    expect(escapeText(text)).toBe(shown);
+    expect(JSON.parse(formatJson(text))).toBe(text);
   });
 
   test("what reaches a terminal is one line for each value, texts as they are", () => {
-    expect(shownValue("hello")).toBe("hello");
-    expect(shownValue({ a: "x\ny" })).toBe('{"a":"x\\ny"}');
-    expect(shownValue(undefined)).toBe("null");
+    expect(formatValue("hello")).toBe("hello");
+    expect(formatValue({ a: "x\ny" })).toBe('{"a":"x\\ny"}');
+    expect(formatValue(undefined)).toBe("null");
   });
 
   test("what reaches a terminal has everything that a message can hold, as JSON has it", () => {
@@ -49,10 +49,10 @@ describe("what reaches a terminal", () => {
   test("what reaches a terminal does not repeat without end what a value shares", () => {
     let value: unknown = ["x"];
     for (let count = 0; count < 18; count += 1) value = [value, value];
-    const shown = shownJson(value);
+    const shown = formatJson(value);
     expect(shown).toContain("(large)");
     expect(shown.length).toBeLessThan(3_000_000);
     const zone = { zone: "a" };
-    expect(JSON.parse(shownJson([zone, zone]))).toEqual([zone, zone]);
+    expect(JSON.parse(formatJson([zone, zone]))).toEqual([zone, zone]);
   });
 });

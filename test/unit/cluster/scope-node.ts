@@ -133,7 +133,7 @@ export class ScopeNode {
     if (next === undefined || winner === undefined) return;
     const outcome = { kind: "keep", winner, meta: undefined, losers: "exit" } as const;
     this.scope.names.resolved(next.clash, outcome, this.#port.nowMs());
-    this.scope.settle(this.#port.nowMs());
+    this.scope.processPending(this.#port.nowMs());
     this.#endStep();
   }
 

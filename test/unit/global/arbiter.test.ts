@@ -34,8 +34,8 @@ describe("the arbiter of a name", () => {
   }
 
   test("the arbiter of a name grants a free name to the first, and lets the second wait", () => {
-    arbiter.ask(claim(a, 1), 0);
-    arbiter.ask(claim(b, 1), 0);
+    arbiter.handleClaim(claim(a, 1), 0);
+    arbiter.handleClaim(claim(b, 1), 0);
     expect(answersTo(a)).toEqual(["granted"]);
     expect(answersTo(b)).toEqual(["queued"]);
   });
@@ -45,7 +45,7 @@ describe("the arbiter of a name", () => {
     recorded.apply(a, 2, drop("x"));
     recorded.apply(b, 4, put("x"));
     recorded.apply(b, 5, drop("x"));
-    arbiter.ask(claim(b, 1), 0);
+    arbiter.handleClaim(claim(b, 1), 0);
     const granted = sent.map(([, message]) => (message.kind === "granted" ? message.current : undefined));
     expect(granted).toEqual([[{ owner: a, id: 1, how: "ended" }]]);
   });
@@ -53,7 +53,7 @@ describe("the arbiter of a name", () => {
   // 1. b saw the name with a, which ended before this node met it. 2. b gives up, and word of that is lost.
   test("the arbiter of a name forgets a claim that waits for a node it never meets, when nobody repeats it", () => {
     const seen = [{ owner: a, id: 5 }];
-    for (const atMs of [0, 300, 600]) arbiter.ask(claim(b, 1, { seen }), atMs);
+    for (const atMs of [0, 300, 600]) arbiter.handleClaim(claim(b, 1, { seen }), atMs);
     arbiter.tick(600 + alone.limits.arbiterTimeoutMs - 1);
     expect(arbiter.size).toBe(1);
     arbiter.tick(600 + alone.limits.arbiterTimeoutMs);
@@ -61,16 +61,16 @@ describe("the arbiter of a name", () => {
   });
 
   test("the arbiter of a name says again that it granted, when the claim comes again", () => {
-    arbiter.ask(claim(a, 1), 0);
-    arbiter.ask(claim(a, 1), 300);
+    arbiter.handleClaim(claim(a, 1), 0);
+    arbiter.handleClaim(claim(a, 1), 300);
     expect(answersTo(a)).toEqual(["granted", "granted"]);
   });
 
   test("the arbiter of a name refuses those who waited once the registration is applied, even if it is gone by then", () => {
-    arbiter.ask(claim(a, 1), 0);
-    arbiter.ask(claim(b, 1), 0);
+    arbiter.handleClaim(claim(a, 1), 0);
+    arbiter.handleClaim(claim(b, 1), 0);
     recorded.apply(a, 1, put("x", { claim: 1 }));
-    arbiter.written(a, "x", 1);
+    arbiter.registrationApplied(a, "x", 1);
     recorded.apply(a, 2, drop("x"));
     arbiter.nameTouched("x", 1);
     expect(answersTo(b)).toEqual(["queued", "refused"]);
@@ -78,17 +78,17 @@ describe("the arbiter of a name", () => {
   });
 
   test("the arbiter of a name lets a grant last for ever: time alone does not end it", () => {
-    arbiter.ask(claim(a, 1), 0);
-    arbiter.ask(claim(b, 1), 0);
+    arbiter.handleClaim(claim(a, 1), 0);
+    arbiter.handleClaim(claim(b, 1), 0);
     for (let nowMs = 0; nowMs < 60_000; nowMs += 100) arbiter.tick(nowMs);
     expect(answersTo(b)).toEqual(["queued"]);
     expect(answersTo(a).filter((kind) => kind === "confirm").length).toBeGreaterThan(0);
   });
 
   test("the arbiter of a name passes a grant on when it is given back, or its claimer is down", () => {
-    arbiter.ask(claim(a, 1), 0);
-    arbiter.ask(claim(b, 1), 0);
-    arbiter.ask(claim(self, 1), 0);
+    arbiter.handleClaim(claim(a, 1), 0);
+    arbiter.handleClaim(claim(b, 1), 0);
+    arbiter.handleClaim(claim(self, 1), 0);
     arbiter.release(a, 1, "x", 1);
     expect(answersTo(b)).toEqual(["queued", "granted"]);
     arbiter.peerDown(b, 2);
@@ -96,8 +96,8 @@ describe("the arbiter of a name", () => {
   });
 
   test("the arbiter of a name passes a grant on when its claimer says that the claim is over and its log is applied that far", () => {
-    arbiter.ask(claim(a, 1), 0);
-    arbiter.ask(claim(b, 1), 0);
+    arbiter.handleClaim(claim(a, 1), 0);
+    arbiter.handleClaim(claim(b, 1), 0);
     arbiter.tick(1_000);
     expect(sent.at(-1)).toEqual([a, { kind: "confirm", scope: "default", name: "x", id: 0, claim: 1 }]);
     const confirmed = {
@@ -112,13 +112,13 @@ describe("the arbiter of a name", () => {
     arbiter.confirmed(a, confirmed, 1_001);
     expect(answersTo(b)).toEqual(["queued"]);
     recorded.positions.set(a, 5);
-    arbiter.advanced(a, 5, 1_002);
+    arbiter.logAdvanced(a, 5, 1_002);
     expect(answersTo(b)).toEqual(["queued", "granted"]);
   });
 
   test("the arbiter of a name asks the owner before it refuses: the release may be on its way", () => {
     recorded.apply(a, 1, put("x"));
-    arbiter.ask(claim(b, 1), 0);
+    arbiter.handleClaim(claim(b, 1), 0);
     expect(sent[0]).toEqual([a, { kind: "confirm", scope: "default", name: "x", id: 1, claim: 0 }]);
     arbiter.confirmed(
       a,
@@ -126,13 +126,13 @@ describe("the arbiter of a name", () => {
       1,
     );
     recorded.apply(a, 2, drop("x"));
-    arbiter.advanced(a, 2, 2);
+    arbiter.logAdvanced(a, 2, 2);
     expect(answersTo(b)).toEqual(["queued", "granted"]);
   });
 
   test("the arbiter of a name refuses on the owner's word, naming the holder", () => {
     recorded.apply(a, 1, put("x", { serial: 4 }));
-    arbiter.ask(claim(b, 1), 0);
+    arbiter.handleClaim(claim(b, 1), 0);
     arbiter.confirmed(
       a,
       { kind: "confirmed", scope: "default", name: "x", id: 1, claim: 0, stands: true, position: 1 },
@@ -143,17 +143,17 @@ describe("the arbiter of a name", () => {
 
   test("the arbiter of a name keeps nobody waiting for a holder's node that hangs", () => {
     recorded.apply(a, 1, put("x"));
-    arbiter.ask(claim(b, 1), 0);
+    arbiter.handleClaim(claim(b, 1), 0);
     for (let nowMs = 0; nowMs <= 3_000; nowMs += 100) arbiter.tick(nowMs);
     expect(answersTo(b)).toEqual(["queued", "refused"]);
   });
 
   test("the arbiter of a name grants a takeover with what it supersedes, and a transfer only from the registration it names", () => {
     recorded.apply(a, 1, put("x"));
-    arbiter.ask(claim(b, 1, { takeover: true, expect: { owner: a, id: 9 } }), 0);
+    arbiter.handleClaim(claim(b, 1, { takeover: true, expect: { owner: a, id: 9 } }), 0);
     recorded.apply(a, 9, put("y"));
-    arbiter.advanced(a, 9, 1);
-    arbiter.ask(claim(b, 2, { takeover: true, expect: { owner: a, id: 1 } }), 2);
+    arbiter.logAdvanced(a, 9, 1);
+    arbiter.handleClaim(claim(b, 2, { takeover: true, expect: { owner: a, id: 1 } }), 2);
     expect(sent.map(([, message]) => message.kind)).toEqual(["queued", "refused", "granted"]);
     expect(sent.at(-1)?.[1]).toMatchObject({ current: [{ owner: a, id: 1 }] });
   });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { HeardClashes } from "../../../src/global/heard-clashes.ts";
-import { CLASHES_REMEMBERED } from "../../../src/global/limits.ts";
+import { SeenClashes } from "../../../src/global/heard-clashes.ts";
+import { MAX_REMEMBERED_CLASHES } from "../../../src/global/limits.ts";
 import type { SettledClash } from "../../../src/global/name-ops.ts";
 import { OwnVerdicts } from "../../../src/global/own-verdicts.ts";
 import { makePid } from "../../../src/kernel/ids.ts";
@@ -16,26 +16,26 @@ const settled = (revision: number): SettledClash => {
 };
 
 test("a clash is news once, until many others have been heard of", () => {
-  const heard = new HeardClashes();
-  expect([heard.isNews(settled(0)), heard.isNews(settled(0))]).toEqual([true, false]);
-  for (let revision = 1; revision < CLASHES_REMEMBERED; revision += 1) heard.isNews(settled(revision));
-  expect(heard.isNews(settled(0)), "as many as are remembered").toBe(false);
-  heard.isNews(settled(CLASHES_REMEMBERED));
-  expect(heard.isNews(settled(0)), "one more").toBe(true);
+  const heard = new SeenClashes();
+  expect([heard.addIfNew(settled(0)), heard.addIfNew(settled(0))]).toEqual([true, false]);
+  for (let revision = 1; revision < MAX_REMEMBERED_CLASHES; revision += 1) heard.addIfNew(settled(revision));
+  expect(heard.addIfNew(settled(0)), "as many as are remembered").toBe(false);
+  heard.addIfNew(settled(MAX_REMEMBERED_CLASHES));
+  expect(heard.addIfNew(settled(0)), "one more").toBe(true);
 });
 
 test("the verdict of a registration is kept as long as that stands", () => {
   const verdicts = new OwnVerdicts();
-  verdicts.keep("x", { id: 3 }, settled(3));
-  verdicts.review("x", { id: 3 });
+  verdicts.record("x", { id: 3 }, settled(3));
+  verdicts.dropIfEnded("x", { id: 3 });
   expect(verdicts.of({ name: "x", id: 3 })).toEqual(settled(3));
   expect(verdicts.of({ name: "x", id: 4 })).toBeUndefined();
-  verdicts.review("x", undefined);
+  verdicts.dropIfEnded("x", undefined);
   expect(verdicts.isEmpty).toBe(true);
 });
 
 test("of more verdicts than the limit the oldest are forgotten", () => {
   const verdicts = new OwnVerdicts();
-  for (let id = 0; id <= CLASHES_REMEMBERED; id += 1) verdicts.keep(`n${id}`, { id }, settled(id));
+  for (let id = 0; id <= MAX_REMEMBERED_CLASHES; id += 1) verdicts.record(`n${id}`, { id }, settled(id));
   expect([0, 1].map((id) => verdicts.of({ name: `n${id}`, id })?.contenders.length)).toEqual([undefined, 1]);
 });

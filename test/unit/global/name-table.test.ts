@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { ENDS_REMEMBERED } from "../../../src/global/limits.ts";
+import { MAX_RECENT_ENDS } from "../../../src/global/limits.ts";
 import { makePid } from "../../../src/kernel/ids.ts";
 import { Value } from "../../../src/kernel/value.ts";
 import { drop, metaOf, nodeNamed, put, RecordedTable, stampAt } from "./entries.ts";
@@ -107,11 +107,11 @@ describe("the name table", () => {
       recorded.apply(a, 2, put("x"));
       recorded.apply(b, 1, put("x"));
       recorded.apply(c, 1, put("x"));
-      expect(recorded.table.endedUnder("x")).toEqual([{ owner: a, id: 1 }]);
+      expect(recorded.table.recentEndsFor("x")).toEqual([{ owner: a, id: 1 }]);
       recorded.apply(a, 3, drop("x"));
       recorded.apply(b, 2, put("x", { id: 1, serial: 0 }));
       recorded.table.purge(c, { kind: "released" });
-      expect(recorded.table.endedUnder("x")).toEqual([
+      expect(recorded.table.recentEndsFor("x")).toEqual([
         { owner: b, id: 1 },
         { owner: a, id: 2 },
       ]);
@@ -119,14 +119,17 @@ describe("the name table", () => {
 
     test("the name table of registrations that ended lately remembers no more than its limits, the latest longest", () => {
       const recorded = new RecordedTable();
-      const ends = 2 * ENDS_REMEMBERED + 1;
+      const ends = 2 * MAX_RECENT_ENDS + 1;
       for (let index = 0; index < ends; index += 1) {
         recorded.apply(a, 2 * index + 1, put(`x${index}`));
         recorded.apply(a, 2 * index + 2, drop(`x${index}`));
       }
-      const known = Array.from({ length: ends }, (_, index) => recorded.table.endedUnder(`x${index}`).length);
-      expect(known.lastIndexOf(0)).toBe(ENDS_REMEMBERED - 1);
-      expect(known.slice(ENDS_REMEMBERED).every((count) => count === 1)).toBe(true);
+      const known = Array.from(
+        { length: ends },
+        (_, index) => recorded.table.recentEndsFor(`x${index}`).length,
+      );
+      expect(known.lastIndexOf(0)).toBe(MAX_RECENT_ENDS - 1);
+      expect(known.slice(MAX_RECENT_ENDS).every((count) => count === 1)).toBe(true);
     });
   });
 
@@ -231,7 +234,7 @@ describe("the name table", () => {
       bySnapshot.table.reset(a, 2, [{ sequence: 2, operation: tombstone }]);
       for (const { table } of [later, earlier, bySnapshot]) {
         expect(table.endedAhead).toBe(0);
-        expect(table.isOpen(ref, "x")).toBe(false);
+        expect(table.mayBeLive(ref, "x")).toBe(false);
       }
     });
   });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { NameEntry, OwnEntries } from "../../../src/global/name-entry.ts";
+import { EntriesByProcess, NameEntry } from "../../../src/global/name-entry.ts";
 import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import type { Stamp } from "../../../src/kernel/hlc.ts";
 import type { NodeId } from "../../../src/kernel/ids.ts";
@@ -20,7 +20,7 @@ const numbers = (entries: readonly NameEntry[]) => entries.map(({ sequence }) =>
 
 test("the entries of each process stay in the order of writing, whichever are removed", () => {
   const random = new SeededRandom("own entries");
-  const own = new OwnEntries(new ByteBudget("tableBytes", Number.POSITIVE_INFINITY));
+  const own = new EntriesByProcess(new ByteBudget("tableBytes", Number.POSITIVE_INFINITY));
   const standing: NameEntry[] = [];
   for (let sequence = 1; sequence <= 1_000; sequence += 1) {
     const addsOfFour = sequence % 200 < 80 ? 3 : 1;

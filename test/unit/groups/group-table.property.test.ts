@@ -4,7 +4,7 @@ import type { GroupOperation, MemberPut } from "../../../src/groups/group-ops.ts
 import { GroupTable } from "../../../src/groups/group-table.ts";
 import type { GroupEvent, Member } from "../../../src/groups/types.ts";
 import { makeIncarnation, makeNodeId, makePid, type NodeId, type Pid } from "../../../src/kernel/ids.ts";
-import type { Written } from "../../../src/replication/messages.ts";
+import type { SequencedOp } from "../../../src/replication/messages.ts";
 import { metaOf } from "./meta.ts";
 
 /*
@@ -168,7 +168,7 @@ class World {
 class LoggedOwner {
   readonly #table: GroupTable;
   readonly log: GroupOperation[] = [];
-  readonly history: { readonly model: Model; readonly snapshot: readonly Written<MemberPut>[] }[] = [
+  readonly history: { readonly model: Model; readonly snapshot: readonly SequencedOp<MemberPut>[] }[] = [
     { model: new Map(), snapshot: [] },
   ];
 

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { CombinedStream } from "../../../src/http/feeds/combined-stream.ts";
 import type { EventStream } from "../../../src/http/feeds/event-stream.ts";
 import { Feed } from "../../../src/http/feeds/feed.ts";
-import { Turns } from "../../../src/http/feeds/turns.ts";
+import { WriteScheduler } from "../../../src/http/feeds/turns.ts";
 import { EvictingBudget } from "../../../src/kernel/evicting-budget.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
@@ -60,7 +60,7 @@ describe("several feeds in one stream", () => {
       budget: new EvictingBudget("watchLogBytes", Number.POSITIVE_INFINITY),
       rows: () => keys().map((key) => ({ key, text: () => JSON.stringify(key) })),
       clock,
-      turns: new Turns(clock),
+      scheduler: new WriteScheduler(clock),
       capacity: CAPACITY,
       newEpoch: () => {
         epochs += 1;

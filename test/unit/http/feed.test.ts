@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { Feed } from "../../../src/http/feeds/feed.ts";
 import { type FeedSink, FeedStream } from "../../../src/http/feeds/feed-stream.ts";
-import { Turns } from "../../../src/http/feeds/turns.ts";
+import { WriteScheduler } from "../../../src/http/feeds/turns.ts";
 import { EvictingBudget } from "../../../src/kernel/evicting-budget.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
@@ -49,7 +49,7 @@ class Table {
         return Array.from(this.rows, ([key, value]) => ({ key, text: () => this.#text(key, value) }));
       },
       clock: this.clock,
-      turns: new Turns(this.clock),
+      scheduler: new WriteScheduler(this.clock),
       capacity,
       newEpoch: () => {
         this.#epochs += 1;

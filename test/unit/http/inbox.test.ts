@@ -88,7 +88,7 @@ describe("what waits for a session's client", () => {
     expect(inbox.waiting).toBe(1);
     inbox.takeAfter(0);
     expect(inbox.waiting).toBe(0);
-    expect(inbox.unread).toBe(1);
+    expect(inbox.deliveredId).toBe(1);
   });
 });
 

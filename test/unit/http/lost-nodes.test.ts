@@ -20,20 +20,20 @@ describe("the nodes that went down lately", () => {
       hasName: (name: string) => [...up.values()].includes(name),
     };
     table = new LostNodesTable((run) => turn.push(run), nodes);
-    table.tellTo({ append: (change) => told.push(change) });
+    table.setFeed({ append: (change) => told.push(change) });
   });
 
   const down = (id = "perth@1", name = "perth", at = NOON) => {
     up.delete(id);
-    table.see("nodes", { event: "down", key: id, told: { id, name, reason: SILENT } }, at);
+    table.apply("nodes", { event: "down", key: id, data: { id, name, reason: SILENT } }, at);
   };
   const comesUp = (id: string, name: string, at: string) => {
     up.set(id, name);
-    table.see("nodes", { event: "up", key: id, told: { id, name } }, at);
+    table.apply("nodes", { event: "up", key: id, data: { id, name } }, at);
   };
   const purged = (reason: object = SILENT) =>
-    table.see("names", { event: "unregistered", key: "a", told: { reason } }, NOON);
-  const left = () => table.see("groups", { event: "left", key: "g", told: { reason: SILENT } }, NOON);
+    table.apply("names", { event: "unregistered", key: "a", data: { reason } }, NOON);
+  const left = () => table.apply("groups", { event: "left", key: "g", data: { reason: SILENT } }, NOON);
   const rows = () => Array.from(table.rows(), (row) => JSON.parse(row.text()) as Record<string, unknown>);
 
   test("count what was purged with them, before and after they are told to be down", () => {

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { Access, type AccessScope, parseTokens } from "../../../src/http/access.ts";
-import { Buckets } from "../../../src/http/buckets.ts";
+import { AccessControl, type AccessScope, parseTokens } from "../../../src/http/access.ts";
+import { RateLimiter } from "../../../src/http/buckets.ts";
 import { pageOf } from "../../../src/http/feeds/paged-map.ts";
 import { toJson } from "../../../src/http/json.ts";
 import { parseServiceOptions } from "../../../src/http/options.ts";
@@ -28,7 +28,7 @@ describe("who may do what", () => {
       origin: string;
     }> = {},
   ): string => {
-    const access = new Access({
+    const access = new AccessControl({
       tokens,
       isLoopback,
       hosts: ["rollcall.example"],
@@ -140,7 +140,7 @@ describe("a token", () => {
 
   test("a token that a program gives with a line break is the same as without", () => {
     const { tokens } = parseServiceOptions({ tokens: [{ scope: "read", token: `${SECRET}\n` }] });
-    const access = new Access({ tokens, isLoopback: true, hosts: [], origins: [] });
+    const access = new AccessControl({ tokens, isLoopback: true, hosts: [], origins: [] });
     const credentials = { host: undefined, origin: undefined, authorization: `Bearer ${SECRET}` };
     expect(() => access.check("read", credentials)).not.toThrow();
   });
@@ -176,7 +176,7 @@ describe("the rate of requests", () => {
   const at = (monotonicMs: number) => ({ monotonicMs, wallMs: 0 });
 
   test("a burst goes through, then one for each that was earned, and each address has its own", () => {
-    const buckets = new Buckets(limits);
+    const buckets = new RateLimiter(limits);
     const take = (client: string, ms: number) => buckets.take(client, at(ms));
     expect([take("a", 0), take("a", 0), take("a", 0)]).toEqual([0, 0, 0]);
     expect(take("a", 0)).toBe(100);
@@ -190,7 +190,7 @@ describe("the rate of requests", () => {
   });
 
   test("the rate of requests does not remember more than 10,000 addresses", () => {
-    const buckets = new Buckets(limits);
+    const buckets = new RateLimiter(limits);
     for (let client = 0; client < 10_100; client += 1) buckets.take(String(client), at(0));
     expect(buckets.size).toBe(10_000);
   });

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { type Stepper, Turns } from "../../../src/http/feeds/turns.ts";
+import { type ChunkWriter, WriteScheduler } from "../../../src/http/feeds/turns.ts";
 import type { Clock } from "../../../src/kernel/clock.ts";
 
 const CHUNK = 64 * 1024;
@@ -7,7 +7,7 @@ const CHUNK = 64 * 1024;
 describe("streams that write", () => {
   let nowMs: number;
   let ends: (() => void)[];
-  let turns: Turns;
+  let turns: WriteScheduler;
   let steps: string[];
 
   beforeEach(() => {
@@ -18,13 +18,13 @@ describe("streams that write", () => {
       now: () => ({ monotonicMs: nowMs, wallMs: nowMs }),
       endOfTurn: (run) => ends.push(run),
     };
-    turns = new Turns(clock as Clock);
+    turns = new WriteScheduler(clock as Clock);
   });
 
   const endTurn = () => {
     for (const run of ends.splice(0)) run();
   };
-  const stepper = (name: string, count: number, chars = CHUNK, takesMs = 0): Stepper => {
+  const stepper = (name: string, count: number, chars = CHUNK, takesMs = 0): ChunkWriter => {
     let left = count;
     return {
       step() {
@@ -37,13 +37,13 @@ describe("streams that write", () => {
   };
 
   test("write at once when there is room", () => {
-    turns.ask(stepper("a", 2));
+    turns.schedule(stepper("a", 2));
     expect(steps).toEqual(["a", "a", "a"]);
   });
 
   test("write no more than about a megabyte in one turn, together", () => {
-    turns.ask(stepper("a", 1_000));
-    turns.ask(stepper("b", 1_000));
+    turns.schedule(stepper("a", 1_000));
+    turns.schedule(stepper("b", 1_000));
     expect(steps.length).toBeLessThanOrEqual(16);
     endTurn();
     expect(steps.length).toBeGreaterThan(16);
@@ -51,8 +51,8 @@ describe("streams that write", () => {
   });
 
   test("streams that write have their steps one after the other", () => {
-    turns.ask(stepper("a", 1_000));
-    for (const name of ["b", "c"]) turns.ask(stepper(name, 1_000));
+    turns.schedule(stepper("a", 1_000));
+    for (const name of ["b", "c"]) turns.schedule(stepper(name, 1_000));
     steps = [];
     endTurn();
     const counts = ["a", "b", "c"].map((name) => steps.filter((step) => step === name).length);
@@ -60,27 +60,27 @@ describe("streams that write", () => {
   });
 
   test("stop when the turn takes long, however little they write", () => {
-    for (let count = 0; count < 10; count += 1) turns.ask(stepper(`${count}`, 0, 0, 15));
+    for (let count = 0; count < 10; count += 1) turns.schedule(stepper(`${count}`, 0, 0, 15));
     expect(steps).toEqual(["0", "1"]);
     endTurn();
     expect(steps).toEqual(["0", "1", "2", "3"]);
   });
 
   test("all come to their end, and the loop rests then", () => {
-    for (const name of ["a", "b", "c"]) turns.ask(stepper(name, 50));
+    for (const name of ["a", "b", "c"]) turns.schedule(stepper(name, 50));
     for (let turn = 0; turn < 20; turn += 1) endTurn();
     expect(steps).toHaveLength(153);
     expect(ends).toEqual([]);
   });
 
   test("streams that write go on when one of them fails", () => {
-    const bad: Stepper = {
+    const bad: ChunkWriter = {
       step() {
         throw new Error("no");
       },
     };
-    expect(() => turns.ask(bad)).toThrow("no");
-    turns.ask(stepper("a", 1));
+    expect(() => turns.schedule(bad)).toThrow("no");
+    turns.schedule(stepper("a", 1));
     expect(steps).toEqual(["a", "a"]);
   });
 });

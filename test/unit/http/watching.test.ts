@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { WATCH_KINDS, Watching } from "../../../src/http/feeds/watching.ts";
+import { TableFeeds, WATCH_KINDS } from "../../../src/http/feeds/watching.ts";
 import { DEFAULT_LIMITS } from "../../../src/http/limits.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import type { ClusterNode, Scope } from "../../../src/node/types.ts";
@@ -38,7 +38,7 @@ class Watch {
 describe("the tables of a node that stops", () => {
   let clock: VirtualClock;
   let watches: { readonly nodes: Watch; readonly names: Watch; readonly groups: Watch };
-  let watching: Watching;
+  let watching: TableFeeds;
 
   beforeEach(() => {
     clock = new VirtualClock();
@@ -49,14 +49,14 @@ describe("the tables of a node that stops", () => {
       groups: { watch: () => watches.groups },
     };
     const ignore = () => {};
-    watching = new Watching({
+    watching = new TableFeeds({
       node: { watchNodes: () => watches.nodes } as unknown as ClusterNode,
       scopes: [scope as unknown as Scope],
       clock,
       random: new SeededRandom("watching"),
       limits: DEFAULT_LIMITS,
       logger: { debug: ignore, info: ignore, warn: ignore, error: ignore },
-      isStrict: false,
+      hasLeaseServers: false,
       onFreed: () => {},
     });
   });

@@ -1,9 +1,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { Agenda } from "../../../src/lease/quorum/agenda.ts";
+import { TaskSchedule } from "../../../src/lease/quorum/agenda.ts";
 
 test("what is withdrawn long before it is due does not pile up", () => {
-  const agenda = new Agenda();
+  const agenda = new TaskSchedule();
   let ran = 0;
   for (let index = 0; index < 100; index += 1) agenda.at(2_000_000 + index, () => (ran += 1));
   for (let index = 0; index < 10_000; index += 1) {
@@ -18,7 +18,7 @@ test("the rest is done in order, however much is withdrawn in between, and whate
   const item = fc.record({ atMs: fc.nat(1_000), isWithdrawn: fc.boolean() });
   fc.assert(
     fc.property(fc.array(item, { maxLength: 400 }), fc.nat(1_000), (items, untilMs) => {
-      const agenda = new Agenda();
+      const agenda = new TaskSchedule();
       const done: number[] = [];
       const withdraw = items.map(({ atMs }, index) => agenda.at(atMs, () => done.push(index)));
       const takeOut = (): void => {

@@ -73,18 +73,19 @@ describe("clocks", () => {
 
   test("a calendar that tells whole milliseconds does not make time go faster the more often it is looked at", () => {
     const core = new QuorumCore({ owner: "n1", servers: 1, settings: DEFAULT_LEASE_SETTINGS });
-    const look = (ms: number): void => core.look({ monotonicMs: ms, wallMs: Math.floor(1_000_000.7 + ms) });
+    const look = (ms: number): void =>
+      core.updateClock({ monotonicMs: ms, wallMs: Math.floor(1_000_000.7 + ms) });
     for (let ms = 0; ms <= 1_000; ms += 0.05) look(ms);
     expect(core.elapsedMs).toBeGreaterThan(999);
     expect(core.elapsedMs).toBeLessThan(1_003);
     // Asleep: the calendar alone goes on.
-    core.look({ monotonicMs: 1_000.1, wallMs: 1_006_000 });
+    core.updateClock({ monotonicMs: 1_000.1, wallMs: 1_006_000 });
     expect(core.elapsedMs).toBeGreaterThan(5_990);
     // Back, by a bit each time, and then asleep again.
     for (let step = 1; step <= 100; step += 1)
-      core.look({ monotonicMs: 1_000.1 + step, wallMs: 1_006_000 - 9 * step });
+      core.updateClock({ monotonicMs: 1_000.1 + step, wallMs: 1_006_000 - 9 * step });
     const before = core.elapsedMs;
-    core.look({ monotonicMs: 1_100.2, wallMs: 1_006_100 });
+    core.updateClock({ monotonicMs: 1_100.2, wallMs: 1_006_100 });
     expect(core.elapsedMs - before).toBeGreaterThan(995);
   });
 

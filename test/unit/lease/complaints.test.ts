@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { Complaints } from "../../../src/lease/jetstream/complaints.ts";
-import { REFUSED_MS, TOLD_AGAIN_MS } from "../../../src/lease/jetstream/limits.ts";
-import { NO_ANSWER, NOBODY, type Refusal } from "../../../src/lease/jetstream/remedies.ts";
+import { LogWarnings } from "../../../src/lease/jetstream/complaints.ts";
+import { REFUSAL_GRACE_MS, WARNING_REPEAT_MS } from "../../../src/lease/jetstream/limits.ts";
+import { type JetstreamFailure, NO_ANSWER, NO_RESPONDERS } from "../../../src/lease/jetstream/remedies.ts";
 import { planOf } from "../../../src/lease/jetstream/stream.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
@@ -11,42 +11,42 @@ const STEP_MS = 100;
 function setUp() {
   const clock = new VirtualClock();
   const told: { readonly atMs: number; readonly message: string }[] = [];
-  const complaints = new Complaints(planOf("b", 3), clock, (message) =>
+  const complaints = new LogWarnings(planOf("b", 3), clock, (message) =>
     told.push({ atMs: clock.now().monotonicMs, message }),
   );
-  const refuse = (refusal: Refusal, forMs: number): void => {
+  const refuse = (refusal: JetstreamFailure, forMs: number): void => {
     const endMs = clock.now().monotonicMs + forMs;
     while (clock.now().monotonicMs < endMs) {
-      complaints.refused(refusal);
+      complaints.onRefused(refusal);
       clock.runUntil(clock.now().monotonicMs + STEP_MS);
     }
   };
   return { complaints, refuse, told };
 }
 
-test.each<[string, Refusal, number, RegExp]>([
+test.each<[string, JetstreamFailure, number, RegExp]>([
   [
     "is full",
-    { words: "maximum bytes exceeded", code: 10_077 },
-    REFUSED_MS.full,
+    { description: "maximum bytes exceeded", code: 10_077 },
+    REFUSAL_GRACE_MS.full,
     /is full.*maximum bytes exceeded\. Raise/,
   ],
   [
     "has no leader",
-    { words: "nobody leads the stream", code: NOBODY },
-    REFUSED_MS.leaderless,
+    { description: "nobody leads the stream", code: NO_RESPONDERS },
+    REFUSAL_GRACE_MS.leaderless,
     /nobody leads/,
   ],
-  ["says nothing", NO_ANSWER, REFUSED_MS.leaderless, /does not answer\. .*full disk/],
+  ["says nothing", NO_ANSWER, REFUSAL_GRACE_MS.leaderless, /does not answer\. .*full disk/],
 ])(
   "a stream that %s is told of when it lasts, and now and then as long as it does",
   (_what, refusal, graceMs, words) => {
     const { complaints, refuse, told } = setUp();
     refuse(refusal, graceMs - STEP_MS);
-    complaints.taken();
+    complaints.onAccepted();
     refuse(refusal, graceMs);
     expect(told).toEqual([]);
-    refuse(refusal, 3 * TOLD_AGAIN_MS);
+    refuse(refusal, 3 * WARNING_REPEAT_MS);
     expect(told).toHaveLength(3);
     for (const { message } of told) expect(message).toMatch(words);
   },
@@ -56,7 +56,7 @@ test("other troubles are told once, until the log could be used again", () => {
   const { complaints, told } = setUp();
   for (let each = 0; each < 3; each += 1) complaints.warn("it hung up");
   expect(told).toHaveLength(1);
-  complaints.usable();
+  complaints.onUsable();
   complaints.warn("it hung up");
   expect(told).toHaveLength(2);
 });

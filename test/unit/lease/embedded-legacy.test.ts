@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from "vitest";
 import type { HostService } from "../../../src/bus/embedded/broker.ts";
 import { embeddedBus } from "../../../src/bus/embedded/bus.ts";
-import type { Legacy } from "../../../src/bus/embedded/succession.ts";
+import type { HostHandover } from "../../../src/bus/embedded/succession.ts";
 import type { Clock } from "../../../src/kernel/clock.ts";
 import { pack, unpack } from "../../../src/kernel/msgpack.ts";
 import { withLeases } from "../../../src/lease/embedded.ts";
@@ -19,10 +19,10 @@ let nowMs = 0;
 let former: HostService;
 
 /** What the leases of the embedded bus are when another process begins to host. */
-function host(legacy: Legacy | undefined): HostService {
+function host(legacy: HostHandover | undefined): HostService {
   const clock = { now: () => ({ monotonicMs: nowMs, wallMs: 0 }) } as Clock;
   const bus = embeddedBus();
-  let begin: ((legacy: Legacy | undefined) => HostService) | undefined;
+  let begin: ((legacy: HostHandover | undefined) => HostService) | undefined;
   const serving: typeof bus.serving = (begins) => {
     begin = begins;
     return bus;

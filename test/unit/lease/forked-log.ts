@@ -1,8 +1,8 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { encodeEntry, type LogEntry } from "../../../src/lease/jetstream/entry.ts";
-import { LOSSES_PER_TTL } from "../../../src/lease/jetstream/limits.ts";
+import { LOSS_REPORTS_PER_TTL } from "../../../src/lease/jetstream/limits.ts";
 import { type LogMessage, LogReader, type ReadResult } from "../../../src/lease/jetstream/log-reader.ts";
-import { Losses } from "../../../src/lease/jetstream/losses.ts";
+import { LogLossTracker } from "../../../src/lease/jetstream/losses.ts";
 import { LeaseReplica } from "../../../src/lease/jetstream/replica.ts";
 import { encodeSnapshot } from "../../../src/lease/jetstream/snapshot.ts";
 import type { LeaseReply, SessionId } from "../../../src/lease/requests.ts";
@@ -50,7 +50,7 @@ export class LogNode {
   readonly name: string;
   replica: LeaseReplica;
   reader: LogReader;
-  readonly losses: Losses;
+  readonly losses: LogLossTracker;
   /** Tokens of x that it was given while it trusted what it read. */
   readonly tokens: number[] = [];
   copy: number;
@@ -64,7 +64,7 @@ export class LogNode {
     this.copy = copy;
     this.replica = new LeaseReplica(SETTINGS, () => log.nowMs);
     this.reader = new LogReader(this.replica, log.firstOf(copy));
-    this.losses = new Losses(new SeededRandom(name), SETTINGS.ttlMs / LOSSES_PER_TTL);
+    this.losses = new LogLossTracker(new SeededRandom(name), SETTINGS.ttlMs / LOSS_REPORTS_PER_TTL);
   }
 
   get isTrusting(): boolean {
@@ -95,8 +95,8 @@ export class LogNode {
       }
       this.#take(result);
     }
-    if (!this.reader.isKnown || this.isTrusting) return;
-    const note = this.losses.note(this.reader, this.#log.nowMs);
+    if (!this.reader.hasFullState || this.isTrusting) return;
+    const note = this.losses.lostNote(this.reader, this.#log.nowMs);
     if (note === undefined) return;
     this.#log.losses += 1;
     this.write(note);
@@ -122,7 +122,7 @@ export class LogNode {
   }
 
   writeSnapshot(into?: number[]): void {
-    if (!this.reader.isKnown) return;
+    if (!this.reader.hasFullState) return;
     for (const part of encodeSnapshot(this.reader.snapshot(), this.name) ?? []) {
       this.#log.append("part", part, into);
     }
@@ -136,7 +136,7 @@ export class LogNode {
 
   /** What it would have gone on with has been deleted. */
   #beginAnew(): void {
-    this.losses.learn(this.reader);
+    this.losses.rememberHighest(this.reader);
     this.replica = new LeaseReplica(SETTINGS, () => this.#log.nowMs);
     this.reader = new LogReader(this.replica, this.#log.firstOf(this.copy));
   }

@@ -9,9 +9,9 @@ import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 /** Three servers with open sessions; requests to the last are answered by `answer`. */
 function setUp() {
   const core = new QuorumCore({ owner: "n1", servers: 3, settings: DEFAULT_LEASE_SETTINGS });
-  core.look({ monotonicMs: 1_000, wallMs: 1_000 });
+  core.updateClock({ monotonicMs: 1_000, wallMs: 1_000 });
   const none = (): void => undefined;
-  const hooks = { onKept: none, onSessionLost: none, onGuarded: none, isNeeded: () => false };
+  const hooks = { onRenewed: none, onSessionLost: none, onGuarded: none, isNeeded: () => false };
   const links = [0, 1, 2].map((index) => new ServerLink(core, index, hooks));
   /** Answers whatever is asked until nothing is. */
   const answer = (reply: (request: LeaseRequest) => LeaseReply): void => {
@@ -48,7 +48,7 @@ test("a server that refuses some names for long is asked for all others, and for
   const [, , third] = links;
   if (third === undefined) throw new Error("there are three");
   asked.length = 0;
-  held.kept(third);
+  held.onRenewed(third);
   attach(() => true);
   expect(asked).toEqual([...refused]);
 });
@@ -56,9 +56,9 @@ test("a server that refuses some names for long is asked for all others, and for
 test("a server is needed if a name would be lost without its votes", () => {
   const { held, links } = setUp();
   held.hold(heldName(0), 0b111, 0);
-  expect(links.map((link) => held.needs(link))).toEqual([false, false, false]);
+  expect(links.map((link) => held.dependsOn(link))).toEqual([false, false, false]);
   held.hold(heldName(1), 0b011, 0b100);
-  expect(links.map((link) => held.needs(link))).toEqual([true, true, false]);
+  expect(links.map((link) => held.dependsOn(link))).toEqual([true, true, false]);
   held.drop("x1");
-  expect(links.map((link) => held.needs(link))).toEqual([false, false, false]);
+  expect(links.map((link) => held.dependsOn(link))).toEqual([false, false, false]);
 });

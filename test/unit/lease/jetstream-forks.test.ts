@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { digestBytes } from "../../../src/kernel/hash.ts";
 import { pack } from "../../../src/kernel/msgpack.ts";
-import { MARKS_KEPT } from "../../../src/lease/jetstream/limits.ts";
+import { MARK_HISTORY_SIZE } from "../../../src/lease/jetstream/limits.ts";
 import { makeSessionId } from "../../../src/lease/requests.ts";
 import { leaseTimes } from "../../../src/lease/settings.ts";
 import { leaseRequest } from "../../support/lease-requests.ts";
@@ -26,7 +26,7 @@ function settle(log: ForkedLog, nodes: readonly LogNode[]): number {
   const before = log.losses;
   for (let round = 0; round < 3 * LOSSES_AT_ONCE * nodes.length; round += 1) {
     for (const node of nodes) node.read();
-    for (const node of nodes) if (node.reader.isKnown) node.write({ kind: "status" });
+    for (const node of nodes) if (node.reader.hasFullState) node.write({ kind: "status" });
     for (const node of nodes) node.read();
     if (nodes.every((node) => node.isTrusting && node.reader.mark.count === nodes[0]?.reader.mark.count)) {
       break;
@@ -49,7 +49,7 @@ function expectAlike(nodes: readonly LogNode[]): void {
 
 function endGuard(log: ForkedLog, nodes: readonly LogNode[]): void {
   log.nowMs += guardMs;
-  for (const node of nodes) for (const note of node.replica.overdue(1_000, 10)) node.write(note);
+  for (const node of nodes) for (const note of node.replica.dueNotes(1_000, 10)) node.write(note);
   for (const node of nodes) node.read();
 }
 
@@ -226,8 +226,8 @@ test("of two words of one loss the higher counts, whichever comes last, and what
 });
 
 test.each([
-  [MARKS_KEPT - 5, true],
-  [MARKS_KEPT + 5, false],
+  [MARK_HISTORY_SIZE - 5, true],
+  [MARK_HISTORY_SIZE + 5, false],
 ])("an author of another log that is %d entries behind is told apart: %s", (behind, isForked) => {
   const { a, b } = makePair();
   b.ask({ kind: "status" }, [1]);
@@ -250,7 +250,7 @@ test("whoever begins with a snapshot does not know what was before, and does not
   late.read();
   b.write({ kind: "status" });
   late.read();
-  expect([late.reader.isKnown, late.reader.isForked]).toEqual([true, false]);
+  expect([late.reader.hasFullState, late.reader.isForked]).toEqual([true, false]);
   expect(settle(log, [late, ...nodes])).toBe(0);
   expectAlike([late, ...nodes]);
 });
@@ -388,7 +388,7 @@ test("whatever copies differ in, all are alike again after a few words, nobody h
       for (const each of steps) carryOut(log, nodes, each);
       // One that finds no beginning is not let in.
       for (const node of nodes) node.read();
-      const inside = nodes.filter(({ reader }) => reader.isKnown);
+      const inside = nodes.filter(({ reader }) => reader.hasFullState);
       expect(settle(log, inside)).toBeLessThanOrEqual(LOSSES_AT_ONCE * inside.length);
       expectAlike(inside);
       endGuard(log, inside);
@@ -396,7 +396,7 @@ test("whatever copies differ in, all are alike again after a few words, nobody h
       const [winner] = inside;
       if (winner === undefined) return;
       log.nowMs += SETTINGS.ttlMs;
-      for (const note of winner.replica.overdue(1_000, 100)) winner.write(note);
+      for (const note of winner.replica.dueNotes(1_000, 100)) winner.write(note);
       for (const node of inside) node.read();
       expect(winner.open(makeSessionId("winner", 1))).toMatchObject({ kind: "kept" });
       expect(winner.acquire(makeSessionId("winner", 1))).toBeGreaterThan(known);

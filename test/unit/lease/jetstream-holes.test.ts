@@ -1,49 +1,52 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { Holes, type Passed, type Standing } from "../../../src/lease/jetstream/holes.ts";
+import { GapHandler, type GapResult, type StreamContents } from "../../../src/lease/jetstream/holes.ts";
 import { ENTRIES_PER_SNAPSHOT, ENTRIES_PER_URGENT_SNAPSHOT } from "../../../src/lease/jetstream/limits.ts";
 import type { LogMessage } from "../../../src/lease/jetstream/log-reader.ts";
-import { Outcomes } from "../../../src/lease/jetstream/outcomes.ts";
+import { RequestOutcomes } from "../../../src/lease/jetstream/outcomes.ts";
 import { makeSessionId } from "../../../src/lease/requests.ts";
 import { ForkedLog, LogNode } from "./forked-log.ts";
 
 const message = (at: number): LogMessage => ({ kind: "entry", data: new Uint8Array(0), at, writtenMs: at });
 
 /** What is read, as `at` or `follows-at`. */
-function told({ next, ready }: Passed): readonly string[] {
+function told({ next, ready }: GapResult): readonly string[] {
   const read = ready.map(({ at, follows }) => (follows === undefined ? `${at}` : `${follows}-${at}`));
   return next === "read" ? read : [...read, next];
 }
 
-const standing = (first: number, ...deleted: number[]): Standing => ({ first, deleted: new Set(deleted) });
+const standing = (first: number, ...deleted: number[]): StreamContents => ({
+  first,
+  deleted: new Set(deleted),
+});
 
 test("a hole is passed over when the stream says that what is missing was deleted, and nothing before it", () => {
-  const holes = new Holes();
+  const holes = new GapHandler();
   expect(told(holes.take(message(7)))).toEqual(["7"]);
   expect(told(holes.take(message(10)))).toEqual(["ask"]);
   expect(told(holes.take(message(11)))).toEqual([]);
-  expect(told(holes.answered(standing(3, 8, 9)))).toEqual(["7-10", "11"]);
+  expect(told(holes.onStreamState(standing(3, 8, 9)))).toEqual(["7-10", "11"]);
   expect(told(holes.take(message(12)))).toEqual(["12"]);
 });
 
 test("what came after the stream was asked needs another answer", () => {
-  const holes = new Holes();
+  const holes = new GapHandler();
   holes.take(message(1));
   expect(told(holes.take(message(3)))).toEqual(["ask"]);
   holes.take(message(5));
-  expect(told(holes.answered(standing(1, 2, 4)))).toEqual(["1-3", "ask"]);
-  expect(told(holes.answered(standing(1, 2, 4)))).toEqual(["3-5"]);
+  expect(told(holes.onStreamState(standing(1, 2, 4)))).toEqual(["1-3", "ask"]);
+  expect(told(holes.onStreamState(standing(1, 2, 4)))).toEqual(["3-5"]);
 });
 
 test("a log that was shortened meanwhile is no hole, and neither is a message that only this copy lacks", () => {
-  const [shortened, lacking] = [new Holes(), new Holes()];
+  const [shortened, lacking] = [new GapHandler(), new GapHandler()];
   for (const holes of [shortened, lacking]) {
     holes.take(message(1));
     holes.take(message(4));
   }
   // The reader sees for itself that 2 and 3 are missing.
-  expect(told(shortened.answered(standing(4)))).toEqual(["4"]);
-  expect(told(lacking.answered(standing(1, 2)))).toEqual(["lacking"]);
+  expect(told(shortened.onStreamState(standing(4)))).toEqual(["4"]);
+  expect(told(lacking.onStreamState(standing(1, 2)))).toEqual(["lacking"]);
 });
 
 /** What happens to a stream: it takes a message, or takes it back, or is shortened; and the reader comes to the next. */
@@ -58,12 +61,12 @@ const event = fc.oneof(
 test("whatever is deleted when, nothing is passed over that others have read", () => {
   fc.assert(
     fc.property(fc.array(event, { maxLength: 120 }), (events) => {
-      const holes = new Holes();
+      const holes = new GapHandler();
       const stream: number[] = [];
       const deleted = new Set<number>();
       let [last, delivered, read] = [0, 0, 0];
-      let answer: Standing | undefined;
-      const pass = (passed: Passed): void => {
+      let answer: StreamContents | undefined;
+      const pass = (passed: GapResult): void => {
         for (const { at, follows = at - 1 } of passed.ready) {
           for (let between = follows + 1; between < at; between += 1) expect(deleted).toContain(between);
           expect(follows).toBeGreaterThanOrEqual(read);
@@ -85,7 +88,7 @@ test("whatever is deleted when, nothing is passed over that others have read", (
         } else if (answer !== undefined) {
           const said = answer;
           answer = undefined;
-          pass(holes.answered(said));
+          pass(holes.onStreamState(said));
         }
       }
     }),
@@ -146,8 +149,8 @@ test("a log without a beginning counts as lost: whoever comes says so, and every
   log.purgeBefore(2);
   const young = new LogNode(log, "young", 0);
   young.read();
-  expect(young.reader.isKnown).toBe(false);
-  expect(young.reader.beginWithoutBeginning()).toBe(true);
+  expect(young.reader.hasFullState).toBe(false);
+  expect(young.reader.startWithoutHistory()).toBe(true);
   expect(young.isTrusting).toBe(false);
   young.read();
   for (let round = 0; round < 5; round += 1) {
@@ -172,11 +175,11 @@ test("a log that was shortened while it was read has a beginning, for who reads 
   young.read(1);
   log.purgeBefore(4);
   young.read();
-  expect(young.reader.beginWithoutBeginning()).toBe(false);
+  expect(young.reader.startWithoutHistory()).toBe(false);
 });
 
 test("a request that was both read and refused contradicts itself, in either order", () => {
-  const outcomes = new Outcomes();
-  expect([outcomes.note(1, "read"), outcomes.note(2, "refused")]).toEqual([false, false]);
-  expect([outcomes.note(1, "refused"), outcomes.note(2, "read")]).toEqual([true, true]);
+  const outcomes = new RequestOutcomes();
+  expect([outcomes.record(1, "read"), outcomes.record(2, "refused")]).toEqual([false, false]);
+  expect([outcomes.record(1, "refused"), outcomes.record(2, "read")]).toEqual([true, true]);
 });

@@ -95,7 +95,7 @@ test("whoever begins with a snapshot answers everything after it as those who ha
             take({ kind: "part", data, at: place, writtenMs: START_MS + place });
           }
         }
-        expect(young.reader.isKnown).toBe(true);
+        expect(young.reader.hasFullState).toBe(true);
         expect(young.replica.dump()).toEqual(old.replica.dump());
       },
     ),
@@ -108,11 +108,11 @@ test("a session ends when somebody has waited for a whole ttl since it was kept 
   const renew = { kind: "renew", session, connection: 1 } as const;
   for (const node of [holder, rival]) applied(node, entryOf({ ...renew, kind: "open" }, 1), 1);
   rival.clock.nowMs = SETTINGS.ttlMs - 1;
-  expect(rival.replica.overdue(1_000, 10)).toEqual([]);
+  expect(rival.replica.dueNotes(1_000, 10)).toEqual([]);
   rival.clock.nowMs = SETTINGS.ttlMs;
-  const [note] = rival.replica.overdue(1_000, 10);
+  const [note] = rival.replica.dueNotes(1_000, 10);
   expect(note).toEqual({ kind: "expire", session, keptAt: 1 });
-  expect(rival.replica.overdue(1_000, 10)).toEqual([]);
+  expect(rival.replica.dueNotes(1_000, 10)).toEqual([]);
   if (note === undefined) return;
   // The renewal came first.
   expect(applied(rival, entryOf(renew, 2), 2)).toMatchObject({ kind: "kept" });
@@ -131,10 +131,10 @@ test("whoever reads of a session in a snapshot waits for a whole ttl from then",
   for (const [index, data] of (encodeSnapshot(old.reader.snapshot(), "o") ?? []).entries()) {
     young.reader.take({ kind: "part", data, at: 2 + index, writtenMs: START_MS });
   }
-  expect(young.reader.isKnown).toBe(true);
-  expect(young.replica.overdue(1_000, 10)).toEqual([]);
+  expect(young.reader.hasFullState).toBe(true);
+  expect(young.replica.dueNotes(1_000, 10)).toEqual([]);
   young.clock.nowMs += SETTINGS.ttlMs;
-  expect(young.replica.overdue(1_000, 10)).toHaveLength(1);
+  expect(young.replica.dueNotes(1_000, 10)).toHaveLength(1);
 });
 
 test("what comes out of order from one author is not carried out", () => {
@@ -165,9 +165,9 @@ test("when a part of the log is lost, everyone keeps out for the guard, and toke
     needsFloor: false,
   });
   node.clock.nowMs = guardMs - 1;
-  expect(node.replica.overdue(1_000, 10)).toEqual([]);
+  expect(node.replica.dueNotes(1_000, 10)).toEqual([]);
   node.clock.nowMs = guardMs;
-  const [note] = node.replica.overdue(1_000, 10);
+  const [note] = node.replica.dueNotes(1_000, 10);
   expect(note).toMatchObject({ kind: "endGuard" });
   if (note === undefined) return;
   later({ kind: "endGuard", guard: "another" }, 4);
@@ -200,7 +200,7 @@ function dueAt(
   { bytes = 0, isWritten = true, room = Number.POSITIVE_INFINITY } = {},
 ): readonly number[] {
   const node = makeNode();
-  node.reader.room = room;
+  node.reader.maxStreamBytes = room;
   const due = [];
   let at = 0;
   for (let each = 0; each < entries; each += 1) {

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
 import {
-  judgeStream,
-  judgeVersion,
+  checkStreamConfig,
+  checkVersion,
   planFor,
   planOf,
   warnOfVersion,
@@ -67,7 +67,7 @@ test.each([
   ["2.12.1", true],
   ["3.0.0-beta", true],
 ])("nats-server %s: %s", (version, fits) => {
-  const fault = judgeVersion(version);
+  const fault = checkVersion(version);
   expect(fault === undefined).toBe(fits);
   if (fault !== undefined) expect(fault).toMatch(/Upgrade it to 2\.9/);
 });
@@ -111,7 +111,7 @@ describe("a stream that is there already", () => {
   };
 
   test("a stream that is there already is taken if it keeps all that it is given", () => {
-    expect(judgeStream(fit as never, plan)).toBeUndefined();
+    expect(checkStreamConfig(fit as never, plan)).toBeUndefined();
   });
 
   test.each([
@@ -122,11 +122,11 @@ describe("a stream that is there already", () => {
     [{ max_age: 1 }, /max_age: 0/],
     [{ max_msgs_per_subject: 1 }, /1 messages/],
   ])("a stream that is there already is refused with %j, and what to do is said", (change, expected) => {
-    expect(judgeStream({ ...fit, ...change } as never, plan)).toMatch(expected);
+    expect(checkStreamConfig({ ...fit, ...change } as never, plan)).toMatch(expected);
   });
 
   test("a stream that is there already is refused in the memory of one server", () => {
     const alone = { ...fit, num_replicas: 1, storage: "memory" };
-    expect(judgeStream(alone as never, planOf("b", 1))).toMatch(/memory/);
+    expect(checkStreamConfig(alone as never, planOf("b", 1))).toMatch(/memory/);
   });
 });

@@ -76,7 +76,7 @@ test("queues of those who died while they waited are gone when others have come,
   // All have swept at the same entries.
   expect(nodes.length).toBe(6);
   for (const { reader, replica } of nodes) {
-    expect(reader.isKnown).toBe(true);
+    expect(reader.hasFullState).toBe(true);
     expect(replica.dump()).toEqual(first?.replica.dump());
   }
 });

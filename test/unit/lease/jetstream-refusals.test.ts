@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { REFUSAL_MS } from "../../../src/lease/jetstream/limits.ts";
-import { Refusals } from "../../../src/lease/jetstream/refusals.ts";
+import { REFUSAL_BACKOFF_MS } from "../../../src/lease/jetstream/limits.ts";
+import { RefusalBackoff } from "../../../src/lease/jetstream/refusals.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 function setUp() {
   const clock = new VirtualClock();
-  return { clock, refusals: new Refusals(clock, new SeededRandom("refusals")) };
+  return { clock, refusals: new RefusalBackoff(clock, new SeededRandom("refusals")) };
 }
 
 test("who asks again as soon as it is refused does so a few times in a long election, and soon after it", () => {
@@ -17,16 +17,16 @@ test("who asks again as soon as it is refused does so a few times in a long elec
     refusals.add(ask);
   };
   for (let each = 0; each < 10; each += 1) ask();
-  clock.runUntil(REFUSAL_MS.first / 2 - 1);
+  clock.runUntil(REFUSAL_BACKOFF_MS.first / 2 - 1);
   expect(refused).toBe(10);
-  clock.runUntil(REFUSAL_MS.first);
+  clock.runUntil(REFUSAL_BACKOFF_MS.first);
   expect(refused).toBe(20);
   clock.runUntil(10_000);
-  expect(refused / 10).toBeGreaterThanOrEqual(10_000 / REFUSAL_MS.last);
+  expect(refused / 10).toBeGreaterThanOrEqual(10_000 / REFUSAL_BACKOFF_MS.last);
   expect(refused / 10).toBeLessThan(60);
-  refusals.taken();
+  refusals.reset();
   const before = refused;
-  clock.runUntil(10_000 + REFUSAL_MS.last + REFUSAL_MS.first);
+  clock.runUntil(10_000 + REFUSAL_BACKOFF_MS.last + REFUSAL_BACKOFF_MS.first);
   expect(refused).toBeGreaterThanOrEqual(before + 20);
 });
 

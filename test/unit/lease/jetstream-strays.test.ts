@@ -1,6 +1,11 @@
 import { expect, test } from "vitest";
 import { encodeEntry, type LogEntry } from "../../../src/lease/jetstream/entry.ts";
-import { EPOCH_REACH, MAX_MARK, SANE_TOKEN, TOKEN_REACH } from "../../../src/lease/jetstream/limits.ts";
+import {
+  MAX_EPOCH_JUMP,
+  MAX_MARK,
+  MAX_PLAUSIBLE_TOKEN,
+  MAX_TOKEN_JUMP,
+} from "../../../src/lease/jetstream/limits.ts";
 import { LOG_START } from "../../../src/lease/jetstream/log-mark.ts";
 import { MAX_TOKEN } from "../../../src/lease/limits.ts";
 import { makeSessionId } from "../../../src/lease/requests.ts";
@@ -39,7 +44,7 @@ function settle(log: ForkedLog, nodes: readonly LogNode[]): number {
 /** Time passes, and a name is asked for in a new session. @returns its token */
 function tokenAfterGuard(log: ForkedLog, [first, ...rest]: readonly LogNode[]): number | undefined {
   log.nowMs += guardMs;
-  for (const note of first?.replica.overdue(1_000, 10) ?? []) first?.write(note);
+  for (const note of first?.replica.dueNotes(1_000, 10) ?? []) first?.write(note);
   for (const node of rest) node.read();
   const session = makeSessionId("later", 1);
   first?.open(session);
@@ -59,10 +64,10 @@ test.each<[string, Partial<LogEntry>]>([
     "a loss that none comes after",
     { request: { kind: "lost", epoch: Number.MAX_SAFE_INTEGER, maxToken: 1 } },
   ],
-  ["a loss that is out of reach", { request: { kind: "lost", epoch: EPOCH_REACH + 1, maxToken: 1 } }],
+  ["a loss that is out of reach", { request: { kind: "lost", epoch: MAX_EPOCH_JUMP + 1, maxToken: 1 } }],
   [
     "a loss of tokens that are out of reach",
-    { request: { kind: "lost", epoch: 9, maxToken: SANE_TOKEN + 1 } },
+    { request: { kind: "lost", epoch: 9, maxToken: MAX_PLAUSIBLE_TOKEN + 1 } },
   ],
   ["a loss that leaves no token", { request: { kind: "lost", epoch: 9, maxToken: MAX_TOKEN } }],
 ])("%s ends nobody's session", (_what, entry) => {
@@ -73,20 +78,20 @@ test.each<[string, Partial<LogEntry>]>([
 });
 
 test("whatever epoch a stray entry has, names can be had again after one guard, and there are epochs left", () => {
-  for (const epoch of [5, EPOCH_REACH, EPOCH_REACH + 1, MAX_MARK]) {
+  for (const epoch of [5, MAX_EPOCH_JUMP, MAX_EPOCH_JUMP + 1, MAX_MARK]) {
     const { log, nodes } = makePair();
     stray(log, { mark: { epoch, count: 0, digest: 0 } });
     expect(settle(log, nodes)).toBeLessThanOrEqual(nodes.length);
-    expect(nodes[0].reader.mark.epoch).toBeLessThanOrEqual(EPOCH_REACH);
+    expect(nodes[0].reader.mark.epoch).toBeLessThanOrEqual(MAX_EPOCH_JUMP);
     expect(tokenAfterGuard(log, nodes)).toBe(1);
   }
 });
 
 test("tokens go on one by one above the highest that is anyone's guess", () => {
   const { log, nodes } = makePair();
-  stray(log, { request: { kind: "lost", epoch: 9, maxToken: SANE_TOKEN } });
+  stray(log, { request: { kind: "lost", epoch: 9, maxToken: MAX_PLAUSIBLE_TOKEN } });
   settle(log, nodes);
-  expect(tokenAfterGuard(log, nodes)).toBe(SANE_TOKEN + 1);
+  expect(tokenAfterGuard(log, nodes)).toBe(MAX_PLAUSIBLE_TOKEN + 1);
 });
 
 test("whoever knows of an epoch and of tokens that are out of reach says so in several steps", () => {
@@ -95,14 +100,14 @@ test("whoever knows of an epoch and of tokens that are out of reach says so in s
   const traveller = new LogNode(other, "t", 0);
   const steps = 4;
   for (let step = 1; step <= steps; step += 1) {
-    const maxToken = SANE_TOKEN + (step - 1) * TOKEN_REACH;
-    stray(other, { number: step, request: { kind: "lost", epoch: step * EPOCH_REACH, maxToken } });
+    const maxToken = MAX_PLAUSIBLE_TOKEN + (step - 1) * MAX_TOKEN_JUMP;
+    stray(other, { number: step, request: { kind: "lost", epoch: step * MAX_EPOCH_JUMP, maxToken } });
   }
   traveller.read();
-  expect(traveller.reader.mark.epoch).toBe(steps * EPOCH_REACH);
+  expect(traveller.reader.mark.epoch).toBe(steps * MAX_EPOCH_JUMP);
   // What it had read is gone.
-  for (const node of nodes) node.losses.give(traveller.reader);
+  for (const node of nodes) node.losses.markLost(traveller.reader);
   expect(settle(log, nodes)).toBeGreaterThan(steps);
-  expect(nodes[0].reader.mark.epoch).toBeGreaterThan(steps * EPOCH_REACH);
-  expect(tokenAfterGuard(log, nodes)).toBe(SANE_TOKEN + (steps - 1) * TOKEN_REACH + 1);
+  expect(nodes[0].reader.mark.epoch).toBeGreaterThan(steps * MAX_EPOCH_JUMP);
+  expect(tokenAfterGuard(log, nodes)).toBe(MAX_PLAUSIBLE_TOKEN + (steps - 1) * MAX_TOKEN_JUMP + 1);
 });

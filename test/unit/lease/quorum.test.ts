@@ -1,5 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { BALLOTS_AT_ONCE, ITEMS_PER_REQUEST, MAX_OWED } from "../../../src/lease/limits.ts";
+import {
+  ITEMS_PER_REQUEST,
+  MAX_CONCURRENT_BALLOTS,
+  MAX_PENDING_RELEASES,
+} from "../../../src/lease/limits.ts";
 import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
 import { Cast, type Grant } from "./cast.ts";
 
@@ -8,7 +12,7 @@ const TTL_MS = 10_000;
 function takeMany(world: Cast, node: SimLeaseNode, count: number): readonly Grant[] {
   const grants: Grant[] = [];
   while (grants.length < count) {
-    const size = Math.min(BALLOTS_AT_ONCE, count - grants.length);
+    const size = Math.min(MAX_CONCURRENT_BALLOTS, count - grants.length);
     const asked = Array.from({ length: size }, (_, index) =>
       world.acquire(node, `x${grants.length + index}`),
     );
@@ -67,7 +71,7 @@ describe("a name on a majority of lease servers", () => {
     const world = new Cast({ nodes: 2 });
     const a = world.node(0);
     const other = world.take(a, "of another process");
-    const grants = takeMany(world, a, MAX_OWED + 1);
+    const grants = takeMany(world, a, MAX_PENDING_RELEASES + 1);
     const before = world.sent(a, "release");
     const asked = world.releaseAll(a, grants);
     expect(asked.outcome).toBeUndefined();

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { parseRedisAddress } from "../../../src/clients/redis/address.ts";
 import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
-import { judge } from "../../../src/lease/redis/greeting.ts";
+import { checkInfo } from "../../../src/lease/redis/greeting.ts";
 import { redisLeases } from "../../../src/redis.ts";
 
 const THREE = ["redis://a", "redis://b:6380", "rediss://:secret@C/2"];
@@ -120,7 +120,7 @@ describe("what INFO says", () => {
     maxmemory: "0",
   };
   const told = (fields: Partial<Record<keyof typeof fit | "server_mode", string | undefined>>) =>
-    judge(
+    checkInfo(
       Object.entries({ ...fit, ...fields })
         .filter(([, value]) => value !== undefined)
         .map(([name, value]) => `${name}:${value}`)

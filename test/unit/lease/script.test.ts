@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { BALLOTS_AT_ONCE, ITEMS_PER_REQUEST, MAX_IN_FLIGHT } from "../../../src/lease/limits.ts";
+import { ITEMS_PER_REQUEST, MAX_CONCURRENT_BALLOTS, MAX_IN_FLIGHT } from "../../../src/lease/limits.ts";
 import { makeSessionId } from "../../../src/lease/requests.ts";
 import { Script } from "./script.ts";
 
@@ -238,16 +238,16 @@ describe("step by step", () => {
         ...{ kind: "acquire", command, name: `x${command}`, value: new Uint8Array(), wait },
         timeoutMs: 60_000,
       });
-    for (let command = 1; command <= BALLOTS_AT_ONCE + 3; command += 1) acquire(command, true);
+    for (let command = 1; command <= MAX_CONCURRENT_BALLOTS + 3; command += 1) acquire(command, true);
     const names = (): readonly string[] =>
       script
         .open(0, "acquire")
         .flatMap(({ request }) => (request.kind === "acquire" ? request.items.map(({ name }) => name) : []));
-    expect(names()).toHaveLength(BALLOTS_AT_ONCE);
+    expect(names()).toHaveLength(MAX_CONCURRENT_BALLOTS);
     acquire(9_001, false);
-    expect(names()).toHaveLength(BALLOTS_AT_ONCE);
-    script.step({ kind: "yourTurn", name: `x${BALLOTS_AT_ONCE + 3}` });
-    script.step({ kind: "cancel", command: BALLOTS_AT_ONCE + 1 });
+    expect(names()).toHaveLength(MAX_CONCURRENT_BALLOTS);
+    script.step({ kind: "yourTurn", name: `x${MAX_CONCURRENT_BALLOTS + 3}` });
+    script.step({ kind: "cancel", command: MAX_CONCURRENT_BALLOTS + 1 });
     const began: string[] = [];
     for (let round = 0; round < 3; round += 1) {
       const before = new Set(names());
@@ -255,12 +255,12 @@ describe("step by step", () => {
       began.push(...names().filter((name) => !before.has(name)));
     }
     expect(script.told("granted")).toHaveLength(3);
-    expect(began).toEqual(["x9001", `x${BALLOTS_AT_ONCE + 3}`, `x${BALLOTS_AT_ONCE + 2}`]);
+    expect(began).toEqual(["x9001", `x${MAX_CONCURRENT_BALLOTS + 3}`, `x${MAX_CONCURRENT_BALLOTS + 2}`]);
   });
 
   test("what begins at the same moment shares requests, and each is answered for itself", () => {
     const script = new Script();
-    const names = Array.from({ length: BALLOTS_AT_ONCE }, (_, index) => `x${index}`);
+    const names = Array.from({ length: MAX_CONCURRENT_BALLOTS }, (_, index) => `x${index}`);
     for (const [index, name] of names.entries()) {
       script.step({
         ...{ kind: "acquire", command: index + 1, name, value: new Uint8Array(), wait: true },
@@ -276,7 +276,7 @@ describe("step by step", () => {
     expect(script.open(0, "acquire")).toEqual([]);
     script.advance(3_000);
     const sent = script.open(0, "acquire");
-    expect(sent.length).toBe(BALLOTS_AT_ONCE / ITEMS_PER_REQUEST);
+    expect(sent.length).toBe(MAX_CONCURRENT_BALLOTS / ITEMS_PER_REQUEST);
     const items = sent.flatMap(({ request }) => (request.kind === "acquire" ? request.items : []));
     expect(new Set(items.map(({ name }) => name))).toEqual(new Set(names));
     for (const server of [0, 1]) {
@@ -289,7 +289,7 @@ describe("step by step", () => {
       }
     }
     const granted = script.told("granted");
-    expect(granted).toHaveLength(BALLOTS_AT_ONCE);
+    expect(granted).toHaveLength(MAX_CONCURRENT_BALLOTS);
     for (const { name, token } of granted) expect(token).toBe(1_000 + Number(name.slice(1)));
   });
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { ITEMS_PER_REQUEST, MAX_OWED } from "../../../src/lease/limits.ts";
+import { ITEMS_PER_REQUEST, MAX_PENDING_RELEASES } from "../../../src/lease/limits.ts";
 import { QuorumCore } from "../../../src/lease/quorum/core.ts";
 import { ServerLink } from "../../../src/lease/quorum/server-link.ts";
 import type { AcquireItem, LeaseRequest } from "../../../src/lease/requests.ts";
@@ -8,9 +8,9 @@ import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 /** A link with an open session, and what it sends. */
 function setUp({ isNeeded = false } = {}) {
   const core = new QuorumCore({ owner: "n1", servers: 1, settings: DEFAULT_LEASE_SETTINGS });
-  core.look({ monotonicMs: 1_000, wallMs: 1_000 });
+  core.updateClock({ monotonicMs: 1_000, wallMs: 1_000 });
   const none = (): void => undefined;
-  const hooks = { onKept: none, onSessionLost: none, onGuarded: none, isNeeded: () => isNeeded };
+  const hooks = { onRenewed: none, onSessionLost: none, onGuarded: none, isNeeded: () => isNeeded };
   const link = new ServerLink(core, 0, hooks);
   const sent = (): readonly { readonly id: number; readonly request: LeaseRequest }[] =>
     core.takeEffects().filter((effect) => effect.kind === "send");
@@ -19,7 +19,7 @@ function setUp({ isNeeded = false } = {}) {
   if (open === undefined) throw new Error("it opens a session");
   link.reply(open.id, { kind: "kept", serverMs: 1_000, maxToken: 0 });
   const pass = (ms: number): void => {
-    core.look({ monotonicMs: core.now.monotonicMs + ms, wallMs: core.now.wallMs + ms });
+    core.updateClock({ monotonicMs: core.now.monotonicMs + ms, wallMs: core.now.wallMs + ms });
   };
   return { core, link, pass, sent };
 }
@@ -35,7 +35,7 @@ describe("votes that are asked for in one step", () => {
     link.acquire(item("x", 1), (result) => results.push(result));
     link.acquire(item("y", 2), (result) => results.push(result));
     expect(sent()).toEqual([]);
-    link.owe({ name: "x", claim: 1, leave: false });
+    link.queueRelease({ name: "x", claim: 1, leave: false });
     link.acquire(item("z", 3), (result) => results.push(result));
     link.sendAcquires();
     const requests = sent();
@@ -59,7 +59,7 @@ describe("votes that are asked for in one step", () => {
 
   test("votes that are asked for in one step are not sent for a session that has ended since", () => {
     const { link, sent } = setUp();
-    link.ask(
+    link.send(
       { kind: "release", session: link.session ?? ("" as never), connection: 1, items: [] },
       () => undefined,
     );
@@ -77,7 +77,8 @@ describe("votes that are to be taken back", () => {
   const REQUEST_MS = 1_667;
 
   function oweMany({ link }: ReturnType<typeof setUp>, count: number, done?: () => void): void {
-    for (let claim = 1; claim <= count; claim += 1) link.owe({ name: `x${claim}`, claim, leave: true }, done);
+    for (let claim = 1; claim <= count; claim += 1)
+      link.queueRelease({ name: `x${claim}`, claim, leave: true }, done);
   }
 
   test("votes that are to be taken back share requests with others of the same step, and are not sent again while those are under way", () => {
@@ -86,7 +87,7 @@ describe("votes that are to be taken back", () => {
     stage.link.endStep();
     const sizes = stage.sent().map(({ request }) => request.kind === "release" && request.items.length);
     expect(sizes).toEqual([ITEMS_PER_REQUEST, ITEMS_PER_REQUEST, 1]);
-    stage.link.owe({ name: "y", claim: 9_999, leave: true });
+    stage.link.queueRelease({ name: "y", claim: 9_999, leave: true });
     stage.link.endStep();
     expect(stage.sent()).toMatchObject([{ request: { kind: "release", items: [{ name: "y" }] } }]);
   });
@@ -95,7 +96,7 @@ describe("votes that are to be taken back", () => {
     const { link, sent } = setUp();
     const none = (): void => undefined;
     link.acquire(item("x", 1), none);
-    link.owe({ name: "x", claim: 1, leave: false });
+    link.queueRelease({ name: "x", claim: 1, leave: false });
     link.acquire(item("x", 1), none);
     link.endStep();
     expect(sent().map(({ request }) => request.kind)).toEqual(["acquire", "release", "acquire"]);
@@ -103,7 +104,7 @@ describe("votes that are to be taken back", () => {
 
   test("votes that are to be taken back are tried again with the next step that owes something, not at once, if the server would not", () => {
     const { link, sent } = setUp();
-    link.owe({ name: "x", claim: 1, leave: false });
+    link.queueRelease({ name: "x", claim: 1, leave: false });
     link.endStep();
     link.reply(sent()[0]?.id ?? 0, {
       kind: "guarded",
@@ -116,7 +117,7 @@ describe("votes that are to be taken back", () => {
     });
     link.endStep();
     expect(sent()).toEqual([]);
-    link.owe({ name: "y", claim: 2, leave: false });
+    link.queueRelease({ name: "y", claim: 2, leave: false });
     link.endStep();
     expect(sent()).toMatchObject([{ request: { items: [{ name: "x" }, { name: "y" }] } }]);
   });
@@ -124,7 +125,7 @@ describe("votes that are to be taken back", () => {
   test("votes that are to be taken back cost the session of nobody while they are on their way, however many there are", () => {
     const stage = setUp();
     const { session } = stage.link;
-    oweMany(stage, 4 * MAX_OWED);
+    oweMany(stage, 4 * MAX_PENDING_RELEASES);
     stage.link.endStep();
     expect(stage.link.session).toBe(session);
     expect(stage.link.isUsable).toBe(true);
@@ -134,33 +135,33 @@ describe("votes that are to be taken back", () => {
     const stage = setUp();
     const { link, pass, sent } = stage;
     let gone = 0;
-    oweMany(stage, MAX_OWED + 1, () => {
+    oweMany(stage, MAX_PENDING_RELEASES + 1, () => {
       gone += 1;
     });
     link.endStep();
     pass(REQUEST_MS + 1);
     sent();
-    link.owe({ name: "y", claim: 99_999, leave: true });
+    link.queueRelease({ name: "y", claim: 99_999, leave: true });
     link.endStep();
     const requests = sent();
     expect(requests.map(({ request }) => request.kind)).toEqual(["close", "open"]);
-    link.owe({ name: "z", claim: 100_000, leave: true }, () => {
+    link.queueRelease({ name: "z", claim: 100_000, leave: true }, () => {
       gone += 1;
     });
     expect(gone).toBe(0);
     link.reply(requests[0]?.id ?? 0, { kind: "closed" });
-    expect(gone).toBe(MAX_OWED + 2);
+    expect(gone).toBe(MAX_PENDING_RELEASES + 2);
   });
 
   test("votes that are to be taken back do not cost a session that names depend on: nothing new is asked for there until they are paid", () => {
     const stage = setUp({ isNeeded: true });
     const { link, pass, sent } = stage;
     const { session } = link;
-    oweMany(stage, MAX_OWED + 1);
+    oweMany(stage, MAX_PENDING_RELEASES + 1);
     link.endStep();
     const [first] = sent();
     pass(REQUEST_MS + 1);
-    link.owe({ name: "y", claim: 99_999, leave: true });
+    link.queueRelease({ name: "y", claim: 99_999, leave: true });
     link.endStep();
     expect(link.session).toBe(session);
     const items = Array.from({ length: ITEMS_PER_REQUEST }, () => ({ next: undefined }));
@@ -168,7 +169,7 @@ describe("votes that are to be taken back", () => {
     link.reply(first?.id ?? 0, { kind: "failed", message: "busy" });
     expect([link.isReachable, link.isUsable]).toEqual([true, false]);
     link.endStep();
-    link.owe({ name: "z", claim: 100_000, leave: true });
+    link.queueRelease({ name: "z", claim: 100_000, leave: true });
     link.endStep();
     const [again] = sent();
     link.reply(again?.id ?? 0, { kind: "released", items });
@@ -179,13 +180,13 @@ describe("votes that are to be taken back", () => {
 
 test("what a lost ballot owed is not sent again behind the vote that its claim has got since", () => {
   const { link, sent } = setUp();
-  link.owe({ name: "x", claim: 1, leave: false });
+  link.queueRelease({ name: "x", claim: 1, leave: false });
   link.endStep();
   link.store("attach", [{ name: "x", claim: 1, token: 5, value: new Uint8Array() }], () => undefined);
   const [release, attach] = sent();
   link.reply(release?.id ?? 0, { kind: "failed", message: "not now" });
   link.reply(attach?.id ?? 0, { kind: "confirmed", items: [{ kind: "stored" }] });
-  link.owe({ name: "y", claim: 2, leave: true });
+  link.queueRelease({ name: "y", claim: 2, leave: true });
   link.endStep();
   expect(sent().map(({ request }) => request)).toMatchObject([{ kind: "release", items: [{ name: "y" }] }]);
 });

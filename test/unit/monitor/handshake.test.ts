@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/kernel/ids.ts";
-import { MAX_STRANGERS, MAX_TOMBSTONES } from "../../../src/monitor/limits.ts";
+import { MAX_PENDING_HANDSHAKES, MAX_TOMBSTONES } from "../../../src/monitor/limits.ts";
 import { Membership } from "../../../src/monitor/membership.ts";
 import type { MembershipEffect } from "../../../src/monitor/membership-types.ts";
 import type { Hello, MembershipMessage } from "../../../src/monitor/protocol.ts";
@@ -157,9 +157,8 @@ describe("coming up", () => {
 
   test("an incarnation whose tombstone had to go needs a newer nonce than it ever could have", () => {
     const tombstones = new Tombstones();
-    tombstones.bury(peer, "silent", 70);
-    for (let index = 0; index < MAX_TOMBSTONES; index += 1)
-      tombstones.bury(ids.newId(`t${index}`), "left", 3);
+    tombstones.add(peer, "silent", 70);
+    for (let index = 0; index < MAX_TOMBSTONES; index += 1) tombstones.add(ids.newId(`t${index}`), "left", 3);
     expect(tombstones.size).toBe(MAX_TOMBSTONES);
     expect(tombstones.causeOf(peer)).toBeUndefined();
     expect(tombstones.floorOf(peer)).toBe(70);
@@ -208,8 +207,8 @@ describe("coming up", () => {
 
   test("strangers beyond the limit are counted, not kept", () => {
     const lone = new Lone();
-    for (let index = 0; index < MAX_STRANGERS + 50; index += 1) lone.hear(ids.newId(`x${index}`));
-    expect(lone.machine.gauges().strangers).toBe(MAX_STRANGERS);
+    for (let index = 0; index < MAX_PENDING_HANDSHAKES + 50; index += 1) lone.hear(ids.newId(`x${index}`));
+    expect(lone.machine.gauges().strangers).toBe(MAX_PENDING_HANDSHAKES);
     expect(lone.machine.counts.strangersRefused).toBe(50);
     const answers = hellosIn(lone.hear(peer, hello({ nonce: 5, wantReply: true })));
     // It can still let us in.

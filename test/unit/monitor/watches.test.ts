@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { makeNodeId, makePid, type Pid, serialOfPid } from "../../../src/kernel/ids.ts";
-import { ENDS_PER_MESSAGE, EXIT_REASONS_KEPT, SERIALS_PER_MESSAGE } from "../../../src/monitor/limits.ts";
+import { EXITS_PER_MESSAGE, MAX_EXIT_REASONS, SERIALS_PER_MESSAGE } from "../../../src/monitor/limits.ts";
 import { LocalProcesses } from "../../../src/monitor/local-processes.ts";
 import type { MonitorMessage } from "../../../src/monitor/watches/protocol.ts";
 import { normal, type Side, Wired } from "./wired.ts";
@@ -334,7 +334,7 @@ test("many ends are told in bounded messages", () => {
   wired.feed(here, { kind: "busConnected" });
   wired.flow();
   const ends = wired.sent.flatMap(({ message }) => (message.kind === "exited" ? [message.ends.length] : []));
-  expect(Math.max(...ends)).toBeLessThanOrEqual(ENDS_PER_MESSAGE);
+  expect(Math.max(...ends)).toBeLessThanOrEqual(EXITS_PER_MESSAGE);
   expect(here.fired.length).toBe(SERIALS_PER_MESSAGE);
 });
 
@@ -361,7 +361,7 @@ test("a node that is not up is not listened to", () => {
 test("the reasons of the latest ten thousand ends are kept", () => {
   const local = new LocalProcesses(makeNodeId("n", "0".repeat(17)));
   const pidOf = (serial: number): Pid => makePid(makeNodeId("n", "0".repeat(17)), serial);
-  for (let serial = 1; serial <= EXIT_REASONS_KEPT + 1; serial += 1) {
+  for (let serial = 1; serial <= MAX_EXIT_REASONS + 1; serial += 1) {
     local.spawned(pidOf(serial));
     expect(local.exited(pidOf(serial), { kind: "killed" })).toBe(true);
     expect(local.exited(pidOf(serial), normal)).toBe(false);

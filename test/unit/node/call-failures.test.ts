@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { CallFailedError } from "../../../src/kernel/errors.ts";
 import { MalformedError } from "../../../src/kernel/malformed.ts";
 import { userMessages } from "../../../src/wire/message-wire.ts";
-import { traced, traceOf } from "../../../src/wire/trace-wire.ts";
+import { attachTrace, traceOf } from "../../../src/wire/trace-wire.ts";
 import { Shells } from "../../support/shells.ts";
 
 class PaymentError extends Error {
@@ -127,7 +127,7 @@ describe("on the wire, the trace of a failure", () => {
     });
     const [read] = userMessages.decodeAll(encoded);
     expect(read).toMatchObject({ kind: "failure", trace: undefined });
-    expect(traced(reason.error, undefined)).toBe(reason.error);
+    expect(attachTrace(reason.error, undefined)).toBe(reason.error);
   });
 
   test("of more causes than are followed is malformed", () => {

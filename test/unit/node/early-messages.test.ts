@@ -27,7 +27,7 @@ class Keeping {
   }
 
   keep(node: NodeId, bytes: number): void {
-    this.early.keep(node, { family: USER_FAMILY, content: new Uint8Array(bytes) });
+    this.early.add(node, { family: USER_FAMILY, content: new Uint8Array(bytes) });
   }
 }
 
@@ -35,8 +35,8 @@ describe("messages of nodes that are not up yet", () => {
   test("they are handed out in order, once, and are void after their time", () => {
     const { clock, early, deadlines } = new Keeping();
     const [node, silent] = [nodeOf(1), nodeOf(2)];
-    for (const byte of [1, 2, 3]) early.keep(node, { family: USER_FAMILY, content: new Uint8Array([byte]) });
-    early.keep(silent, { family: USER_FAMILY, content: new Uint8Array([4]) });
+    for (const byte of [1, 2, 3]) early.add(node, { family: USER_FAMILY, content: new Uint8Array([byte]) });
+    early.add(silent, { family: USER_FAMILY, content: new Uint8Array([4]) });
     expect(early.take(node).map(({ content }) => content[0])).toEqual([1, 2, 3]);
     expect(early.take(node)).toEqual([]);
     clock.advanceBy(2_001);

@@ -5,7 +5,7 @@ import { HashTable } from "../../../src/kernel/hash-table.ts";
 import type { ClusterNode } from "../../../src/node/types.ts";
 import { RemoteReply } from "../../../src/runtime/reply.ts";
 import type { Process } from "../../../src/runtime/types.ts";
-import { OwnClock } from "../../../src/testing/own-clock.ts";
+import { ProcessClock } from "../../../src/testing/own-clock.ts";
 import { Shells } from "../../support/shells.ts";
 
 const GIVES_UP_MS = 400;
@@ -77,7 +77,7 @@ describe("a call that its caller gave up", () => {
 
   test("since its callee's node seemed dead is never begun when that goes on", async () => {
     const shells = new Shells("seemed dead");
-    const clock = new OwnClock(shells.clock, () => 0);
+    const clock = new ProcessClock(shells.clock, () => 0);
     const a = await shells.start("a");
     const b = await shells.start("b", {}, clock);
     const begun: unknown[] = [];
@@ -137,7 +137,7 @@ describe("a call that its caller gave up", () => {
     const call = { from: a.id, id: 1, timeoutMs: 1_000, atMs: 0, lateMs: 0 };
     const reply = new RemoteReply({ message, outbox, onReplyDropped }, call, waiting);
     expect(waiting.size).toBe(1);
-    reply.takeBack();
+    reply.cancel();
     reply.fail({ cause: "noSuchProcess" });
     expect(waiting.size).toBe(0);
   });

@@ -1,11 +1,15 @@
 import { expect, test } from "vitest";
 import { parseServiceOptions } from "../../../src/http/options.ts";
-import { Seal } from "../../../src/wire/frame.ts";
+import { FrameSigner } from "../../../src/wire/frame.ts";
 
 const CONTENT = Buffer.from("content");
 
 function trusts(receiver: readonly string[], sender: readonly string[]): boolean {
-  return new Seal(receiver).verify("subject", CONTENT, new Seal(sender).sign("subject", CONTENT));
+  return new FrameSigner(receiver).verify(
+    "subject",
+    CONTENT,
+    new FrameSigner(sender).sign("subject", CONTENT),
+  );
 }
 
 test("a secret is the same with the end of its line and without, and not with blanks", () => {

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
-import { PieceTable } from "../../../src/machine/piece-table.ts";
+import { PieceAssembler } from "../../../src/machine/piece-table.ts";
 import { clusterMessages } from "../../../src/machine/protocol.ts";
-import { MOST_IN_PIECES_BYTES, type Piece } from "../../../src/wire/pieces.ts";
+import { MAX_SPLIT_MESSAGE_BYTES, type Piece } from "../../../src/wire/pieces.ts";
 import { Shells } from "../../support/shells.ts";
 
 describe("nodes on a bus that takes less and less", () => {
@@ -72,7 +72,7 @@ describe("pieces of messages", () => {
   ];
 
   test("pieces of messages come to the message only if none is missing, and those of several senders are kept apart", () => {
-    const table = new PieceTable();
+    const table = new PieceAssembler();
     const [a, b] = [node("a"), node("b")];
     expect(table.take(a, piece(0, 2, first))).toEqual([]);
     expect(table.take(b, piece(1, 2, second))).toEqual([]);
@@ -83,7 +83,7 @@ describe("pieces of messages", () => {
   });
 
   test("pieces of messages that come to garbage, or to pieces again, are dropped", () => {
-    const table = new PieceTable();
+    const table = new PieceAssembler();
     expect(table.take(node("a"), piece(0, 1, Uint8Array.of(0xc1)))).toEqual([]);
     expect(table.counts).toMatchObject({ malformed: 1 });
     const nested = clusterMessages.encode(piece(0, 1, clusterMessages.encode(settled)));
@@ -91,7 +91,7 @@ describe("pieces of messages", () => {
   });
 
   test("pieces of messages that were broken off do not count any more when the next message begins", () => {
-    const table = new PieceTable();
+    const table = new PieceAssembler();
     table.take(node("a"), piece(0, 2, first, 1));
     table.take(node("a"), piece(0, 2, first, 2));
     expect(table.take(node("a"), piece(1, 2, second, 2))).toEqual([settled]);
@@ -99,11 +99,11 @@ describe("pieces of messages", () => {
   });
 
   test("pieces of messages that never become a message take up so much and no more", () => {
-    const table = new PieceTable();
-    const content = new Uint8Array(MOST_IN_PIECES_BYTES / 16);
+    const table = new PieceAssembler();
+    const content = new Uint8Array(MAX_SPLIT_MESSAGE_BYTES / 16);
     for (let index = 0; index < 40; index += 1) table.take(node("long"), piece(index, 1_000, content));
     for (let sender = 0; sender < 20; sender += 1) table.take(node(`n${sender}`), piece(0, 2, content));
-    expect(table.counts["bytes"]).toBeGreaterThan(MOST_IN_PIECES_BYTES);
-    expect(table.counts["bytes"]).toBeLessThanOrEqual(2 * MOST_IN_PIECES_BYTES);
+    expect(table.counts["bytes"]).toBeGreaterThan(MAX_SPLIT_MESSAGE_BYTES);
+    expect(table.counts["bytes"]).toBeLessThanOrEqual(2 * MAX_SPLIT_MESSAGE_BYTES);
   });
 });

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { Watching } from "../../../src/http/feeds/watching.ts";
+import { TableFeeds } from "../../../src/http/feeds/watching.ts";
 import { DEFAULT_LIMITS } from "../../../src/http/limits.ts";
 import { type ClusterNode, createPubSub, type Limits } from "../../../src/index.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { REQUEST_WEIGHT, WINDOW } from "../../../src/runtime/request-queue.ts";
+import { REQUEST_WEIGHT, WINDOW_WEIGHT } from "../../../src/runtime/request-queue.ts";
 import { simulate } from "../../../src/testing.ts";
 import { Shells } from "../../support/shells.ts";
 
@@ -13,7 +13,7 @@ const over = (limit: string) => ({ code: "LIMIT_EXCEEDED", limit });
 const used = (node: ClusterNode, counter: "tableBytes" | "logBytes") => node.stats()[counter];
 
 /** How many requests with large metadata begin at once. */
-const AT_ONCE = Math.ceil(WINDOW / (REQUEST_WEIGHT + 8_003));
+const AT_ONCE = Math.ceil(WINDOW_WEIGHT / (REQUEST_WEIGHT + 8_003));
 
 async function cluster(limits: Partial<Limits> = {}) {
   const shells = new Shells("overload");
@@ -106,7 +106,7 @@ describe("tableBytes", () => {
     const { shells, a } = await cluster();
     a.groups.join("g", a.spawn());
     const before = used(a, "tableBytes") ?? 0;
-    const watching = new Watching({
+    const watching = new TableFeeds({
       ...{
         node: a,
         scopes: [await shells.until(a.scope("default"))],
@@ -114,7 +114,7 @@ describe("tableBytes", () => {
         random: new SeededRandom("rows"),
         limits: DEFAULT_LIMITS,
       },
-      ...{ logger: console, isStrict: false, onFreed() {} },
+      ...{ logger: console, hasLeaseServers: false, onFreed() {} },
     });
     await shells.run(1);
     expect(used(a, "tableBytes")).toBe(before + 2 * 320);

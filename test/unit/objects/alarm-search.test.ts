@@ -60,7 +60,7 @@ test("with dueShards, only the shards that it names are searched", async () => {
   const { search, seen, shells } = start(oneAlarm, () => [3, 700]);
   await shells.run(20_000);
   expect(seen).toMatchObject({ requests: 3, woken: new Set([3, 700]) });
-  search.lookAgainAll();
+  search.invalidateAll();
   await shells.run(1_200);
   expect(seen.requests).toBe(6);
 });

@@ -6,6 +6,6 @@ test("only the latest failed starts keep their error, and older ones the start o
   const failures = new FailedStarts(new VirtualClock());
   const error = new Error("x".repeat(100_000));
   for (let key = 0; key <= 100; key += 1) failures.failed(`key ${key}`, error);
-  expect(failures.resting("key 1")?.cause).toBe(error);
-  expect(failures.resting("key 0")?.cause).toEqual(new Error("x".repeat(500)));
+  expect(failures.activeBackoff("key 1")?.cause).toBe(error);
+  expect(failures.activeBackoff("key 0")?.cause).toEqual(new Error("x".repeat(500)));
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { judgeForObjects } from "../../../src/objects/stores/redis/fitness.ts";
+import { assessServer } from "../../../src/objects/stores/redis/fitness.ts";
 import { redisObjects } from "../../../src/redis.ts";
 
 const client = { pipeline: () => ({ callBuffer: () => ({ exec: async () => null }) }) };
@@ -39,15 +39,15 @@ test.each<[string, string, string]>([
 ])("%s is refused", (_what, line, message) => {
   const [field = ""] = line.split(":");
   const info = [...FIT.filter((other) => !other.startsWith(field)), line].join("\r\n");
-  expect(judgeForObjects(info).refusal).toContain(message);
+  expect(assessServer(info).refusal).toContain(message);
 });
 
 test("a fit server is used silently, and a doubtful one with a warning", () => {
-  expect(judgeForObjects(FIT.join("\r\n"))).toEqual({ refusal: undefined, warnings: [] });
+  expect(assessServer(FIT.join("\r\n"))).toEqual({ refusal: undefined, warnings: [] });
   const volatile = FIT.join("\n").replace("noeviction", "volatile-lru");
-  expect(judgeForObjects(volatile)).toEqual({
+  expect(assessServer(volatile)).toEqual({
     refusal: undefined,
     warnings: [expect.stringContaining("volatile-lru")],
   });
-  expect(judgeForObjects("redis_version:7.0.15\r\naof_enabled:0").warnings).toHaveLength(2);
+  expect(assessServer("redis_version:7.0.15\r\naof_enabled:0").warnings).toHaveLength(2);
 });

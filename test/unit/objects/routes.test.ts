@@ -5,8 +5,8 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import { Value } from "../../../src/kernel/value.ts";
 import type { Cluster, HostView } from "../../../src/objects/cluster.ts";
 import { ObjectCounts } from "../../../src/objects/counts.ts";
-import { Refusals } from "../../../src/objects/host/refusals.ts";
-import { type Answer, CALL, NOT_MINE, type Question, VALUE } from "../../../src/objects/messages.ts";
+import { SentBackCalls } from "../../../src/objects/host/refusals.ts";
+import { CALL, type HostReply, type HostRequest, NOT_OWNER, VALUE } from "../../../src/objects/messages.ts";
 import { Objects } from "../../../src/objects/objects.ts";
 import { bitsOf, SHARDS, shardOf } from "../../../src/objects/shards.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
@@ -29,14 +29,14 @@ test.each([
   ["it sends a search for the object back as well", true],
 ])("calls of one node begin in order, also when %s", async (_, isSought) => {
   const clock = new VirtualClock();
-  const refusals = new Refusals();
+  const refusals = new SentBackCalls();
   const begun: string[] = [];
   const owns = [false, true];
-  const sentBack: ((answer: Answer) => void)[] = [];
-  const answer = (question: Question): Answer | Promise<Answer> => {
-    if (question[0] !== CALL) return [NOT_MINE, shardOf("t", "x")];
-    if (refusals.precede(question) || owns.shift() === false) {
-      refusals.note(question);
+  const sentBack: ((answer: HostReply) => void)[] = [];
+  const answer = (question: HostRequest): HostReply | Promise<HostReply> => {
+    if (question[0] !== CALL) return [NOT_OWNER, shardOf("t", "x")];
+    if (refusals.wouldOvertake(question) || owns.shift() === false) {
+      refusals.record(question);
       return new Promise((resolve) => sentBack.push(resolve));
     }
     begun.push(question[2]);
@@ -52,7 +52,7 @@ test.each([
     watch: () => () => undefined,
     isUp: () => true,
     rejoins: () => 0,
-    call: async (_to: Pid, question: unknown) => answer(question as Question),
+    call: async (_to: Pid, question: unknown) => answer(question as HostRequest),
   } as unknown as Cluster;
   const objects = new Objects(cluster);
   const none = Value.encode([], { name: "messageBytes", bytes: 100 }, "args");
@@ -68,11 +68,11 @@ test.each([
   }
   calls.push(call("second"));
   // What was sent back arrives when both are under way.
-  for (const resolve of sentBack.splice(0)) resolve([NOT_MINE, shardOf("t", "x")]);
+  for (const resolve of sentBack.splice(0)) resolve([NOT_OWNER, shardOf("t", "x")]);
   for (let turn = 0; turn < 20; turn += 1) {
     await new Promise((resolve) => setImmediate(resolve));
     clock.advanceBy(200);
-    for (const resolve of sentBack.splice(0)) resolve([NOT_MINE, shardOf("t", "x")]);
+    for (const resolve of sentBack.splice(0)) resolve([NOT_OWNER, shardOf("t", "x")]);
   }
   await Promise.all(calls);
   expect(begun).toEqual(["first", "second"]);

@@ -1,12 +1,12 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
 import {
-  ANSWERS_PER_RETRY,
   LOG_BYTES,
-  MESSAGES_PER_ANSWER,
+  MESSAGES_PER_REPLY,
   OPERATIONS_PER_MESSAGE,
+  REPLIES_PER_RETRY,
+  RETAINED_OPERATIONS,
   RETRY_MS,
-  TAIL_OPERATIONS,
 } from "../../../src/replication/limits.ts";
 import { LogBudgets } from "../../../src/replication/log-budgets.ts";
 import type { ReplicationMessage } from "../../../src/replication/messages.ts";
@@ -43,7 +43,7 @@ class Site {
           );
           this.tables.set(owner, new Map(all));
         },
-        extend: (owner, entries) => {
+        applySnapshotPart: (owner, entries) => {
           for (const { sequence, operation } of entries)
             this.table(owner).set(operation.key, { sequence, value: operation.value });
         },
@@ -185,7 +185,7 @@ describe("a replicated log", () => {
   });
 
   test("a replicated log takes a snapshot when the tail does not reach back", () => {
-    for (let index = 0; index <= TAIL_OPERATIONS; index += 1) owner.write(index);
+    for (let index = 0; index <= RETAINED_OPERATIONS; index += 1) owner.write(index);
     owner.sent.length = 0;
     beat();
     exchange();
@@ -196,7 +196,8 @@ describe("a replicated log", () => {
   test("a replicated log takes a snapshot in chunks while writing goes on, with pieces lost", () => {
     const keys = 40 * OPERATIONS_PER_MESSAGE;
     for (let value = 0; value < keys; value += 1) owner.replication.write({ key: `k${value}`, value });
-    for (let value = 0; value <= TAIL_OPERATIONS; value += 1) owner.replication.write({ key: "hot", value });
+    for (let value = 0; value <= RETAINED_OPERATIONS; value += 1)
+      owner.replication.write({ key: "hot", value });
     owner.replication.flush();
     owner.sent.length = 0;
     beat();
@@ -216,7 +217,7 @@ describe("a replicated log", () => {
   });
 
   test("a newcomer applies each part of a large snapshot as it comes, and is sent each part once", () => {
-    const parts = 3 * MESSAGES_PER_ANSWER;
+    const parts = 3 * MESSAGES_PER_REPLY;
     for (let key = 0; key < parts * OPERATIONS_PER_MESSAGE; key += 1)
       owner.replication.write({ key: `large${key}`, value: key });
     owner.replication.flush();
@@ -270,7 +271,7 @@ describe("a replicated log", () => {
       owner.replication.message(reader.id, { kind: "need", scope: "default", after: 0, snapshot: true }, 0);
       owner.sent.length = 0;
       for (let index = 0; index < 1_000; index += 1) owner.replication.message(reader.id, question, 0);
-      expect(owner.sent.length).toBeLessThanOrEqual(ANSWERS_PER_RETRY * MESSAGES_PER_ANSWER);
+      expect(owner.sent.length).toBeLessThanOrEqual(REPLIES_PER_RETRY * MESSAGES_PER_REPLY);
       expect(counts.questionsIgnored).toBeGreaterThan(900);
       owner.sent.length = 0;
       owner.replication.message(other, { kind: "need", scope: "default", after: 1, snapshot: false }, 0);
@@ -296,9 +297,12 @@ describe("a replicated log", () => {
 });
 
 test("a log keeps its tail and no more", () => {
-  const log = new OwnLog<number>(TAIL_OPERATIONS, new LogBudgets().tails);
-  for (let value = 1; value <= TAIL_OPERATIONS + 10; value += 1) expect(log.append(value, 100)).toBe(value);
-  expect(log.after(TAIL_OPERATIONS + 7, 100)).toEqual([8, 9, 10].map((value) => TAIL_OPERATIONS + value));
+  const log = new OwnLog<number>(RETAINED_OPERATIONS, new LogBudgets().tails);
+  for (let value = 1; value <= RETAINED_OPERATIONS + 10; value += 1)
+    expect(log.append(value, 100)).toBe(value);
+  expect(log.after(RETAINED_OPERATIONS + 7, 100)).toEqual(
+    [8, 9, 10].map((value) => RETAINED_OPERATIONS + value),
+  );
   expect(log.after(10, 3)).toEqual([11, 12, 13]);
   expect(log.after(9, 3)).toBe(undefined);
   expect(log.after(log.position, 3)).toEqual([]);

@@ -11,7 +11,7 @@ import { LocalProcess } from "../../../src/runtime/process.ts";
 import type { ProcessHost, ProcessSettings } from "../../../src/runtime/process-types.ts";
 import type { Failure, ReplyTo } from "../../../src/runtime/reply.ts";
 import { RunQueue } from "../../../src/runtime/run-queue.ts";
-import { Turn } from "../../../src/runtime/turn.ts";
+import { TurnScheduler } from "../../../src/runtime/turn.ts";
 import type { Handler } from "../../../src/runtime/types.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
@@ -23,10 +23,10 @@ class Reply implements ReplyTo {
   readonly outcomes: unknown[] = [];
 
   begin(nowMs: number): boolean {
-    return !this.isOver(nowMs);
+    return !this.isAbandoned(nowMs);
   }
 
-  isOver(nowMs: number): boolean {
+  isAbandoned(nowMs: number): boolean {
     return nowMs >= this.expiresAtMs;
   }
 
@@ -46,7 +46,7 @@ function setUp() {
   const counts = { failed: 0, undelivered: 0, expired: 0, full: 0 };
   const ends: ExitReason[] = [];
   const queue = new RunQueue(clock, () => turn.schedule(0));
-  const turn: Turn = new Turn(clock, [() => queue.endTurn(), () => queue.renew()]);
+  const turn: TurnScheduler = new TurnScheduler(clock, [() => queue.endTurn(), () => queue.renew()]);
   const host: ProcessHost<LocalProcess> = {
     runQueue: queue,
     inbound: new ByteBudget("inboundBytes", 2 ** 30),

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { Clock } from "../../../src/kernel/clock.ts";
-import { type Budget, type Runnable, RunQueue } from "../../../src/runtime/run-queue.ts";
+import { type Runnable, RunQueue, type TimeBudget } from "../../../src/runtime/run-queue.ts";
 
 /** A clock that work moves on, as it does a real one. */
 class WorkClock implements Clock {
@@ -35,7 +35,7 @@ class Worker implements Runnable {
     this.#msPerMessage = msPerMessage;
   }
 
-  runSome(budget: Budget): boolean {
+  runSome(budget: TimeBudget): boolean {
     for (let run = 0; run < 64 && this.handled < this.#messages; run += 1) {
       if (!budget.take()) break;
       this.#clock.ms += this.#msPerMessage(this.handled);
@@ -107,7 +107,7 @@ describe("how long handlers keep the event loop", () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     queue.add(new Worker(clock, 10_000, () => ms));
-    queue.hurry();
+    queue.extendBudget();
     queue.run();
     expect(clock.ms).toBeCloseTo(turnMs, 0);
   });

@@ -11,7 +11,7 @@ import { makeIncarnation, makeNodeId, makePid } from "../../../src/kernel/ids.ts
 import { AbortListeners } from "../../../src/runtime/abort-listeners.ts";
 import { Alarm } from "../../../src/runtime/alarm.ts";
 import { Calls } from "../../../src/runtime/calls.ts";
-import { Deadlines, type Due } from "../../../src/runtime/deadlines.ts";
+import { type DeadlineEntry, Deadlines } from "../../../src/runtime/deadlines.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 const [a, b] = ["a", "b"].map((name) => makeNodeId(name, makeIncarnation(1_700_000_000_000, [1, 2]))) as [
@@ -19,7 +19,7 @@ const [a, b] = ["a", "b"].map((name) => makeNodeId(name, makeIncarnation(1_700_0
   ReturnType<typeof makeNodeId>,
 ];
 
-class Entry implements Due {
+class Entry implements DeadlineEntry {
   dueAtMs = 0;
   heapIndex = -1;
   readonly #onExpire: () => void;

@@ -2,7 +2,14 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { HybridClock } from "../../../src/kernel/hlc.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
-import { FrameWriter, readSegments, Seal, type Segment, STATE, USER } from "../../../src/wire/frame.ts";
+import {
+  FrameSigner,
+  FrameWriter,
+  readSegments,
+  type Segment,
+  STATE,
+  USER,
+} from "../../../src/wire/frame.ts";
 import { type DropCause, FrameGate } from "../../../src/wire/frame-gate.ts";
 import { Subjects } from "../../../src/wire/subjects.ts";
 
@@ -27,7 +34,7 @@ class Sender {
 
   constructor(id = other, secrets: readonly string[] = [], cluster = "c") {
     this.subjects = new Subjects(cluster, id);
-    const seal = secrets.length === 0 ? undefined : new Seal(secrets);
+    const seal = secrets.length === 0 ? undefined : new FrameSigner(secrets);
     this.#writer = new FrameWriter(this.subjects.clusterHash, id, seal);
   }
 
@@ -50,7 +57,7 @@ function makeGate(
   const gate = new FrameGate({
     self,
     subjects: new Subjects("c", self),
-    seal: options.secrets === undefined ? undefined : new Seal(options.secrets),
+    seal: options.secrets === undefined ? undefined : new FrameSigner(options.secrets),
     maxFrameBytes: 10_000,
     maxSenders: options.maxSenders ?? 100,
     accepts: (destination) =>

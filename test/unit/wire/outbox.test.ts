@@ -3,7 +3,7 @@ import type { BusConnection } from "../../../src/bus/port.ts";
 import { LimitExceededError } from "../../../src/kernel/errors.ts";
 import { HybridClock } from "../../../src/kernel/hlc.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
-import { PieceTable } from "../../../src/machine/piece-table.ts";
+import { PieceAssembler } from "../../../src/machine/piece-table.ts";
 import { clusterMessages } from "../../../src/machine/protocol.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import {
@@ -117,7 +117,7 @@ function setUp(outboundBytes = 1_000_000) {
 function messagesIn(body: Uint8Array): string[] {
   return (readSegments(body) ?? []).flatMap(({ family, content }) => {
     if (family !== 2) return [Buffer.from(content).toString()];
-    const reader = RepeatedReader.over(content);
+    const reader = RepeatedReader.create(content);
     if (reader === undefined) throw new Error("malformed");
     const found = [`[${Buffer.from(reader.prelude)}]`];
     while (reader.next()) found.push(Buffer.from(content.subarray(reader.start, reader.end)).toString());
@@ -217,7 +217,7 @@ describe("on a bus that takes little in one message", () => {
 
   /** What a machine makes of the state in all frames, and the largest of these. */
   const arrived = (connection: FakeConnection) => {
-    const pieces = new PieceTable();
+    const pieces = new PieceAssembler();
     const messages = connection.published.flatMap(({ data }) => {
       const frame = readFrame(data);
       if (typeof frame === "string") throw new Error(frame);

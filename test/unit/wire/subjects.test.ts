@@ -23,7 +23,7 @@ test("subjects are parsed to what they were made from", () => {
   expect(b.parse(a.node(id("b")))).toEqual({ kind: "node", node: id("b"), senderToken: "web=2E1" });
   expect(b.parse(b.node(id("x.y.z")))).toEqual({ kind: "node", node: id("x.y.z"), senderToken: "b" });
   expect(b.parse(b.name("x.y"))).toEqual({ kind: "name", name: "x.y", senderToken: "b" });
-  expect(Subjects.fromAnyone(a.all)).toBe(Subjects.fromAnyone(b.all));
+  expect(Subjects.withAnySender(a.all)).toBe(Subjects.withAnySender(b.all));
   expect(new Subjects("other", id("b")).parse(a.all)).toBeUndefined();
 });
 

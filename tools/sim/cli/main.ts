@@ -129,6 +129,6 @@ main().then(
     process.stderr.write(
       `${error instanceof UsageError ? error.message : ((error as Error).stack ?? error)}\n`,
     );
-    process.exitCode = error instanceof UsageError ? EXIT.misused : 1;
+    process.exitCode = error instanceof UsageError ? EXIT.usage : 1;
   },
 );

@@ -2,7 +2,7 @@ import type { Cancel, Clock, Now } from "../../../src/kernel/clock.ts";
 import { QuorumMachine } from "../../../src/lease/quorum/machine.ts";
 import type { LeaseEffect, LeaseInput } from "../../../src/lease/quorum/types.ts";
 import type { LeaseSettings } from "../../../src/lease/settings.ts";
-import { LocalClock } from "../../../src/testing/local-clock.ts";
+import { SkewedClock } from "../../../src/testing/local-clock.ts";
 import type { LeaseFault } from "./plan.ts";
 
 export interface SimLeaseNodeOptions {
@@ -24,7 +24,7 @@ const GRAIN_MS = 0.001;
 export class SimLeaseNode {
   readonly owner: string;
   readonly place: number;
-  readonly clock: LocalClock;
+  readonly clock: SkewedClock;
   readonly machine: QuorumMachine;
   readonly #options: SimLeaseNodeOptions;
   #inputs: LeaseInput[] = [];
@@ -39,7 +39,7 @@ export class SimLeaseNode {
     this.owner = options.owner;
     this.place = options.place;
     this.#options = options;
-    this.clock = new LocalClock(options.clock);
+    this.clock = new SkewedClock(options.clock);
     this.machine = new QuorumMachine(options);
   }
 

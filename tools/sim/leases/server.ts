@@ -3,7 +3,7 @@ import type { ServerData } from "../../../src/lease/memory/data.ts";
 import { MemoryLeaseServer } from "../../../src/lease/memory/server.ts";
 import type { LeaseReply, LeaseRequest } from "../../../src/lease/requests.ts";
 import type { LeaseSettings } from "../../../src/lease/settings.ts";
-import { LocalClock } from "../../../src/testing/local-clock.ts";
+import { SkewedClock } from "../../../src/testing/local-clock.ts";
 import type { LeaseFault } from "./plan.ts";
 
 /** For how long servers have been running when a run begins. */
@@ -20,7 +20,7 @@ export interface SimLeaseServerOptions {
 /** One lease server of a simulated world, with a clock of its own. */
 export class SimLeaseServer {
   readonly index: number;
-  readonly clock: LocalClock;
+  readonly clock: SkewedClock;
   readonly #server: MemoryLeaseServer;
   #waiting: (() => void)[] | undefined;
   #saved: ServerData | undefined;
@@ -29,7 +29,7 @@ export class SimLeaseServer {
 
   constructor({ index, clock, settings, felt }: SimLeaseServerOptions) {
     this.index = index;
-    this.clock = new LocalClock(clock);
+    this.clock = new SkewedClock(clock);
     this.#felt = felt;
     const now = (): number => this.clock.now().wallMs;
     this.#server = new MemoryLeaseServer({ settings, now, startedMs: now() - LONG_MS });

@@ -5,7 +5,7 @@ import { NodeMachine } from "../../../src/machine/node-machine.ts";
 import type { ClusterMessage } from "../../../src/machine/protocol.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Answer, FailureDetection, NodeEffect, NodeInput } from "../../../src/machine/types.ts";
-import { LocalClock } from "../../../src/testing/local-clock.ts";
+import { SkewedClock } from "../../../src/testing/local-clock.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import type { Fault, Plan } from "../plan.ts";
 import type { Station } from "./network.ts";
@@ -56,7 +56,7 @@ export interface NodeWorld {
 /** One incarnation of a node: the machine that production runs, with a stand-in for its shell. */
 export class SimNode implements Station {
   readonly machine: NodeMachine;
-  readonly clock: LocalClock;
+  readonly clock: SkewedClock;
   /** Every process that it ever had, and why it ended. */
   readonly processes = new Map<Pid, Effect<"exit">["reason"] | undefined>();
   /** In the order in which they were spawned. A new one takes the place of each that ends. */
@@ -104,7 +104,7 @@ export class SimNode implements Station {
     this.#world = world;
     this.#turnMs = world.plan.turnMs;
     this.#random = world.random.fork(`turns:${id}`);
-    this.clock = new LocalClock(world.clock);
+    this.clock = new SkewedClock(world.clock);
     this.startedAtMs = world.nowMs;
     this.serverId = `s${place % (world.plan.busServers ?? 1)}`;
     this.machine = new NodeMachine({

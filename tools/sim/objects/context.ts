@@ -1,9 +1,9 @@
-import type { ShellWorld } from "../../../src/testing/world.ts";
+import type { SimulatedCluster } from "../../../src/testing/world.ts";
 import type { ObjectPlan } from "./plan.ts";
 
 /** What the checks of one run share. */
 export interface RunContext {
-  readonly nodes: ShellWorld;
+  readonly nodes: SimulatedCluster;
   readonly plan: ObjectPlan;
   readonly marks: Set<string>;
   /** Whether nodes only come and go in good order. */

@@ -1,4 +1,4 @@
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import type { ObjectFault } from "./plan.ts";
 import { DEADLINE } from "./rules.ts";
 import { isDetour } from "./store.ts";
@@ -89,7 +89,7 @@ export class ObjectFaults {
     }
   }
 
-  async #drain(member: Member, deadlineMs = DRAIN_MS): Promise<void> {
+  async #drain(member: NodeInstance, deadlineMs = DRAIN_MS): Promise<void> {
     const { nodes, plan } = this.#world;
     const canBeLate = plan.faults.some(({ kind }) => kind === "pause" || kind === "clock");
     const cancel = member.clock.after(deadlineMs + STOP_MS, () => {
@@ -113,8 +113,8 @@ export class ObjectFaults {
   }
 
   /** States in memory need somebody who takes them. */
-  #mayLeave(member: Member): boolean {
-    const isSettled = (other: Member): boolean =>
+  #mayLeave(member: NodeInstance): boolean {
+    const isSettled = (other: NodeInstance): boolean =>
       other !== member && other.state === "running" && this.#world.hasHosted(other, TAKING_MS);
     return this.#world.plan.variant !== "memory" || this.#world.nodes.present.some(isSettled);
   }

@@ -1,6 +1,6 @@
 import { pause } from "../../../src/kernel/clock.ts";
 import type { Logger } from "../../../src/runtime/logger.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import type { RunContext } from "./context.ts";
 import type { Callback } from "./plan.ts";
 import { HANG_REPORTED } from "./rules.ts";
@@ -36,7 +36,7 @@ export class Hangs {
   }
 
   /** What a callback has to await first. @param subject the object's key, or the singleton's name */
-  enter(member: Member, callback: Callback, subject: string): Promise<void> | undefined {
+  enter(member: NodeInstance, callback: Callback, subject: string): Promise<void> | undefined {
     const hang = [...this.#hangs].find(
       (one) => (one.node ?? member.name) === member.name && one.callback === callback,
     );

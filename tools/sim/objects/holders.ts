@@ -1,4 +1,4 @@
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import type { RunContext } from "./context.ts";
 import { ONE_HOLDER, TOKENS_RISE } from "./rules.ts";
 
@@ -15,13 +15,13 @@ interface Hold {
 /** Checks that a name has one holder at a time, as a resource that the name protects would see it. */
 export class Holders {
   readonly #world: RunContext;
-  readonly #last = new Map<string, { readonly member: Member; readonly hold: Hold }>();
+  readonly #last = new Map<string, { readonly member: NodeInstance; readonly hold: Hold }>();
 
   constructor(world: RunContext) {
     this.#world = world;
   }
 
-  begin(member: Member, name: string, hold: Hold): void {
+  begin(member: NodeInstance, name: string, hold: Hold): void {
     const last = this.#last.get(name);
     this.#last.set(name, { member, hold });
     if (last !== undefined) {
@@ -39,7 +39,7 @@ export class Holders {
     write();
   }
 
-  #check(member: Member, name: string, hold: Hold): void {
+  #check(member: NodeInstance, name: string, hold: Hold): void {
     const last = this.#last.get(name);
     if (last?.hold !== hold && member.state !== "gone" && hold.isHeld())
       this.#world.fail(ONE_HOLDER, `${member.name} still holds ${name}, after ${last?.member.name} got it`);

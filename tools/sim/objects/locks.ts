@@ -1,6 +1,6 @@
 import { pause } from "../../../src/kernel/clock.ts";
 import { RollcallError } from "../../../src/kernel/errors.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import { stackOf } from "./context.ts";
 import type { ObjectOperation } from "./plan.ts";
 import { FREED, NO_SURPRISE, ONE_HOLDER } from "./rules.ts";
@@ -13,7 +13,7 @@ const WAIT_MS = 10_000;
 /** A new process takes a strict name, holds it, and gives it up. @returns whether it got the name */
 export async function lock(
   world: ObjectWorld,
-  member: Member,
+  member: NodeInstance,
   { by, holdMs, name, wait }: Lock,
 ): Promise<boolean> {
   const { node } = member;

@@ -1,4 +1,4 @@
-import { Guard } from "../../../src/testing/guard.ts";
+import { DeterminismGuard } from "../../../src/testing/guard.ts";
 import type { Tell } from "../machine/trace-lines.ts";
 import { NOTHING_THROWS, type RunResult } from "../run.ts";
 import { Violation } from "../violation.ts";
@@ -13,7 +13,9 @@ import { ObjectWorld } from "./world.ts";
 export async function runObjects(plan: ObjectPlan, tell?: Tell): Promise<RunResult> {
   const world = new ObjectWorld(plan, tell);
   const faults = new ObjectFaults(world);
-  const guard = new Guard((problem, cause) => world.fail(NOTHING_THROWS, `${problem}: ${stackOf(cause)}`));
+  const guard = new DeterminismGuard((problem, cause) =>
+    world.fail(NOTHING_THROWS, `${problem}: ${stackOf(cause)}`),
+  );
   guard.install();
   try {
     await carryOut(world, faults);

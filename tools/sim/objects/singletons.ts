@@ -1,7 +1,7 @@
 import { pause } from "../../../src/kernel/clock.ts";
 import { RollcallError } from "../../../src/kernel/errors.ts";
 import type { Role, Running, Singleton } from "../../../src/node/types.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import { type RunContext, stackOf } from "./context.ts";
 import type { Hangs } from "./hangs.ts";
 import type { Holders } from "./holders.ts";
@@ -17,7 +17,7 @@ export const MOVES_ON_MS = 35_000;
 type Context = RunContext & { readonly hangs: Hangs; readonly holders: Holders };
 
 interface Candidate {
-  readonly member: Member;
+  readonly member: NodeInstance;
   readonly singleton: Singleton;
   readonly sinceMs: number;
   isLeaving: boolean;
@@ -27,8 +27,8 @@ interface Candidate {
 export class Singletons {
   readonly #world: Context;
   readonly #settings: NonNullable<ObjectPlan["singleton"]>;
-  readonly #candidates = new Map<Member, Candidate>();
-  readonly #instances: { readonly member: Member; readonly signal: AbortSignal }[] = [];
+  readonly #candidates = new Map<NodeInstance, Candidate>();
+  readonly #instances: { readonly member: NodeInstance; readonly signal: AbortSignal }[] = [];
   /** What the last `stop` returned, and the candidates that could take it. */
   #left: { readonly entries: string; readonly heirs: readonly Candidate[] } | undefined;
   /** Entries whose call was answered by the present instance, or by those that it has its state from. */
@@ -45,18 +45,18 @@ export class Singletons {
     this.#onlyHangs = faults.every(({ kind }) => kind === "hang") && isGentle({ faults: [], operations });
   }
 
-  get lastStarter(): Member | undefined {
+  get lastStarter(): NodeInstance | undefined {
     return this.#instances.at(-1)?.member;
   }
 
-  join(member: Member): void {
+  join(member: NodeInstance): void {
     if (member.state !== "running" || member.node === undefined) return;
     const { strict } = this.#settings;
     const singleton = member.node.singleton<string[]>(NAME, (role) => this.#start(member, role), { strict });
     this.#candidates.set(member, { member, singleton, sinceMs: this.#world.nodes.nowMs, isLeaving: false });
   }
 
-  async leaveAndJoin(member: Member): Promise<void> {
+  async leaveAndJoin(member: NodeInstance): Promise<void> {
     const candidate = this.#candidates.get(member);
     if (candidate === undefined || candidate.isLeaving) return;
     candidate.isLeaving = true;
@@ -65,7 +65,7 @@ export class Singletons {
   }
 
   /** @returns whether it was answered */
-  async call({ name, node }: Member, entry: string): Promise<boolean> {
+  async call({ name, node }: NodeInstance, entry: string): Promise<boolean> {
     try {
       await node?.call(this.#settings.strict ? { strictName: NAME } : { name: NAME }, entry);
       this.#world.see(name, `is told that ${NAME} has ${entry}`);
@@ -91,7 +91,7 @@ export class Singletons {
     await Promise.all(candidates.map(({ singleton }) => singleton.leave()));
   }
 
-  async #start(member: Member, role: Role<string[]>): Promise<Running<string[]>> {
+  async #start(member: NodeInstance, role: Role<string[]>): Promise<Running<string[]>> {
     if (member.state === "gone") return {};
     const world = this.#world;
     const { strict, workMs } = this.#settings;
@@ -123,7 +123,7 @@ export class Singletons {
     };
   }
 
-  #checkHanded(member: Member, handed: readonly string[] | undefined): void {
+  #checkHanded(member: NodeInstance, handed: readonly string[] | undefined): void {
     const left = this.#left;
     this.#left = undefined;
     if (handed === undefined) this.#answered = [];
@@ -133,7 +133,7 @@ export class Singletons {
       this.#world.fail(HANDED, `${member.name} got ${handed}, and not ${left?.entries}`);
   }
 
-  async #work(member: Member, callback: "start" | "stop"): Promise<void> {
+  async #work(member: NodeInstance, callback: "start" | "stop"): Promise<void> {
     const { hangs, nodes } = this.#world;
     const hanging = hangs.enter(member, callback, NAME);
     let isOver = false;
@@ -152,7 +152,7 @@ export class Singletons {
     this.#working = undefined;
   }
 
-  #heirsOf(member: Member): readonly Candidate[] {
+  #heirsOf(member: NodeInstance): readonly Candidate[] {
     const knownMs = this.#world.nodes.nowMs - KNOWN_MS;
     return [...this.#candidates.values()].filter((each) => each.member !== member && each.sinceMs < knownMs);
   }

@@ -1,7 +1,7 @@
 import { type Clock, pause } from "../../../src/kernel/clock.ts";
 import { fraction, type Random } from "../../../src/kernel/random.ts";
 import type { ObjectId, ObjectStore } from "../../../src/objects/store.ts";
-import { STORE_MS } from "../../../src/objects/stores/deadline.ts";
+import { STORE_TIMEOUT_MS } from "../../../src/objects/stores/deadline.ts";
 import { SimulatedObjects } from "../../../src/testing/memory-objects.ts";
 
 /** So much later may come what it is asked for: longer than anybody waits for the answer. */
@@ -11,7 +11,7 @@ const LATE_MS = 8_000;
 const ROB_MS = 100;
 
 /** Longer than the first deadline of a request, and shorter than the second. */
-const CRAWL_MS = STORE_MS + 1_000;
+const CRAWL_MS = STORE_TIMEOUT_MS + 1_000;
 
 const DETOURS = ["slow", "double", "rob", "hang", "crawl"] as const;
 type Detour = (typeof DETOURS)[number];

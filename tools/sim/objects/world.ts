@@ -1,7 +1,7 @@
 import { pause } from "../../../src/kernel/clock.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 import { CuttableLeases } from "../../../src/testing/memory-leases.ts";
-import { type Member, ShellWorld } from "../../../src/testing/world.ts";
+import { type NodeInstance, SimulatedCluster } from "../../../src/testing/world.ts";
 import type { Tell } from "../machine/trace-lines.ts";
 import { NOTHING_THROWS } from "../run.ts";
 import { TraceHash } from "../trace.ts";
@@ -30,7 +30,7 @@ const LATE_MS = 3_000;
 
 /** The nodes of one plan, what they share, and what was seen of them. */
 export class ObjectWorld implements RunContext {
-  readonly nodes: ShellWorld;
+  readonly nodes: SimulatedCluster;
   readonly plan: ObjectPlan;
   readonly history: ObjectHistory;
   readonly store: FarObjects;
@@ -45,7 +45,7 @@ export class ObjectWorld implements RunContext {
   violation: Violation | undefined;
   readonly #waits = new Waits();
   readonly #deployments = new Map<number, number>();
-  readonly #hostedAtMs = new Map<Member, number>();
+  readonly #hostedAtMs = new Map<NodeInstance, number>();
   readonly #hasTrueClocks: boolean;
   #disturbances = 0;
   #calmFromMs = BEGUN_MS;
@@ -59,12 +59,12 @@ export class ObjectWorld implements RunContext {
         const about = what.match(/\b(?:[a-fh-j]|g\d+)(?::\d+)?\b/g) ?? [];
         tell({ atMs: this.nodes.nowMs, place, kind, text: what, about });
       });
-    this.nodes = new ShellWorld({
+    this.nodes = new SimulatedCluster({
       seed: plan.seed,
       delayMs: plan.delayMs,
       turnMs: [0, 0],
-      tell: line,
-      look: () => this.#look(),
+      onLog: line,
+      afterEvent: () => this.#look(),
     });
     const clocks = plan.faults.filter((fault) => fault.kind === "clock");
     this.isGentle = isGentle(plan);
@@ -131,7 +131,7 @@ export class ObjectWorld implements RunContext {
   }
 
   /** Whether the node has run objects for so long. */
-  hasHosted(member: Member, forMs: number): boolean {
+  hasHosted(member: NodeInstance, forMs: number): boolean {
     return this.nodes.nowMs - (this.#hostedAtMs.get(member) ?? Number.POSITIVE_INFINITY) > forMs;
   }
 
@@ -164,7 +164,7 @@ export class ObjectWorld implements RunContext {
   }
 
   /** The node is started again at once. */
-  #crash(member: Member): Promise<void> {
+  #crash(member: NodeInstance): Promise<void> {
     if (member.state === "running" && this.nodes.nowMs < this.plan.restAtMs) {
       this.disturb()();
       void this.start(Number(member.name.slice(1)));
@@ -173,7 +173,7 @@ export class ObjectWorld implements RunContext {
     return Promise.resolve();
   }
 
-  async #callFromOnStop(member: Member, call: Promise<unknown>): Promise<void> {
+  async #callFromOnStop(member: NodeInstance, call: Promise<unknown>): Promise<void> {
     try {
       await call;
       this.marks.add("onStop calls another object");
@@ -182,7 +182,7 @@ export class ObjectWorld implements RunContext {
     }
   }
 
-  #define(member: Member): ListType {
+  #define(member: NodeInstance): ListType {
     const { faults, idleMs, onStopCalls, variant } = this.plan;
     return defineList(LIST, {
       strict: variant === "strict",

@@ -1,6 +1,6 @@
 import { CallCircleError, CallFailedError, TimeoutError } from "../../../src/kernel/errors.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import type { Fault, Operation } from "../plan.ts";
 import { FELT_MS } from "../times.ts";
 import type { Hands } from "./hands.ts";
@@ -17,12 +17,12 @@ interface AskedPrograms {
   isRunning(pid: Pid): boolean;
   endedAtMs(pid: Pid): number | undefined;
   readonly hands: Hands;
-  drainOf(member: Member): { readonly begunMs: number; readonly endedMs: number } | undefined;
+  drainOf(member: NodeInstance): { readonly begunMs: number; readonly endedMs: number } | undefined;
 }
 
 interface Ask {
   readonly asking: Asking;
-  readonly caller: Member;
+  readonly caller: NodeInstance;
   readonly callee: Pid;
   /** What the process that asks is doing besides may be any of several things. */
   readonly isTorn: boolean;
@@ -148,7 +148,7 @@ export class Asks {
   }
 
   /** Whoever waits for a process there learns now that it will not answer, however long it might have taken. */
-  nodeDown(caller: Member, node: NodeId): void {
+  nodeDown(caller: NodeInstance, node: NodeId): void {
     const waiting = this.#all.filter(
       (ask) => ask.caller === caller && nodeOfPid(ask.callee) === node && ask.overAtMs === undefined,
     );
@@ -229,7 +229,7 @@ export class Asks {
   }
 
   /** Whether something could part them meanwhile. Two of one node are parted by nothing, but may stand still. */
-  #wasTroubled(caller: Member, callee: Pid, fromMs: number, untilMs: number): boolean {
+  #wasTroubled(caller: NodeInstance, callee: Pid, fromMs: number, untilMs: number): boolean {
     const record = this.#record;
     const other = record.members.get(nodeOfPid(callee));
     if (other === undefined) return true;

@@ -1,5 +1,5 @@
 import { fraction } from "../../../src/kernel/random.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import { wordsOfFault } from "../machine/trace-lines.ts";
 import type { Fault } from "../plan.ts";
 import type { Programs } from "./programs.ts";
@@ -110,7 +110,7 @@ export class Faults {
     }
   }
 
-  #disconnect({ name }: Member, forMs: number, noticeMs: number): void {
+  #disconnect({ name }: NodeInstance, forMs: number, noticeMs: number): void {
     const { network, clock } = this.#record.world;
     this.#record.disturb([name], forMs, true);
     network.disconnectUnnoticed(name);

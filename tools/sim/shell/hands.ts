@@ -1,5 +1,5 @@
 import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import type { RunRecord } from "./record.ts";
 
 interface Handling {
@@ -56,7 +56,7 @@ export class Hands {
   }
 
   /** A message begins now: it has waited for nothing but its way, and until there was room for it. */
-  checkPrompt(pid: Pid, what: string, from: Member, sentAtMs: number): void {
+  checkPrompt(pid: Pid, what: string, from: NodeInstance, sentAtMs: number): void {
     const record = this.#record;
     const to = record.members.get(nodeOfPid(pid));
     const handling = this.#all.get(pid);

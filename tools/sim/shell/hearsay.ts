@@ -3,7 +3,7 @@ import type { GroupEvent } from "../../../src/groups/types.ts";
 import type { Scope } from "../../../src/node/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { WatchIterator } from "../../../src/runtime/types.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import type { RunRecord } from "./record.ts";
 
 type Tables = Pick<Scope, "names" | "groups">;
@@ -28,11 +28,11 @@ const GROUPS = ["g", "h", "workers"];
 /** Those who watch one name or one group are told the same of it, and in the same order, as those who watch all of the same scope. */
 export class Hearsay {
   readonly #record: RunRecord;
-  readonly #member: Member;
+  readonly #member: NodeInstance;
   readonly #pairs: Pair[] = [];
   #watches = 0;
 
-  constructor(record: RunRecord, member: Member) {
+  constructor(record: RunRecord, member: NodeInstance) {
     this.#record = record;
     this.#member = member;
   }

@@ -3,7 +3,7 @@ import { fraction, type Random } from "../../../src/kernel/random.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Names } from "../../../src/node/types.ts";
 import type { Clash, Resolver, Verdict } from "../../../src/resolve/types.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import { decide } from "../machine/user-code.ts";
 import { isWhole } from "../undisturbed.ts";
 import { placeOf, type RunRecord } from "./record.ts";
@@ -15,7 +15,7 @@ const TIMELY_MS = 4_000;
 const METAS = [0, "", false, null] as const;
 
 interface Judgement {
-  readonly member: Member;
+  readonly member: NodeInstance;
   readonly atMs: number;
   readonly winner: Pid | undefined;
 }
@@ -34,7 +34,7 @@ export class Judge {
   /** What the last verdict on a name had its winner say of itself. */
   readonly #metas = new Map<
     string,
-    { readonly atMs: number; readonly meta: unknown; readonly winner: Pid; readonly by: Member }
+    { readonly atMs: number; readonly meta: unknown; readonly winner: Pid; readonly by: NodeInstance }
   >();
 
   constructor(record: RunRecord, isRunning: (pid: Pid) => boolean) {
@@ -65,7 +65,7 @@ export class Judge {
    * @returns a resolver of that name's own, for every other one; and what is to be called when it has it
    */
   choose(
-    member: Member,
+    member: NodeInstance,
     name: string,
     pid: Pid,
     how: "register" | "takeover" | "transfer",
@@ -91,7 +91,7 @@ export class Judge {
    *
    * @returns undefined where there is none
    */
-  ofScope(member: Member, scope: string): Resolver | undefined {
+  ofScope(member: NodeInstance, scope: string): Resolver | undefined {
     if (placeOf(member.name) % 2 === 0) return undefined;
     return this.resolver(() => member, undefined, scope);
   }
@@ -100,7 +100,7 @@ export class Judge {
    * @param own its number, if it is not that of the node
    * @param of the scope that it is for, if it is not that of the node
    */
-  resolver(member: () => Member, own?: number, of?: string): (clash: Clash) => Promise<Verdict> {
+  resolver(member: () => NodeInstance, own?: number, of?: string): (clash: Clash) => Promise<Verdict> {
     return async (clash) => {
       const { resolver, resolverMs } = this.#record.plan;
       const hasOwn = clash.scope !== DEFAULT_SCOPE && placeOf(member().name) % 2 === 1;
@@ -160,7 +160,11 @@ export class Judge {
   }
 
   /** It runs where the oldest holder is, and is the one that this was registered with. */
-  #isItsTurn({ name: at, node }: Member, { contenders, name, scope }: Clash, own: number | undefined): void {
+  #isItsTurn(
+    { name: at, node }: NodeInstance,
+    { contenders, name, scope }: Clash,
+    own: number | undefined,
+  ): void {
     const [oldest] = contenders;
     if (oldest === undefined || scope !== DEFAULT_SCOPE) return;
     const chosen = this.#chosen.get(`${name} ${oldest.pid}`) ?? new Set([undefined]);
@@ -172,7 +176,7 @@ export class Judge {
       );
   }
 
-  #note(member: Member, clash: Clash, winner: Pid | undefined): void {
+  #note(member: NodeInstance, clash: Clash, winner: Pid | undefined): void {
     const record = this.#record;
     const { nowMs } = record.world;
     const pids = clash.contenders.map(({ pid }) => pid);

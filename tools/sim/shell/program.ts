@@ -1,13 +1,13 @@
 import type { Presence, PubSub } from "../../../src/node/pubsub/types.ts";
 import type { ClusterNode, Scope } from "../../../src/node/types.ts";
 import type { Process } from "../../../src/runtime/types.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import type { Hearsay } from "./hearsay.ts";
 import type { Views } from "./views.ts";
 
 /** What runs on one node. */
 export interface Program {
-  readonly member: Member;
+  readonly member: NodeInstance;
   readonly node: ClusterNode;
   readonly topics: PubSub;
   readonly presence: Presence;

@@ -6,7 +6,7 @@ import type { NodeEvent } from "../../../src/monitor/types.ts";
 import { createPresence, createPubSub } from "../../../src/node/pubsub/create.ts";
 import type { ClusterNode } from "../../../src/node/types.ts";
 import type { HandlerContext, Process } from "../../../src/runtime/types.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import { FELT_MS } from "../times.ts";
 import { Asks, isAsked } from "./asks.ts";
 import { Ends } from "./ends.ts";
@@ -40,14 +40,14 @@ export class Programs {
   readonly ends: Ends;
   readonly hands: Hands;
   readonly #record: RunRecord;
-  readonly #running = new Map<Member, Program>();
+  readonly #running = new Map<NodeInstance, Program>();
   readonly #processes = new Map<Pid, Process>();
   /** When a process ended whose node ran on. */
   readonly #endedAtMs = new Map<Pid, number>();
   /** Who ended last in each place. */
   readonly #former = new Map<string, Pid>();
   /** Nodes that drained, and did not run out of time. */
-  readonly #drains = new Map<Member, { readonly begunMs: number; readonly endedMs: number }>();
+  readonly #drains = new Map<NodeInstance, { readonly begunMs: number; readonly endedMs: number }>();
   /** Processes that still see to something before their node stops. */
   readonly #seeingTo = new Set<Pid>();
 
@@ -86,16 +86,16 @@ export class Programs {
     return this.#former.get(`${member.name} ${index}`);
   }
 
-  drainOf(member: Member): { readonly begunMs: number; readonly endedMs: number } | undefined {
+  drainOf(member: NodeInstance): { readonly begunMs: number; readonly endedMs: number } | undefined {
     return this.#drains.get(member);
   }
 
-  start(place: number): Member {
+  start(place: number): NodeInstance {
     const record = this.#record;
     const { plan, world } = record;
     if (this.promises.isNameAsked()) record.mark("a node comes while names are asked for");
     const resolve = this.judge.resolver(() => member);
-    const member: Member = world.start(nameOfPlace(place), {
+    const member: NodeInstance = world.start(nameOfPlace(place), {
       resolve,
       failureDetection: { probeEveryMs: plan.probeEveryMs, arbiterTimeoutMs: 3_000 },
       limits: place % 2 === 1 ? { ...FEW, watchQueue: SHORT_QUEUE } : undefined,
@@ -184,7 +184,7 @@ export class Programs {
     this.spawn(program, index);
   }
 
-  async stop(member: Member, drains = false): Promise<void> {
+  async stop(member: NodeInstance, drains = false): Promise<void> {
     const record = this.#record;
     const begunMs = record.world.nowMs;
     if (this.promises.isNameAsked()) record.mark("a node leaves while names are asked for");
@@ -205,7 +205,7 @@ export class Programs {
     if (record.world.nowMs - begunMs >= 1_000) record.disturb([member.name], 0);
   }
 
-  #begin(member: Member, node: ClusterNode): void {
+  #begin(member: NodeInstance, node: ClusterNode): void {
     const record = this.#record;
     record.members.set(node.id, member);
     record.observe(member.name, "has joined");
@@ -273,7 +273,7 @@ export class Programs {
   }
 
   /** Handlers may take a while: the next message of a process waits until there is room for it. */
-  async #handle(member: Member, message: unknown, context: HandlerContext): Promise<unknown> {
+  async #handle(member: NodeInstance, message: unknown, context: HandlerContext): Promise<unknown> {
     const { pid } = context.self;
     this.hands.begin(pid);
     try {
@@ -283,7 +283,7 @@ export class Programs {
     }
   }
 
-  async #take(member: Member, message: unknown, context: HandlerContext): Promise<unknown> {
+  async #take(member: NodeInstance, message: unknown, context: HandlerContext): Promise<unknown> {
     const { self, from } = context;
     if (isAsked(message)) return this.asks.begin(self.pid, message);
     if (isSpoken(message)) {
@@ -298,7 +298,7 @@ export class Programs {
     return said.number;
   }
 
-  #nodeEvent(member: Member, event: NodeEvent): void {
+  #nodeEvent(member: NodeInstance, event: NodeEvent): void {
     if (event.kind !== "down") return;
     const record = this.#record;
     this.asks.nodeDown(member, event.node.id);
@@ -330,6 +330,6 @@ export class Programs {
   }
 }
 
-function isThere(member: Member): boolean {
+function isThere(member: NodeInstance): boolean {
   return member.state === "running" || member.state === "starting";
 }

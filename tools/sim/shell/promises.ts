@@ -1,10 +1,10 @@
 import { RollcallError } from "../../../src/kernel/errors.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import type { RunRecord } from "./record.ts";
 
 interface Awaited {
   readonly what: string;
-  readonly member: Member;
+  readonly member: NodeInstance;
   isSettled: boolean;
 }
 
@@ -13,7 +13,7 @@ export class Promises {
   readonly #record: RunRecord;
   readonly #all: Awaited[] = [];
   /** Those that left in good order. */
-  readonly #hasStopped = new Set<Member>();
+  readonly #hasStopped = new Set<NodeInstance>();
 
   constructor(record: RunRecord) {
     this.#record = record;
@@ -21,7 +21,7 @@ export class Promises {
 
   /** @param check looks at the result at once, before anything else happens */
   watch<T>(
-    member: Member,
+    member: NodeInstance,
     what: string,
     promise: Promise<T>,
     check: { readonly result?: (value: T) => void; readonly error?: (error: RollcallError) => void } = {},
@@ -54,7 +54,7 @@ export class Promises {
   }
 
   /** Whether a program waits for the answer about a name, on any node or on this one. */
-  isNameAsked(on?: Member): boolean {
+  isNameAsked(on?: NodeInstance): boolean {
     return this.#all.some(
       ({ what, member, isSettled }) =>
         !isSettled &&
@@ -65,14 +65,14 @@ export class Promises {
   }
 
   /** What a node was asked to do with names, and has not answered. Without updates, which may have to begin anew. */
-  openNamesOf(on: Member): readonly Pick<Awaited, "what" | "isSettled">[] {
+  openNamesOf(on: NodeInstance): readonly Pick<Awaited, "what" | "isSettled">[] {
     return this.#all.filter(
       ({ what, member, isSettled }) =>
         !isSettled && member === on && /^(register|takeover|transfer|unregister|bulk|aside) /.test(what),
     );
   }
 
-  stopped(member: Member): void {
+  stopped(member: NodeInstance): void {
     this.#hasStopped.add(member);
   }
 

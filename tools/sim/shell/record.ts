@@ -1,5 +1,5 @@
 import type { NodeId } from "../../../src/kernel/ids.ts";
-import { type Member, ShellWorld } from "../../../src/testing/world.ts";
+import { type NodeInstance, SimulatedCluster } from "../../../src/testing/world.ts";
 import type { Tell } from "../machine/trace-lines.ts";
 import type { Fault, Plan } from "../plan.ts";
 import { TraceHash } from "../trace.ts";
@@ -26,13 +26,13 @@ interface Disturbance {
 /** What a run has seen, and the first thing that was wrong with it. Everything seen goes into its fingerprint. */
 export class RunRecord {
   readonly plan: Plan;
-  readonly world: ShellWorld;
+  readonly world: SimulatedCluster;
   readonly isCalm: boolean;
   readonly trace = new TraceHash();
   readonly marks = new Set<string>();
   readonly injected = new Map<Fault["kind"], number>();
   /** By the ids that nodes have given themselves. */
-  readonly members = new Map<NodeId, Member>();
+  readonly members = new Map<NodeId, NodeInstance>();
   /** The nodes beside which a second one of their name was started, and when that has ended. */
   readonly namesakes = new Map<NodeId, number>();
   violation: Violation | undefined;
@@ -46,17 +46,17 @@ export class RunRecord {
     this.#teller = teller;
     this.isCalm = isCalm(plan);
     const repeats = new Repeats(this);
-    this.world = new ShellWorld({
+    this.world = new SimulatedCluster({
       seed: plan.seed,
       delayMs: plan.delayMs,
       turnMs: plan.turnMs,
       frameBytes: plan.frameBytes,
-      tell: teller && ((who, what, kind) => teller.line(who, what, kind)),
+      onLog: teller && ((who, what, kind) => teller.line(who, what, kind)),
       onFrame: (frame) => {
         teller?.frame(frame);
         repeats.frame(frame);
       },
-      look: () => this.look(),
+      afterEvent: () => this.look(),
     });
   }
 

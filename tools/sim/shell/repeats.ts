@@ -1,4 +1,4 @@
-import type { FrameSeen } from "../../../src/testing/memory-bus.ts";
+import type { ObservedFrame } from "../../../src/testing/memory-bus.ts";
 import { readFrame } from "../../../src/wire/frame.ts";
 import type { RunRecord } from "./record.ts";
 
@@ -20,7 +20,7 @@ export class Repeats {
     this.#record = record;
   }
 
-  frame({ from, data }: FrameSeen): void {
+  frame({ from, data }: ObservedFrame): void {
     const frame = readFrame(data);
     if (typeof frame === "string") return;
     const { epoch, sender, sequence } = frame;

@@ -1,4 +1,4 @@
-import { Guard } from "../../../src/testing/guard.ts";
+import { DeterminismGuard } from "../../../src/testing/guard.ts";
 import type { Tell } from "../machine/trace-lines.ts";
 import type { Fault, Plan } from "../plan.ts";
 import { Violation } from "../violation.ts";
@@ -34,7 +34,7 @@ export async function runShellSeed(
 ): Promise<ShellResult> {
   const record = new RunRecord(plan, options.tell);
   const programs = new Programs(record);
-  const guard = new Guard((problem, cause) => record.fail(problem, stackOf(cause)));
+  const guard = new DeterminismGuard((problem, cause) => record.fail(problem, stackOf(cause)));
   guard.install();
   try {
     await carryOut(record, programs);

@@ -2,7 +2,7 @@ import { TimeoutError } from "../../../src/kernel/errors.ts";
 import type { NodeId } from "../../../src/kernel/ids.ts";
 import type { Scope } from "../../../src/node/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import type { Operation } from "../plan.ts";
 import { FELT_MS } from "../times.ts";
 import { isWhole } from "../undisturbed.ts";
@@ -29,8 +29,8 @@ export class Settling {
   readonly #record: RunRecord;
   readonly #programs: Programs;
   /** What nodes had others register for them. */
-  readonly #elsewhere = new Map<Member, Registration[]>();
-  readonly #releases = new Map<Member, Release[]>();
+  readonly #elsewhere = new Map<NodeInstance, Registration[]>();
+  readonly #releases = new Map<NodeInstance, Release[]>();
   #begun = 0;
 
   constructor(record: RunRecord, programs: Programs) {
@@ -39,14 +39,14 @@ export class Settling {
   }
 
   /** A node was told that this stands, for a process of another. */
-  registeredElsewhere(member: Member, registration: Registration): void {
+  registeredElsewhere(member: NodeInstance, registration: Registration): void {
     const known = this.#elsewhere.get(member);
     if (known === undefined) this.#elsewhere.set(member, [registration]);
     else known.push(registration);
   }
 
   /** A node asks that a name be released. @returns what is to be told the answer */
-  releases(member: Member, was: Registration | undefined): (isReleased: boolean) => void {
+  releases(member: NodeInstance, was: Registration | undefined): (isReleased: boolean) => void {
     if (was === undefined) return () => {};
     const release: Release = { was, isDone: false };
     this.#releases.set(member, [...(this.#releases.get(member) ?? []), release]);

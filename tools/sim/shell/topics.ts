@@ -1,6 +1,6 @@
 import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { Subscription } from "../../../src/node/pubsub/types.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import type { Operation } from "../plan.ts";
 import { TOPICS } from "./generate.ts";
 import type { Mail } from "./mail.ts";
@@ -31,7 +31,7 @@ interface Subscribed {
 interface Hearer {
   readonly id: string;
   readonly pid: Pid | undefined;
-  readonly member: Member;
+  readonly member: NodeInstance;
   readonly node: NodeId;
   readonly subscribed: Subscribed[];
   /** How often it has heard each thing. */
@@ -70,7 +70,7 @@ export class Topics {
   /** What was said, in this order, and when. */
   readonly #spoken = new Map<string, { readonly spoken: Spoken; readonly atMs: number }>();
   /** Nodes on which somebody slow may have ended: what it had missed nobody was told. */
-  readonly #untold = new Set<Member>();
+  readonly #untold = new Set<NodeInstance>();
 
   constructor(record: RunRecord, mail: Mail, isRunning: (pid: Pid) => boolean) {
     this.#record = record;
@@ -127,7 +127,7 @@ export class Topics {
   }
 
   /** Somebody else on this node may miss messages, and never be told. */
-  mayMiss(member: Member): void {
+  mayMiss(member: NodeInstance): void {
     this.#untold.add(member);
   }
 
@@ -340,7 +340,7 @@ export class Topics {
     return member.state === "running" && (pid === undefined || this.#isRunning(pid));
   }
 
-  #processOf(pid: Pid, member: Member): Hearer {
+  #processOf(pid: Pid, member: NodeInstance): Hearer {
     const known = this.#processes.get(pid);
     if (known !== undefined) return known;
     const hearer = this.#newHearer(nodeOfPid(pid), member, pid);
@@ -348,7 +348,7 @@ export class Topics {
     return hearer;
   }
 
-  #newHearer(node: NodeId, member: Member, pid?: Pid): Hearer {
+  #newHearer(node: NodeId, member: NodeInstance, pid?: Pid): Hearer {
     const id = pid ?? `${node} listener ${this.#hearers.length}`;
     const hearer = { id, pid, member, node, subscribed: [], heard: new Map(), expected: [], missed: 0 };
     this.#hearers.push(hearer);

@@ -1,7 +1,7 @@
 import { nameOfNode, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import { MalformedError } from "../../../src/kernel/malformed.ts";
 import { clusterMessages } from "../../../src/machine/protocol.ts";
-import type { FrameSeen } from "../../../src/testing/memory-bus.ts";
+import type { ObservedFrame } from "../../../src/testing/memory-bus.ts";
 import {
   type RawSegment,
   REPEATED_FAMILY,
@@ -53,7 +53,7 @@ export class Teller {
     });
   }
 
-  frame({ from, to, isLost, data }: FrameSeen): void {
+  frame({ from, to, isLost, data }: ObservedFrame): void {
     const common = {
       atMs: this.#nowMs(),
       place: placeOf(to),
@@ -79,7 +79,7 @@ function tellTalk(segment: RawSegment, line: (text: string, about: readonly stri
     }
     return;
   }
-  const repeated = RepeatedReader.over(segment.content);
+  const repeated = RepeatedReader.create(segment.content);
   const [prelude] = repeated === undefined ? [] : preludes.decodeAll(repeated.prelude);
   while (prelude !== undefined && repeated?.next() === true) {
     const what = prelude.kind === "group" ? `publish ${prelude.group}` : prelude.kind;

@@ -7,7 +7,7 @@ import type { ClusterNode } from "../../../src/node/types.ts";
 import { fromMemberMeta, type PresenceEvent, type Presences } from "../../../src/pubsub/presence.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { WatchIterator } from "../../../src/runtime/types.ts";
-import type { Member } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/world.ts";
 import { endOf, outcomeOf } from "../coverage.ts";
 import { differenceOf } from "../difference.ts";
 import type { Ends } from "./ends.ts";
@@ -45,14 +45,14 @@ export class Views {
   /** By topic and reference. */
   readonly presences = new Map<string, string>();
   readonly #record: RunRecord;
-  readonly #member: Member;
+  readonly #member: NodeInstance;
   readonly #ends: Ends;
   readonly #only: typeof ONE | undefined;
   readonly #paceMs: number;
   readonly #watches: WatchIterator<unknown>[] = [];
   #readAtMs = 0;
 
-  constructor(record: RunRecord, member: Member, { node, presence }: Watched, options: ViewsOptions) {
+  constructor(record: RunRecord, member: NodeInstance, { node, presence }: Watched, options: ViewsOptions) {
     const { ends, onNode, paceMs = 0, signal } = options;
     const isOne = options.watchesOne ?? record.plan.watchingOne?.includes(placeOf(member.name));
     this.#record = record;

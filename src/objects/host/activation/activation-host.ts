@@ -1,6 +1,6 @@
 import type { ByteLimit } from "../../../kernel/value-walk.ts";
 import type { Process } from "../../../runtime/types.ts";
-import type { Probe } from "../../circles.ts";
+import type { CycleProbe } from "../../circles.ts";
 import type { Cluster } from "../../cluster.ts";
 import type { Key, ObjectId } from "../../store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
@@ -13,7 +13,7 @@ export interface ActivationHost<Activation> {
   readonly definition: AnyDefinition;
   readonly store: StoreClient | undefined;
   /** Size limit for the result of a call. */
-  readonly answer: ByteLimit;
+  readonly resultLimit: ByteLimit;
   /** Number of activations that are running a call or hook. The activations update it. */
   runningTurns: number;
   /** Spawns the process that represents an activation and exits with it. */
@@ -25,11 +25,11 @@ export interface ActivationHost<Activation> {
     options: ObjectCallOptions | undefined,
     caller: Caller,
   ): Remote<D>;
-  readonly probe: Probe;
+  readonly probe: CycleProbe;
   /** True if this node owns the object's shard right now. */
   owns(activation: Activation): boolean;
   /** @throws ObjectMovedError if the callee cannot answer before the caller has stopped */
   checkReachable(caller: ObjectId, callee: Pick<ObjectId, "key" | "type">): void;
   /** Stops the activation. The host reroutes the calls that are still queued. */
-  leave(activation: Activation, why: StopReason): void;
+  deactivate(activation: Activation, why: StopReason): void;
 }

@@ -4,12 +4,12 @@ import type { Pid } from "../../../kernel/ids.ts";
 import { abortInEmptyContext } from "../../../kernel/user-code.ts";
 import { Value } from "../../../kernel/value.ts";
 import type { BlockedCall, CallbackSite } from "../../../runtime/callbacks.ts";
-import type { Budget, Runnable, RunQueue } from "../../../runtime/run-queue.ts";
+import type { Runnable, RunQueue, TimeBudget } from "../../../runtime/run-queue.ts";
 import type { Process } from "../../../runtime/types.ts";
 import { type Deferred, deferred } from "../../../runtime/waits.ts";
-import { CircleWatch, type Waiting } from "../../circles.ts";
+import { DeadlockDetector, type WaitGraphNode } from "../../circles.ts";
 import type { ObjectCounts } from "../../counts.ts";
-import type { Link } from "../../messages.ts";
+import type { CallLink } from "../../messages.ts";
 import type { Claimed, Key, ObjectId } from "../../store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 import { callbackName, callersOf, hookTurn, type Turn } from "../../turn.ts";
@@ -17,8 +17,8 @@ import type { AnyObjectType, ObjectCallOptions, Remote, Self, StopReason } from 
 import type { ActivationHost } from "./activation-host.ts";
 import { answerWhenSaved, runWhenSaved } from "./after-save.ts";
 import { Alarm, type AlarmOwner } from "./alarm.ts";
-import { BEGUN, droppedAnswerError } from "./answers.ts";
-import { alarmTurn, lateStartTurn } from "./hook-turns.ts";
+import { droppedAnswerError, STARTED_MARKER } from "./answers.ts";
+import { alarmTurn, deferredStartTurn } from "./hook-turns.ts";
 import type { LoadedState } from "./load-state.ts";
 import { type AccountOwner, MemoryAccount } from "./memory-account.ts";
 import { ObjectState } from "./object-state.ts";
@@ -30,12 +30,12 @@ import { ABANDONED, DAMAGED, NO_ON_ALARM } from "./warnings.ts";
 
 /** How long a stopping object waits for its running call, and how much longer after aborting `self.signal`. */
 export const FINISH_MS = 10_000;
-const ABORTED_MS = 1_000;
+const ABORT_GRACE_MS = 1_000;
 /** How long a stopping object waits for its last save. */
 const LAST_SAVE_MS = 10_000;
 
 /** The call or hook that is currently running. */
-interface Running extends CallbackSite {
+interface RunningTurn extends CallbackSite {
   readonly self: ObjectSelf;
   readonly turn: Turn;
   /** True if the call has saved changes with `self.save()`. */
@@ -46,7 +46,7 @@ interface Running extends CallbackSite {
  * A running instance of an object on this node. It runs one call or hook (a turn) at a time, and replies once the changes are
  * saved.
  */
-export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting, Runnable {
+export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGraphNode, Runnable {
   readonly id: ObjectId;
   readonly token: bigint | undefined;
   /** Queued calls and hooks, oldest first. */
@@ -60,13 +60,13 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
   readonly saver: Saver;
   readonly state: ObjectState;
   /** Outgoing calls to other objects that the running call is waiting for. */
-  asked: Map<Link, readonly [type: string, key: string]> | undefined;
+  outgoingCalls: Map<CallLink, readonly [type: string, key: string]> | undefined;
   callsMade = 0;
   deferredEffects = 0;
   readonly #host: ActivationHost<Activation>;
   /** Created when a call from another object first has to queue. Most objects never need it. */
-  #circles: CircleWatch | undefined;
-  #running: Running | undefined;
+  #deadlocks: DeadlockDetector | undefined;
+  #running: RunningTurn | undefined;
   #turnEnd: Deferred<void> | undefined;
   #phase: "starting" | "running" | "stopping" | "over" = "starting";
   #stopped: Promise<void> | undefined;
@@ -122,7 +122,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
 
   evict(): boolean {
     if (!this.isIdle || (this.hasOnAlarm && this.alarm.isImminent)) return false;
-    this.#host.leave(this, "idle");
+    this.#host.deactivate(this, "idle");
     return true;
   }
 
@@ -131,7 +131,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
   }
 
   onSuperseded(): void {
-    this.#host.leave(this, "moved");
+    this.#host.deactivate(this, "moved");
   }
 
   onSaveFailed(error: unknown): void {
@@ -173,7 +173,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
 
   /** True if this activation's state is still authoritative: it has not stopped, and the node owns its shard. */
   get isCurrent(): boolean {
-    return !this.#isOver && this.#host.owns(this);
+    return !this.#isStopped && this.#host.owns(this);
   }
 
   get turn(): Turn | undefined {
@@ -193,11 +193,11 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
   async start(): Promise<void> {
     this.#touch();
     const { onStart } = this.#host.definition;
-    const { damage } = this.state;
+    const { validationError: damage } = this.state;
     this.#hasStarted = onStart === undefined && damage === undefined;
     if (damage !== undefined) this.warn(DAMAGED, damage);
     else if (onStart !== undefined)
-      await this.runQueue.runOrWait(() => this.#phase === "starting" && this.#alone("onStart", onStart));
+      await this.runQueue.runOrWait(() => this.#phase === "starting" && this.#runHook("onStart", onStart));
     if (this.#phase !== "starting") return;
     this.#phase = "running";
     if (this.hasOnAlarm) this.alarm.set(this.alarm.atMs);
@@ -211,7 +211,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
    */
   async settled(): Promise<void> {
     if (this.queued) await this.runQueue.nextRound();
-    await this.#turnOver();
+    await this.#turnFinished();
     await (this.#stopped ?? this.saver.allSaved().catch(() => undefined));
   }
 
@@ -220,14 +220,14 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     this.#next();
     if (this.turns.length === 0) return;
     if (this.#running !== undefined && turn.caller !== undefined)
-      this.#host.cluster.callbacks.queued(this.#running, turn.caller);
+      this.#host.cluster.callbacks.onCallQueued(this.#running, turn.caller);
     if (turn.chain.length === 0) return;
-    this.#circles ??= new CircleWatch(this.clock, this, this.#host.probe);
-    this.#circles.watch();
+    this.#deadlocks ??= new DeadlockDetector(this.clock, this, this.#host.probe);
+    this.#deadlocks.watch();
   }
 
   /** Runs a callback outside the call queue: a read, or an effect of `self.after`. */
-  runBeside(name: string, callback: () => unknown, caller?: BlockedCall): unknown {
+  runUnqueued(name: string, callback: () => unknown, caller?: BlockedCall): unknown {
     this.#touch();
     return this.#host.cluster.callbacks.run(
       { describe: () => callbackName(this.id, name), caller },
@@ -244,12 +244,12 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
   /** Stops immediately, without saving. Used when the node has stopped, and as the last step of a graceful stop. */
   abandon(): void {
     this.#stopped ??= Promise.resolve();
-    if (this.#running !== undefined && !this.#isOver) this.#host.runningTurns -= 1;
+    if (this.#running !== undefined && !this.#isStopped) this.#host.runningTurns -= 1;
     this.#phase = "over";
     this.alarm.stop();
-    this.#circles?.stop();
+    this.#deadlocks?.stop();
     this.#running?.self.close();
-    this.#running?.turn.lose("unknown");
+    this.#running?.turn.reportUnsaved("unknown");
     this.saver.end();
     this.account.close();
     this.abort();
@@ -257,7 +257,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     this.#turnEnd?.resolve();
   }
 
-  get #isOver(): boolean {
+  get #isStopped(): boolean {
     return this.#phase === "over";
   }
 
@@ -266,33 +266,33 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     const isStored = this.store !== undefined;
     this.#phase = "stopping";
     this.alarm.stop();
-    if (this.#running !== undefined) await drainDeadline.wait("calls", finishMs, this.#turnOver());
+    if (this.#running !== undefined) await drainDeadline.wait("calls", finishMs, this.#turnFinished());
     if (this.#running !== undefined) {
       this.abort();
       // A call that the drain deadline aborted gets all the remaining time.
-      const graceMs = drainDeadline.hasPassed("calls") ? FINISH_MS : ABORTED_MS;
-      await drainDeadline.wait(isStored ? "handover" : "abortedCalls", graceMs, this.#turnOver());
+      const graceMs = drainDeadline.hasPassed("calls") ? FINISH_MS : ABORT_GRACE_MS;
+      await drainDeadline.wait(isStored ? "handover" : "abortedCalls", graceMs, this.#turnFinished());
     }
     // Yield, so that `stop` has returned and `isEnding` is true when `onStop` runs.
     await Promise.resolve();
-    if (this.#isOver) return;
+    if (this.#isStopped) return;
     const { onStop } = this.#host.definition;
     if (onStop !== undefined && this.#hasStarted && this.#running === undefined) {
       await runQueue.runOrWait(() => {
-        if (this.#isOver) return undefined;
-        const stopped = this.#alone("onStop", (self) => onStop(self, why)).catch((error: unknown) =>
+        if (this.#isStopped) return undefined;
+        const stopped = this.#runHook("onStop", (self) => onStop(self, why)).catch((error: unknown) =>
           this.warn("onStop of an object threw an error.", error),
         );
         return drainDeadline.wait(isStored ? "storedStop" : "stopCallbacks", FINISH_MS, stopped);
       });
     }
-    if (this.#isOver) return;
+    if (this.#isStopped) return;
     if (this.#running !== undefined) this.warn(ABANDONED, `${this.#running.turn.name} has not finished`);
     else if (isStored) {
-      const tidied = this.state.tidy(this.id.key);
-      if (tidied !== undefined) await drainDeadline.wait("storedStop", ABORTED_MS, tidied);
+      const tidied = this.state.deleteIfUnused(this.id.key);
+      if (tidied !== undefined) await drainDeadline.wait("storedStop", ABORT_GRACE_MS, tidied);
     }
-    if (!this.saver.isSaved && !this.saver.isOver)
+    if (!this.saver.isSaved && !this.saver.isClosed)
       await drainDeadline.wait("saves", LAST_SAVE_MS, this.saver.allSaved());
     if (this.deferredEffects > 0) await runQueue.runOrWait(() => undefined);
     this.abandon();
@@ -303,10 +303,10 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     const running = this.#running;
     const id = running?.turn.id;
     // Mark a call with an `id` as begun, so that a retry cannot change the state a second time.
-    const begun = id === undefined ? undefined : ([id, BEGUN] as const);
+    const begun = id === undefined ? undefined : ([id, STARTED_MARKER] as const);
     if (this.state.commit(this.alarm.pendingMs, begun, false) && running !== undefined)
       running.hasSaved = true;
-    this.state.keep();
+    this.state.ensureSaved();
     return this.saver.allSaved();
   }
 
@@ -325,24 +325,24 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     return this.#host.object(type, key, options, callerFor(this, this.#host, turn));
   }
 
-  runSome(budget: Budget): boolean {
+  runSome(budget: TimeBudget): boolean {
     while (this.#hasNext) {
       if (this.#ending !== undefined || !this.#host.owns(this)) {
-        this.#host.leave(this, this.#ending === undefined ? "moved" : "ended");
+        this.#host.deactivate(this, this.#ending === undefined ? "moved" : "ended");
         return false;
       }
       if (!this.account.mayRun()) return false;
       if (!budget.take()) return true;
       const turn = this.#mustStart
-        ? lateStartTurn(this, this.#host.definition)
+        ? deferredStartTurn(this, this.#host.definition)
         : nextTurn(this, this.#host.cluster);
-      if (turn !== undefined) this.#take(turn);
+      if (turn !== undefined) this.#runTurn(turn);
     }
     return false;
   }
 
   get #mustStart(): boolean {
-    return !this.#hasStarted && this.state.damage === undefined;
+    return !this.#hasStarted && this.state.validationError === undefined;
   }
 
   get #hasNext(): boolean {
@@ -358,7 +358,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
    * Runs one turn. The caller of this method starts the next, since recursing through thousands of turns would overflow the
    * stack.
    */
-  #take(turn: Turn): void {
+  #runTurn(turn: Turn): void {
     if (turn.caller !== undefined && this.saver.latest === undefined && !this.account.admitsFirstCall()) {
       this.counts.refusedStarts += 1;
       turn.refuse(this.#host.cluster.memory.refusal);
@@ -368,7 +368,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     if (known !== undefined) {
       const [, bytes, isDropped] = known;
       if (isDropped === true) turn.fail(droppedAnswerError(this.#host.cluster.answerBytes), true);
-      else if (bytes.length === 0) turn.lose("unknown", true);
+      else if (bytes.length === 0) turn.reportUnsaved("unknown", true);
       else answerWhenSaved(this, turn, Value.fromBytes(bytes));
       return;
     }
@@ -382,7 +382,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
       // `onStop` is abandoned after `FINISH_MS`, so the slow-callback warning must come before that.
       slowMs: this.#phase === "stopping" ? FINISH_MS - 1_000 : Number.POSITIVE_INFINITY,
       describe: () => callbackName(this.id, turn.name),
-      blockedCalls: () => (this.#isOver ? undefined : callersOf(this.turns)),
+      blockedCalls: () => (this.#isStopped ? undefined : callersOf(this.turns)),
     };
     try {
       const result = this.#host.cluster.callbacks.run(this.#running, () => turn.run(self as Self<unknown>));
@@ -391,38 +391,38 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
           end.call(this, turn, outcome);
           this.#next();
         };
-        result.then(settle(this.#returned), settle(this.#threw));
-      } else this.#returned(turn, result);
+        result.then(settle(this.#onReturn), settle(this.#onThrow));
+      } else this.#onReturn(turn, result);
     } catch (error) {
-      this.#threw(turn, error);
+      this.#onThrow(turn, error);
     }
   }
 
-  #returned(turn: Turn, result: unknown): void {
+  #onReturn(turn: Turn, result: unknown): void {
     if (this.#phase === "over") return;
     const { caller, id } = turn;
     const { effects = [] } = this.#running?.self ?? {};
     let answer: Value;
     try {
       // Encode before saving, because a result that cannot be sent fails the call. Hook results are ignored.
-      answer = Value.encode(caller === undefined ? undefined : result, this.#host.answer, "answer");
+      answer = Value.encode(caller === undefined ? undefined : result, this.#host.resultLimit, "answer");
       const answered = id === undefined ? undefined : ([id, answer.bytes] as const);
       if (this.#ending?.forget === true) this.state.forget();
       else this.state.commit(this.alarm.atMs, answered, answered !== undefined);
     } catch (error) {
-      this.#threw(turn, error);
+      this.#onThrow(turn, error);
       return;
     }
     if (caller === undefined && turn.name === "onStart") this.#hasStarted = true;
-    if (effects.length > 0 || (caller !== undefined && this.state.isInUse)) this.state.keep();
+    if (effects.length > 0 || (caller !== undefined && this.state.isInUse)) this.state.ensureSaved();
     // Without a store, effects run at once. Close `self` first, so that they cannot use it, just as with a store.
     this.#running?.self.close();
     if (effects.length > 0) runWhenSaved(this, effects, this.state.committed);
     answerWhenSaved(this, turn, answer);
-    this.#over();
+    this.#finishTurn();
   }
 
-  #threw(turn: Turn, error: unknown): void {
+  #onThrow(turn: Turn, error: unknown): void {
     if (this.#phase === "over") return;
     const hasSaved = this.#running?.hasSaved === true;
     // Roll the alarm back to its value before the call, or at the call's last `self.save()`.
@@ -431,18 +431,18 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     if (this.alarm.atMs !== alarmMs) this.alarm.set(alarmMs);
     this.#ending = undefined;
     // The error may reveal the initial state, so that state must be saved.
-    if (turn.caller !== undefined && this.state.isInUse && this.state.isNew) this.state.keepForRead();
+    if (turn.caller !== undefined && this.state.isInUse && this.state.isNew) this.state.ensureSavedForRead();
     // The call was waiting for a save that failed. Report only the outcome to the caller.
-    if (error instanceof NotSavedError) turn.lose(error.outcome);
+    if (error instanceof NotSavedError) turn.reportUnsaved(error.outcome);
     else turn.fail(error, hasSaved);
-    this.#over();
+    this.#finishTurn();
   }
 
-  #over(): void {
+  #finishTurn(): void {
     this.#running?.self.close();
-    if (this.#running !== undefined && !this.#isOver) this.#host.runningTurns -= 1;
+    if (this.#running !== undefined && !this.#isStopped) this.#host.runningTurns -= 1;
     this.#running = undefined;
-    this.asked = undefined;
+    this.outgoingCalls = undefined;
     this.state.release();
     this.alarm.endTurn();
     this.#touch();
@@ -451,10 +451,10 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
   }
 
   /** Runs a hook outside the queue: before the first call or after the last. */
-  #alone(name: string, run: Turn["run"]): Promise<void> {
+  #runHook(name: string, run: Turn["run"]): Promise<void> {
     return new Promise((resolve, reject) => {
       const done = (): void => resolve();
-      this.#take(hookTurn(name, { run, answer: done, fail: reject, lose: done }));
+      this.#runTurn(hookTurn(name, { run, answer: done, fail: reject, reportUnsaved: done }));
     });
   }
 
@@ -463,7 +463,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, Waiting
     if (onAlarm !== undefined) this.add(alarmTurn(this, onAlarm));
   }
 
-  #turnOver(): Promise<void> {
+  #turnFinished(): Promise<void> {
     if (this.#running === undefined && !this.account.isPaused) return Promise.resolve();
     this.#turnEnd ??= deferred();
     return this.#turnEnd.promise;

@@ -9,7 +9,7 @@ import type { Snapshot } from "./snapshot.ts";
 /** Estimated memory of a waiting call without its result, and of a waiting effect without its state. */
 const WAITING_BYTES = { call: 1_024, effect: 256 } as const;
 
-const THREW = "What an object does after a save (self.after) threw an error.";
+const EFFECT_FAILED = "What an object does after a save (self.after) threw an error.";
 /** An arrow function without parameters. Unlike other functions of length 0, it has no way to see an argument. */
 const IGNORES_ARGUMENTS = /^(?:async\s*)?\(\s*\)\s*=>/;
 
@@ -21,7 +21,7 @@ interface Owner {
   readonly runQueue: RunQueue;
   /** Number of effects whose changes are saved but that are still in the run queue. Replies queue behind them. */
   deferredEffects: number;
-  runBeside(name: string, callback: () => unknown): unknown;
+  runUnqueued(name: string, callback: () => unknown): unknown;
   warn(message: string, error: unknown): void;
 }
 
@@ -33,17 +33,17 @@ export function answerWhenSaved(owner: Owner, turn: Turn, answer: Value): void {
     return;
   }
   // Copy the result: even a short one is a view of a buffer that also holds the encoded state.
-  const kept = answer.kept();
-  const bytes = WAITING_BYTES.call + kept.bytes.length;
+  const copy = answer.ownedCopy();
+  const bytes = WAITING_BYTES.call + copy.bytes.length;
   turn.awaitSave?.();
   account.addBacklog(bytes);
   const send = (): void => {
-    turn.answer(kept);
+    turn.answer(copy);
     account.releaseBacklog(bytes);
   };
   saver.whenSaved(
     () => (owner.deferredEffects === 0 ? send() : defer(owner, send)),
-    (outcome) => turn.lose(outcome),
+    (outcome) => turn.reportUnsaved(outcome),
   );
 }
 
@@ -57,8 +57,8 @@ export function runWhenSaved(owner: Owner, effects: readonly Effect[], snapshot:
       for (const [index, effect] of effects.entries())
         defer(owner, () => {
           runCaught(
-            () => owner.runBeside("after", () => effect(state?.readOnly() as never)),
-            (error) => owner.warn(THREW, error),
+            () => owner.runUnqueued("after", () => effect(state?.readOnly() as never)),
+            (error) => owner.warn(EFFECT_FAILED, error),
           );
           if (index === effects.length - 1) owner.account.releaseBacklog(bytes);
         });

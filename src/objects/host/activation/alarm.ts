@@ -1,9 +1,9 @@
-import { type Cancel, type Clock, LONGEST_MS } from "../../../kernel/clock.ts";
-import { doubled } from "../../../kernel/random.ts";
+import { type Cancel, type Clock, MAX_TIMER_MS } from "../../../kernel/clock.ts";
+import { exponentialBackoff } from "../../../kernel/random.ts";
 import { hookTurn, type Turn } from "../../turn.ts";
 
 /** Retry backoff for an `onAlarm` that threw. */
-const AGAIN_MS = { first: 2_000, last: 3_600_000 } as const;
+const RETRY_MS = { first: 2_000, last: 3_600_000 } as const;
 
 /**
  * An object whose alarm is due within this time must be active to run the timer. It ignores `idleMs`, and is started if
@@ -29,7 +29,7 @@ export class Alarm {
   #cancel: Cancel | undefined;
   #failures = 0;
   /** Due time of the alarm that `onAlarm` is handling. Cleared if the handler sets a new alarm. */
-  #ringingMs: number | undefined;
+  #firingMs: number | undefined;
 
   constructor(owner: AlarmOwner, atMs: number | undefined) {
     this.#owner = owner;
@@ -54,7 +54,7 @@ export class Alarm {
 
   /** The alarm time to store in a save during a call. An alarm that is firing stays due until `onAlarm` has returned. */
   get pendingMs(): number | undefined {
-    return this.atMs ?? this.#ringingMs;
+    return this.atMs ?? this.#firingMs;
   }
 
   /** Creates the queue entry that runs `onAlarm`. */
@@ -69,7 +69,7 @@ export class Alarm {
         // An earlier call may have changed the alarm while this entry was queued.
         this.set(isDue ? undefined : atMs);
         if (!isDue) return undefined;
-        this.#ringingMs = atMs;
+        this.#firingMs = atMs;
         return onAlarm(self);
       },
       isAwaited,
@@ -80,7 +80,7 @@ export class Alarm {
         warn(this.atMs === undefined ? FAILED : `${FAILED} It runs again later.`, error);
         // Retry for ever, with exponential backoff.
         this.stop();
-        this.#after(doubled(AGAIN_MS, this.#failures));
+        this.#schedule(exponentialBackoff(RETRY_MS, this.#failures));
         this.#failures += 1;
       },
     });
@@ -88,14 +88,14 @@ export class Alarm {
 
   /** Called when the running call or hook has finished. */
   endTurn(): void {
-    this.#ringingMs = undefined;
+    this.#firingMs = undefined;
   }
 
   set(atMs: number | undefined): void {
     this.stop();
-    this.#ringingMs = undefined;
+    this.#firingMs = undefined;
     this.atMs = atMs;
-    if (atMs !== undefined) this.#after(Math.max(0, atMs - this.#owner.clock.now().wallMs));
+    if (atMs !== undefined) this.#schedule(Math.max(0, atMs - this.#owner.clock.now().wallMs));
   }
 
   stop(): void {
@@ -103,8 +103,8 @@ export class Alarm {
     this.#cancel = undefined;
   }
 
-  #after(delayMs: number): void {
-    this.#cancel = this.#owner.clock.after(Math.min(delayMs, LONGEST_MS), () => {
+  #schedule(delayMs: number): void {
+    this.#cancel = this.#owner.clock.after(Math.min(delayMs, MAX_TIMER_MS), () => {
       this.#cancel = undefined;
       // The timer may fire early: the wall clock may have been set back, or the delay was capped.
       if (this.isDue) this.#owner.onAlarm();

@@ -3,12 +3,12 @@ import { MalformedError } from "../../../kernel/malformed.ts";
 import { pack, unpack } from "../../../kernel/msgpack.ts";
 
 /** How many calls with an `id` an object remembers. */
-const ANSWERS = 64;
+const MAX_ANSWERS = 64;
 
 /** Placeholder for the result of a call that has used `self.save()` but is not known to have finished. */
-export const BEGUN = new Uint8Array(0);
+export const STARTED_MARKER = new Uint8Array(0);
 
-/** A dropped answer is stored as `BEGUN` plus a flag. Releases that do not know the flag also refuse to run the call again. */
+/** A dropped answer is stored as `STARTED_MARKER` plus a flag. Releases that do not know the flag also refuse to run the call again. */
 export type RememberedCall = readonly [id: string, answer: Uint8Array, isDropped?: boolean];
 
 /** The latest calls with an `id`, oldest first, or undefined if none. Kept as MessagePack, because 64 decoded entries take 10 KB. */
@@ -40,11 +40,11 @@ export function withAnswer(
 ): Uint8Array | undefined {
   if (added === undefined && (answers === undefined || answers.length <= maxBytes)) return answers;
   const others = answers === undefined ? [] : decode(answers).filter(([id]) => id !== added?.[0]);
-  const calls = (added === undefined ? others : [...others, added]).slice(-ANSWERS);
+  const calls = (added === undefined ? others : [...others, added]).slice(-MAX_ANSWERS);
   let bytes = 0;
   const newestFirst = calls.reverse().map((call, age): RememberedCall => {
     const [id, { length }] = call;
-    if (age > 0 && length > 0 && bytes + length > maxBytes) return [id, BEGUN, true];
+    if (age > 0 && length > 0 && bytes + length > maxBytes) return [id, STARTED_MARKER, true];
     bytes += length;
     return call;
   });

@@ -4,14 +4,14 @@ import type { Alarm } from "./alarm.ts";
 
 interface HookOwner {
   readonly alarm: Alarm;
-  readonly state: { readonly damage: unknown };
+  readonly state: { readonly validationError: unknown };
   readonly isEnding: boolean;
   end(forget: boolean): void;
   warn(message: string, error: unknown): void;
 }
 
 /** Creates the queue entry that runs a postponed `onStart`, after a call has repaired an invalid stored state. */
-export function lateStartTurn(owner: HookOwner, { onStart }: AnyDefinition): Turn {
+export function deferredStartTurn(owner: HookOwner, { onStart }: AnyDefinition): Turn {
   const fail = (error: unknown): void => {
     owner.warn("onStart of an object threw an error.", error);
     owner.end(false);
@@ -21,7 +21,7 @@ export function lateStartTurn(owner: HookOwner, { onStart }: AnyDefinition): Tur
 
 export function alarmTurn(owner: HookOwner, onAlarm: Turn["run"]): Turn {
   const run: Turn["run"] = (self) => {
-    if (owner.state.damage !== undefined) throw owner.state.damage;
+    if (owner.state.validationError !== undefined) throw owner.state.validationError;
     return onAlarm(self);
   };
   // A stopping activation can skip the alarm, because the next activation sets its own timer.

@@ -1,6 +1,6 @@
 import { InvalidArgumentError } from "../../../kernel/errors.ts";
 import { Value } from "../../../kernel/value.ts";
-import { judgeOf, partOf, pathTo } from "../../../pubsub/schema.ts";
+import { createValidator, formatPath, valueAtPath } from "../../../pubsub/schema.ts";
 import type { Key, ObjectRecord } from "../../store.ts";
 import type { AnyDefinition } from "../../types.ts";
 import type { Answers } from "./answers.ts";
@@ -34,7 +34,7 @@ export async function loadState(
   const parts = record && unpackState(record.state);
   const answers = parts?.answers;
   const found = parts && Value.fromBytes(parts.state);
-  const bytesOf = (value: Value): Uint8Array => (value === found ? value : value.kept()).bytes;
+  const bytesOf = (value: Value): Uint8Array => (value === found ? value : value.ownedCopy()).bytes;
   let state: Value;
   if (record === undefined || found === undefined)
     state = encodeState(await run("state", () => definition.state(key)));
@@ -95,12 +95,12 @@ export function applySchema(definition: AnyDefinition, state: Value): Value {
 }
 
 function parse({ schema }: AnyDefinition, state: Value): unknown {
-  const judgement = judgeOf(schema)?.judge("state", () => state.mutableCopy());
+  const judgement = createValidator(schema)?.validate("state", () => state.mutableCopy());
   if (judgement === undefined || judgement.fits) return judgement?.value;
   const { expected, keys } = judgement;
-  const path = `state${pathTo(keys)}`;
+  const path = `state${formatPath(keys)}`;
   const message = `The state of the object does not fit its schema: ${path}: ${expected}`;
-  throw new InvalidArgumentError(path, partOf(state.get(), keys), expected, message);
+  throw new InvalidArgumentError(path, valueAtPath(state.get(), keys), expected, message);
 }
 
 /** Whether a value is set anywhere in `output` where `input` has none. */

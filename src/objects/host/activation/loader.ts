@@ -1,5 +1,5 @@
 import { InvalidArgumentError, messageOf } from "../../../kernel/errors.ts";
-import { forgetOldest } from "../../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../../kernel/forget-oldest.ts";
 import type { Cluster } from "../../cluster.ts";
 import { textOfKey } from "../../shards.ts";
 import type { Claimed, ObjectId } from "../../store.ts";
@@ -13,13 +13,13 @@ const FIRST_ESTIMATE_BYTES = 1_048_576;
 /** Factor by which the size estimate shrinks with each load of a smaller state. */
 const DECAY = 0.95;
 /** Retry backoff for failed loads. */
-const AGAIN_MS = { first: 100, last: 2_000 } as const;
+const RETRY_MS = { first: 100, last: 2_000 } as const;
 /** Maximum number of objects whose load timeouts are counted. */
-const SLOW_OBJECTS = 10_000;
+const MAX_SLOW_OBJECTS = 10_000;
 
 const NOT_LOADED = "An object could not be loaded. It is tried again for as long as somebody waits for it.";
 
-interface LoadWatch {
+interface LoadCallbacks {
   isAwaited(): boolean;
   /** Called when an attempt fails. A retry may follow. */
   onFailed(error: unknown): void;
@@ -48,7 +48,7 @@ export class Loader {
   async load(
     id: ObjectId,
     token: bigint | undefined,
-    { isAwaited, onFailed }: LoadWatch,
+    { isAwaited, onFailed }: LoadCallbacks,
   ): Promise<Claimed | "full" | undefined> {
     const { clock, logger, memory } = this.#cluster;
     const client = this.#client;
@@ -57,9 +57,9 @@ export class Loader {
     let sent = 0;
     let failures = 0;
     while (isAwaited()) {
-      if (memory.isFull && !(await memory.untilRoom())) return "full";
+      if (memory.isFull && !(await memory.waitForRoom())) return "full";
       const timeouts = this.#timeouts.get(text) ?? 0;
-      const asking = client.loads.ask({
+      const pending = client.loads.submit({
         isRetry: failures > 0 || timeouts > 0,
         // The object may have moved while the load was queued. Sending the claim then would take it from its new owner.
         isWanted: () => late.reply === undefined && !memory.isFull && isAwaited(),
@@ -71,24 +71,24 @@ export class Loader {
         },
         read: (reply) => this.#read(reply),
       });
-      const asked = late.reply ?? (await (failures === 0 ? asking : late.or(asking)));
-      if (asked === undefined) continue;
-      if ("answer" in asked) {
+      const result = late.reply ?? (await (failures === 0 ? pending : late.race(pending)));
+      if (result === undefined) continue;
+      if ("answer" in result) {
         if (late.reply === undefined) this.#timeouts.delete(text);
-        return asked.answer === "superseded" ? undefined : asked.answer;
+        return result.answer === "superseded" ? undefined : result.answer;
       }
-      if (asked.failure instanceof InvalidArgumentError) throw asked.failure;
-      if (asked.late !== undefined) {
+      if (result.failure instanceof InvalidArgumentError) throw result.failure;
+      if (result.late !== undefined) {
         this.#timeouts.set(text, timeouts + 1);
-        forgetOldest(this.#timeouts, SLOW_OBJECTS);
+        evictOldest(this.#timeouts, MAX_SLOW_OBJECTS);
       }
       // A late reply counts only until the next attempt is sent, because the new claim supersedes this one.
       const tries = sent;
-      late.expect(asked, () => sent === tries);
-      onFailed(asked.failure);
+      late.expect(result, () => sent === tries);
+      onFailed(result.failure);
       const { key, type } = id;
-      logger.warn({ object: type, key, error: messageOf(asked.failure) }, NOT_LOADED);
-      await late.pause(clock, client.backoffMs(AGAIN_MS, failures));
+      logger.warn({ object: type, key, error: messageOf(result.failure) }, NOT_LOADED);
+      await late.pause(clock, client.backoffMs(RETRY_MS, failures));
       failures += 1;
     }
     return undefined;

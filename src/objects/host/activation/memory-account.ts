@@ -100,13 +100,13 @@ export class MemoryAccount implements Evictable {
     if (!this.#owner.evict()) return false;
     this.#phase = "evicted";
     this.#memory.evictedBytes += this.#bytes;
-    this.#memory.unlist(this);
+    this.#memory.removeFromLru(this);
     return true;
   }
 
   close(): void {
     if (this.#resume !== undefined) this.#memory.unpause(this.#resume);
-    this.#memory.unlist(this);
+    this.#memory.removeFromLru(this);
     this.#add(-this.#bytes, -this.#unsavedBytes);
     this.#phase = "closed";
   }

@@ -17,7 +17,7 @@ interface StateHost {
 }
 
 /** The state that reads see while `record` is the last saved record. */
-interface Shown {
+interface ReadView {
   readonly record: ObjectRecord | undefined;
   readonly snapshot: Snapshot;
   readonly error?: Error | undefined;
@@ -45,7 +45,7 @@ export class ObjectState {
   #answers: Answers;
   #isUnsaved: boolean;
   #schemaError: Error | undefined;
-  #shown: Shown | undefined;
+  #readView: ReadView | undefined;
   /** The record that holds the initial state, if it was saved only for a read and no call has used it. */
   #savedForRead: ObjectRecord | undefined;
   #isForgotten = false;
@@ -61,8 +61,13 @@ export class ObjectState {
     this.#answers = answers;
     this.#isUnsaved = isUnsaved;
     this.#schemaError = schemaError;
-    this.#shown = { record: saver.saved, snapshot: this.#committed, error: this.damage, isUnsaved };
-    this.#count();
+    this.#readView = {
+      record: saver.saved,
+      snapshot: this.#committed,
+      error: this.validationError,
+      isUnsaved,
+    };
+    this.#updateMemory();
   }
 
   get value(): unknown {
@@ -85,7 +90,7 @@ export class ObjectState {
   }
 
   /** The schema error of the stored state, until a call repairs it. Undefined for a new object, whose initial state need not fit. */
-  get damage(): Error | undefined {
+  get validationError(): Error | undefined {
     return this.isNew ? undefined : this.#schemaError;
   }
 
@@ -116,7 +121,7 @@ export class ObjectState {
     const encoded = this.#encode();
     const changed = encoded === undefined || isSameState(encoded, this.#committed) ? undefined : encoded;
     const saves = changed !== undefined || mustSave || alarmMs !== this.#saver.latest?.alarmMs;
-    const error = saves ? this.#schemaError : this.damage;
+    const error = saves ? this.#schemaError : this.validationError;
     if (encoded === undefined && error !== undefined) throw error;
     if (saves) this.#save(alarmMs, answer, changed);
     if (encoded !== undefined) this.#schemaError = undefined;
@@ -124,7 +129,7 @@ export class ObjectState {
   }
 
   /** Saves the state if a reload could give a different one. Used before a call reveals the state to others. */
-  keep(): void {
+  ensureSaved(): void {
     this.#savedForRead = undefined;
     if (this.#isUnsaved && !this.#isForgotten) this.#save(this.#saver.latest?.alarmMs, undefined);
   }
@@ -142,29 +147,29 @@ export class ObjectState {
   /** The last saved state, read-only. @throws InvalidArgumentError if the schema refuses it */
   forReads(): unknown {
     const { latest, saved } = this.#saver;
-    if (this.#shown === undefined || this.#shown.record !== saved) {
+    if (this.#readView === undefined || this.#readView.record !== saved) {
       if (saved === latest || saved === undefined) return this.#committed.readOnly();
-      this.#shown = { record: saved, snapshot: new Snapshot(unpackState(saved.state).state) };
+      this.#readView = { record: saved, snapshot: new Snapshot(unpackState(saved.state).state) };
     }
-    if (this.#shown.error !== undefined) throw this.#shown.error;
-    return this.#shown.snapshot.readOnly();
+    if (this.#readView.error !== undefined) throw this.#readView.error;
+    return this.#readView.snapshot.readOnly();
   }
 
   /** True if `forReads` currently returns a state that is not in the store. */
-  get showsUnsaved(): boolean {
-    return this.#shown?.isUnsaved === true && this.#shown.record === this.#saver.saved;
+  get readsUnsaved(): boolean {
+    return this.#readView?.isUnsaved === true && this.#readView.record === this.#saver.saved;
   }
 
   /** Called when a save completes. Releases the previous record. */
   onSaved(): void {
-    if (this.#shown?.record !== this.#saver.saved) this.#shown = undefined;
-    this.#count();
+    if (this.#readView?.record !== this.#saver.saved) this.#readView = undefined;
+    this.#updateMemory();
   }
 
-  /** Like `keep`, but for a read or a failed call. `tidy` may delete the saved state again. */
-  keepForRead(): void {
+  /** Like `ensureSaved`, but for a read or a failed call. `deleteIfEmpty` may delete the saved state again. */
+  ensureSavedForRead(): void {
     if (!this.#isUnsaved) return;
-    this.keep();
+    this.ensureSaved();
     if (this.isNew) this.#savedForRead = this.#saver.latest;
   }
 
@@ -172,14 +177,14 @@ export class ObjectState {
    * Called on stop. Deletes a state that was only read if `state()` reproduces it, so that reading unknown keys cannot fill the
    * store.
    */
-  tidy(key: Key): Promise<void> | undefined {
-    this.#saver.tidy();
+  deleteIfUnused(key: Key): Promise<void> | undefined {
+    this.#saver.deleteIfEmpty();
     const isOnlyRead = (): boolean =>
       this.#savedForRead !== undefined && this.#savedForRead === this.#saver.latest;
     const compare = async (): Promise<void> => {
-      const again = await inEmptyContext(() => this.#host.definition.state(key));
-      const stored = applySchema(this.#host.definition, encodeState(again));
-      if (isSameState(stored, this.#committed) && isOnlyRead() && !this.#saver.isOver)
+      const fresh = await inEmptyContext(() => this.#host.definition.state(key));
+      const stored = applySchema(this.#host.definition, encodeState(fresh));
+      if (isSameState(stored, this.#committed) && isOnlyRead() && !this.#saver.isClosed)
         this.#saver.change(undefined);
     };
     // If `state()` fails now, the state stays saved.
@@ -201,7 +206,7 @@ export class ObjectState {
     const state = (isSame ? this.#saver.latest?.state : undefined) ?? this.#pack(changed, answers);
     this.#isUnsaved = false;
     this.#saver.change({ version: definition.version ?? 1, alarmMs, state });
-    this.#count();
+    this.#updateMemory();
   }
 
   /** Makes the bytes of the next record, and points the state and the answers at them. @throws LimitExceededError */
@@ -221,7 +226,7 @@ export class ObjectState {
     return (this.#saver.latest?.state.length ?? 0) + this.#extraBytes;
   }
 
-  #count(): void {
+  #updateMemory(): void {
     const { isSaved, saved } = this.#saver;
     // Until the save completes, the last saved record and the one in flight take memory too.
     this.#account.resize(this.#bytes, isSaved ? 0 : (saved?.state.length ?? 0) + this.#bytes);

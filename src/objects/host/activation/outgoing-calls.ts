@@ -1,5 +1,5 @@
 import type { Pid } from "../../../kernel/ids.ts";
-import type { Link } from "../../messages.ts";
+import type { CallLink } from "../../messages.ts";
 import { textOfKey } from "../../shards.ts";
 import type { ObjectId } from "../../store.ts";
 import type { Caller, Turn } from "../../turn.ts";
@@ -7,7 +7,7 @@ import type { ActivationHost } from "./activation-host.ts";
 import type { ObjectState } from "./object-state.ts";
 import type { Saver } from "./saver.ts";
 
-const NOBODY_WAITS = { chain: [], end: () => undefined } as const;
+const DETACHED_CALL = { chain: [], end: () => undefined } as const;
 
 interface CallingObject {
   readonly id: ObjectId;
@@ -17,7 +17,7 @@ interface CallingObject {
   /** The call or hook that is running. */
   readonly turn: Turn | undefined;
   /** Outgoing calls to other objects that the running call is waiting for. */
-  asked: Map<Link, readonly [type: string, key: string]> | undefined;
+  outgoingCalls: Map<CallLink, readonly [type: string, key: string]> | undefined;
   callsMade: number;
 }
 
@@ -31,19 +31,19 @@ export function callerFor(
   return {
     // Save before calling out, so that no other object sees state that could be rolled back.
     ready: () => {
-      if (state.damage !== undefined) return Promise.reject(state.damage);
-      if (turn !== undefined && state.isInUse) state.keep();
+      if (state.validationError !== undefined) return Promise.reject(state.validationError);
+      if (turn !== undefined && state.isInUse) state.ensureSaved();
       return saver.allSaved();
     },
     begin: (callee) => {
-      if (turn === undefined || object.turn !== turn) return NOBODY_WAITS;
+      if (turn === undefined || object.turn !== turn) return DETACHED_CALL;
       host.checkReachable(id, callee);
       object.callsMade += 1;
       const isStopping = turn.caller === undefined && turn.name === "onStop";
-      const link: Link = [id.type, textOfKey(id.key), object.pid, object.callsMade, isStopping];
-      object.asked ??= new Map();
-      object.asked.set(link, [callee.type, textOfKey(callee.key)]);
-      return { chain: [...turn.chain, link], end: () => void object.asked?.delete(link) };
+      const link: CallLink = [id.type, textOfKey(id.key), object.pid, object.callsMade, isStopping];
+      object.outgoingCalls ??= new Map();
+      object.outgoingCalls.set(link, [callee.type, textOfKey(callee.key)]);
+      return { chain: [...turn.chain, link], end: () => void object.outgoingCalls?.delete(link) };
     },
   };
 }

@@ -1,23 +1,23 @@
 import { LimitExceededError, messageOf } from "../../../kernel/errors.ts";
 import { MalformedError } from "../../../kernel/malformed.ts";
-import { skipOne, unpack } from "../../../kernel/msgpack.ts";
+import { skipValue, unpack } from "../../../kernel/msgpack.ts";
 import { Value } from "../../../kernel/value.ts";
 import type { ObjectRecord } from "../../store.ts";
 import { type Answers, checkAnswers } from "./answers.ts";
 
 /** Maximum size of an encoded state. Large states slow down every call, and should be split into several objects. */
-const STATE = { name: "stateBytes", bytes: 16 * 1_048_576 } as const;
+const STATE_LIMIT = { name: "stateBytes", bytes: 16 * 1_048_576 } as const;
 
 /** @throws InvalidArgumentError, LimitExceededError if the state cannot be encoded or is too large */
 export function encodeState(state: unknown): Value {
   try {
-    return Value.encode(state, STATE, "self.state");
+    return Value.encode(state, STATE_LIMIT, "self.state");
   } catch (error) {
     if (!(error instanceof LimitExceededError)) throw error;
-    const mib = STATE.bytes / 1_048_576;
+    const mib = STATE_LIMIT.bytes / 1_048_576;
     throw new LimitExceededError(
-      STATE.name,
-      STATE.bytes,
+      STATE_LIMIT.name,
+      STATE_LIMIT.bytes,
       "The state of the object is too large",
       `at most ${mib} MiB`,
     );
@@ -85,6 +85,6 @@ function readParts(bytes: Uint8Array): StateParts {
   const start = state.byteOffset - bytes.byteOffset + state.length;
   return {
     state,
-    answers: Buffer.from(bytes.buffer, bytes.byteOffset + start, skipOne(bytes, start) - start),
+    answers: Buffer.from(bytes.buffer, bytes.byteOffset + start, skipValue(bytes, start) - start),
   };
 }

@@ -6,7 +6,7 @@ export interface Save {
   readonly record: ObjectRecord | undefined;
 }
 
-interface Waiting {
+interface Waiter {
   /** The version that must be saved before this waiter continues. */
   readonly version: number;
   readonly saved: () => void;
@@ -17,16 +17,16 @@ interface Waiting {
  * Tracks which changes of one activation are saved, and holds back replies and effects until their changes are. One save is in
  * flight at a time, and the next one includes all changes since. This class is synchronous: its owner talks to the store.
  */
-export class SaveLine {
+export class SaveTracker {
   /** The record after the last change, and the last one that the store confirmed. Only the latter may be revealed to others. */
   latest: ObjectRecord | undefined;
   saved: ObjectRecord | undefined;
   #version = 0;
   #savedVersion = 0;
   #seq = 0;
-  #underWay: { readonly save: Save; readonly version: number; tries: number } | undefined;
-  #waiting: Waiting[] = [];
-  #isOver = false;
+  #inFlight: { readonly save: Save; readonly version: number; tries: number } | undefined;
+  #waiting: Waiter[] = [];
+  #isClosed = false;
 
   constructor(record: ObjectRecord | undefined) {
     this.latest = record;
@@ -38,8 +38,8 @@ export class SaveLine {
   }
 
   /** True if no more saves will be made. */
-  get isOver(): boolean {
-    return this.#isOver;
+  get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   /** Number of callbacks waiting for a save. */
@@ -60,30 +60,30 @@ export class SaveLine {
   /** Calls `saved` once all changes so far are in the store, immediately if they already are. Callbacks run in order. */
   whenSaved(saved: () => void, failed: (outcome: Outcome) => void): void {
     if (this.isSaved) saved();
-    else if (this.#isOver) failed("unsaved");
+    else if (this.#isClosed) failed("unsaved");
     else this.#waiting.push({ version: this.#version, saved, failed });
   }
 
   /** Returns the next save to send to the store. Undefined if nothing has changed or a save is in flight. */
   begin(): Save | undefined {
-    if (this.#underWay !== undefined || this.isSaved || this.#isOver) return undefined;
+    if (this.#inFlight !== undefined || this.isSaved || this.#isClosed) return undefined;
     this.#seq += 1;
     const save = { seq: this.#seq, record: this.latest };
-    this.#underWay = { save, version: this.#version, tries: 1 };
+    this.#inFlight = { save, version: this.#version, tries: 1 };
     return save;
   }
 
   /** Records that the save in flight is being resent unchanged. The store did not confirm it, but may have applied it. */
-  repeat(): void {
-    if (this.#underWay === undefined) return;
-    this.#underWay.tries += 1;
+  recordRetry(): void {
+    if (this.#inFlight === undefined) return;
+    this.#inFlight.tries += 1;
   }
 
   /** Records that the store confirmed the save in flight, and runs the callbacks that were waiting for it. */
   confirm(): void {
-    if (this.#underWay === undefined) return;
-    const { save, version } = this.#underWay;
-    this.#underWay = undefined;
+    if (this.#inFlight === undefined) return;
+    const { save, version } = this.#inFlight;
+    this.#inFlight = undefined;
     this.saved = save.record;
     this.#savedVersion = version;
     const first = this.#waiting.findIndex((waiting) => waiting.version > version);
@@ -98,12 +98,12 @@ export class SaveLine {
    * earlier attempt may have arrived, and been read by the later owner
    */
   abandon(isRefused: boolean): void {
-    const underWay = this.#underWay;
-    this.#underWay = undefined;
-    this.#isOver = true;
-    const isCertain = isRefused && underWay?.tries === 1;
+    const inFlight = this.#inFlight;
+    this.#inFlight = undefined;
+    this.#isClosed = true;
+    const isCertain = isRefused && inFlight?.tries === 1;
     for (const { failed, version } of this.#waiting.splice(0)) {
-      const wasSent = underWay !== undefined && version <= underWay.version;
+      const wasSent = inFlight !== undefined && version <= inFlight.version;
       failed(wasSent && !isCertain ? "unknown" : "unsaved");
     }
   }

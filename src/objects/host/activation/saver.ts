@@ -2,15 +2,15 @@ import { type Clock, monotonicNow } from "../../../kernel/clock.ts";
 import type { Outcome } from "../../../kernel/errors.ts";
 import type { ObjectCounts } from "../../counts.ts";
 import type { Claimed, ObjectId, ObjectRecord } from "../../store.ts";
-import { type StoreAnswer, saveTimeoutMs } from "../../stores/client/ask-store.ts";
+import { type StoreResult, saveTimeoutMs } from "../../stores/client/ask-store.ts";
 import type { StoreJob } from "../../stores/client/backlog.ts";
 import { LateReply } from "../../stores/client/late-reply.ts";
 import { readSave } from "../../stores/client/replies.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
-import { type Save, SaveLine } from "./save-queue.ts";
+import { type Save, SaveTracker } from "./save-queue.ts";
 
 /** Retry backoff for failed saves. */
-const AGAIN_MS = { first: 50, last: 5_000 } as const;
+const RETRY_MS = { first: 50, last: 5_000 } as const;
 
 type SaveResult = "saved" | "superseded";
 
@@ -40,8 +40,8 @@ export class NotSavedError extends Error {
 export class Saver {
   readonly #owner: SaverOwner;
   readonly #turn: bigint;
-  readonly #line: SaveLine;
-  #isOver = false;
+  readonly #tracker: SaveTracker;
+  #isEnded = false;
   #isSaving = false;
   /** The first attempt of a save while it is queued. It includes all changes made until it is sent. */
   #queued: StoreJob<SaveResult> | undefined;
@@ -51,50 +51,50 @@ export class Saver {
   constructor(owner: SaverOwner, { record, turn }: Claimed) {
     this.#owner = owner;
     this.#turn = turn;
-    this.#line = new SaveLine(record);
+    this.#tracker = new SaveTracker(record);
   }
 
   /** The record after the last change. */
   get latest(): ObjectRecord | undefined {
-    return this.#line.latest;
+    return this.#tracker.latest;
   }
 
   /** The last record that the store confirmed. Only this one may be revealed to others. */
   get saved(): ObjectRecord | undefined {
-    return this.#line.saved;
+    return this.#tracker.saved;
   }
 
   get isSaved(): boolean {
-    return this.#line.isSaved;
+    return this.#tracker.isSaved;
   }
 
   /** True if no more saves will be made. */
-  get isOver(): boolean {
-    return this.#line.isOver;
+  get isClosed(): boolean {
+    return this.#tracker.isClosed;
   }
 
   /** Number of callbacks waiting for a save. */
   get waiting(): number {
-    return this.#line.waiting;
+    return this.#tracker.waiting;
   }
 
   /** Position in the store's queue of the save that the next change would join. Undefined if no save is queued. */
-  get place(): number | undefined {
-    return this.#queued?.place;
+  get queuePosition(): number | undefined {
+    return this.#queued?.position;
   }
 
   /** Records the deadline of a new call, so that the queued save does not count as abandoned before then. */
-  awaitUntil(expiresAtMs: number): void {
+  extendDeadline(expiresAtMs: number): void {
     if (expiresAtMs <= this.#awaitedUntilMs) return;
     this.#awaitedUntilMs = expiresAtMs;
     if (this.#queued !== undefined) this.#owner.store?.saves.resume(this.#queued);
   }
 
   change(record: ObjectRecord | undefined): void {
-    this.#line.change(record);
+    this.#tracker.change(record);
     const { store } = this.#owner;
     if (store === undefined) {
-      this.#line.begin();
+      this.#tracker.begin();
       this.#confirm();
     } else if (!this.#isSaving) {
       this.#isSaving = true;
@@ -104,63 +104,63 @@ export class Saver {
 
   /** Calls `saved` once all changes so far are in the store, immediately if they already are. */
   whenSaved(saved: () => void, failed: (outcome: Outcome) => void): void {
-    this.#line.whenSaved(saved, failed);
+    this.#tracker.whenSaved(saved, failed);
   }
 
   /** Resolves once all changes so far are in the store. @throws NotSavedError */
   allSaved(): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#line.whenSaved(resolve, (outcome) => reject(new NotSavedError(outcome)));
+      this.#tracker.whenSaved(resolve, (outcome) => reject(new NotSavedError(outcome)));
     });
   }
 
   /** Deletes the store entry of an object that never had a state. The entry holds only the claim. */
-  tidy(): void {
-    if (this.#owner.store !== undefined && this.saved === undefined && !this.#line.hasChanged)
+  deleteIfEmpty(): void {
+    if (this.#owner.store !== undefined && this.saved === undefined && !this.#tracker.hasChanged)
       this.change(undefined);
   }
 
   /** Stops saving, and fails all waiters. */
   end(): void {
-    this.#isOver = true;
-    this.#line.abandon(false);
+    this.#isEnded = true;
+    this.#tracker.abandon(false);
   }
 
   #confirm(): void {
-    this.#line.confirm();
+    this.#tracker.confirm();
     this.#owner.onSaved();
   }
 
   /** Never rejects. */
   async #saveAll(client: StoreClient): Promise<void> {
     const { clock, counts } = this.#owner;
-    const line = this.#line;
-    while (!line.isSaved && !line.isOver) {
+    const tracker = this.#tracker;
+    while (!tracker.isSaved && !tracker.isClosed) {
       let save: Save | undefined;
       const sinceMs = monotonicNow(clock);
       this.#queued = {
         isRetry: false,
-        isWanted: () => !line.isOver,
+        isWanted: () => !tracker.isClosed,
         // A change that no caller waited for, such as one made by an alarm, keeps its position in the queue.
         isAbandonedAt: (atMs) => sinceMs < this.#awaitedUntilMs && this.#awaitedUntilMs < atMs,
-        bytes: () => bytesOf(line.latest),
-        timeoutMs: () => saveTimeoutMs(0, bytesOf(line.latest)),
+        bytes: () => bytesOf(tracker.latest),
+        timeoutMs: () => saveTimeoutMs(0, bytesOf(tracker.latest)),
         send: (request) => {
           this.#queued = undefined;
-          save = line.begin();
+          save = tracker.begin();
           return save && client.store.save(this.#owner.id, this.#turn, save.seq, save.record, request);
         },
         read: readSave,
       };
-      const first = await client.saves.ask(this.#queued);
+      const first = await client.saves.submit(this.#queued);
       if (first === undefined || save === undefined) break;
       const result = "answer" in first ? first.answer : await this.#retry(client, save, first);
       if (result === "saved") counts.saves += 1;
       else if (result === "superseded") counts.failedSaves += 1;
-      if (this.#isOver) break;
+      if (this.#isEnded) break;
       if (result === "saved") this.#confirm();
       else {
-        line.abandon(true);
+        tracker.abandon(true);
         this.#owner.onSuperseded();
       }
     }
@@ -171,34 +171,34 @@ export class Saver {
   async #retry(
     client: StoreClient,
     { record, seq }: Save,
-    first: StoreAnswer<SaveResult>,
+    first: StoreResult<SaveResult>,
   ): Promise<SaveResult | undefined> {
     const { clock, counts, id } = this.#owner;
     const late = new LateReply<SaveResult>();
     let timeouts = 0;
     const job: StoreJob<SaveResult> = {
       isRetry: true,
-      isWanted: () => !this.#isOver && late.reply === undefined,
+      isWanted: () => !this.#isEnded && late.reply === undefined,
       bytes: () => bytesOf(record),
       timeoutMs: () => saveTimeoutMs(timeouts, bytesOf(record)),
       send: (request) => {
-        this.#line.repeat();
+        this.#tracker.recordRetry();
         return client.store.save(id, this.#turn, seq, record, request);
       },
       read: readSave,
     };
-    let asked: StoreAnswer<SaveResult> | undefined = first;
-    for (let failures = 0; asked !== undefined && "failure" in asked; failures += 1) {
+    let attempt: StoreResult<SaveResult> | undefined = first;
+    for (let failures = 0; attempt !== undefined && "failure" in attempt; failures += 1) {
       counts.failedSaves += 1;
-      this.#owner.onSaveFailed(asked.failure);
-      if (this.#isOver) return undefined;
-      if (asked.late !== undefined) timeouts += 1;
-      late.expect(asked);
-      await late.pause(clock, client.backoffMs(AGAIN_MS, failures));
-      if (this.#isOver) return undefined;
-      asked = late.reply ?? (await late.or(client.saves.ask(job)));
+      this.#owner.onSaveFailed(attempt.failure);
+      if (this.#isEnded) return undefined;
+      if (attempt.late !== undefined) timeouts += 1;
+      late.expect(attempt);
+      await late.pause(clock, client.backoffMs(RETRY_MS, failures));
+      if (this.#isEnded) return undefined;
+      attempt = late.reply ?? (await late.race(client.saves.submit(job)));
     }
-    return asked?.answer;
+    return attempt?.answer;
   }
 }
 

@@ -16,7 +16,7 @@ export class ObjectSelf implements Self<unknown> {
   readonly #clock: Clock;
   /** Callbacks registered with `self.after`. They run once the call's changes are saved. */
   readonly effects: ((state: never) => unknown)[] = [];
-  #isOver = false;
+  #isClosed = false;
 
   constructor(activation: Activation, clock: Clock) {
     this.#activation = activation;
@@ -24,11 +24,11 @@ export class ObjectSelf implements Self<unknown> {
   }
 
   get state(): unknown {
-    return this.#present("state").state.value;
+    return this.#requireOpen("state").state.value;
   }
 
   set state(state: unknown) {
-    this.#present("state").state.value = state;
+    this.#requireOpen("state").state.value = state;
   }
 
   get key(): Key {
@@ -61,7 +61,7 @@ export class ObjectSelf implements Self<unknown> {
     return (afterMs) => {
       if (afterMs !== undefined && !(typeof afterMs === "number" && afterMs >= 0 && Number.isFinite(afterMs)))
         throw new InvalidArgumentError("afterMs", afterMs, "milliseconds from 0 on, or undefined");
-      const activation = this.#present("alarm");
+      const activation = this.#requireOpen("alarm");
       if (afterMs !== undefined && !activation.hasOnAlarm)
         throw new Error(
           `Objects of type "${activation.id.type}" have no onAlarm. Add it to their definition.`,
@@ -73,14 +73,14 @@ export class ObjectSelf implements Self<unknown> {
   get after(): (effect: (state: never) => void) => void {
     return (effect) => {
       if (typeof effect !== "function") throw new InvalidArgumentError("effect", effect, "a function");
-      this.#present("after");
+      this.#requireOpen("after");
       this.effects.push(effect);
     };
   }
 
   get save(): () => Promise<void> {
     return () => {
-      const saved = (async () => this.#present("save").save())();
+      const saved = (async () => this.#requireOpen("save").save())();
       // If the call does not await it, the call's own answer reports the failure.
       saved.catch(() => undefined);
       return saved;
@@ -92,16 +92,16 @@ export class ObjectSelf implements Self<unknown> {
   }
 
   get end(): (options?: EndOptions) => void {
-    return (options) => this.#present("end").end(options?.forget === true);
+    return (options) => this.#requireOpen("end").end(options?.forget === true);
   }
 
   /** Invalidates this `self` at the end of its call. */
   close(): void {
-    this.#isOver = true;
+    this.#isClosed = true;
   }
 
-  #present(part: string): Activation {
-    if (!this.#isOver) return this.#activation;
+  #requireOpen(part: string): Activation {
+    if (!this.#isClosed) return this.#activation;
     throw new Error(
       `self.${part} was used after the call had ended. Call the object again instead. Functions for self.after() are given the saved state.`,
     );

@@ -2,11 +2,11 @@ import { monotonicNow } from "../../../kernel/clock.ts";
 import { LoadShedder } from "../../../runtime/load-shedder.ts";
 import { SWEEP_MS } from "../../../runtime/mailbox.ts";
 import type { Cluster } from "../../cluster.ts";
-import { type Answer, FULL } from "../../messages.ts";
+import { FULL, type HostReply } from "../../messages.ts";
 import type { Turn } from "../../turn.ts";
 
 /** Returns the refusal for a call that cannot finish before its timeout. */
-export function tooLate({ caller }: Pick<Turn, "caller">): Answer {
+export function timeoutRefusal({ caller }: Pick<Turn, "caller">): HostReply {
   return [FULL, "timeoutMs", Math.ceil(caller?.timeoutMs ?? 0)];
 }
 
@@ -19,7 +19,7 @@ interface TurnQueue {
 }
 
 /** Returns the refusal if a call cannot be queued. If it returns undefined, the caller must queue the call. */
-export function refusalOf(call: Turn, queue: TurnQueue, cluster: Cluster): Answer | undefined {
+export function refusalOf(call: Turn, queue: TurnQueue, cluster: Cluster): HostReply | undefined {
   const saving = queue.saver.waiting;
   if (!queue.isQuiet || saving >= cluster.mailbox)
     queue.backlog ??= new TurnBacklog(cluster, queue.turns, () => {
@@ -34,7 +34,7 @@ export function nextTurn({ backlog, turns }: TurnQueue, { runQueue }: Cluster): 
   const mayBegin = backlog?.mayBegin(turn) ?? turn.isAwaited();
   if (turn.caller === undefined) return mayBegin ? turn : undefined;
   if (mayBegin && runQueue.mayBegin(turn.caller)) return turn;
-  turn.refuse(tooLate(turn));
+  turn.refuse(timeoutRefusal(turn));
   return undefined;
 }
 
@@ -60,7 +60,7 @@ export class TurnBacklog {
   }
 
   /** @param saving the number of calls that have run and are waiting for a save */
-  refusalOf(turn: Turn, saving: number): Answer | undefined {
+  refusalOf(turn: Turn, saving: number): HostReply | undefined {
     const turns = this.#turns;
     this.#isUsed = true;
     let refusal = this.#limitReached(turn, saving);
@@ -71,7 +71,7 @@ export class TurnBacklog {
     }
     if (refusal !== undefined) return refusal;
     if (turn.caller !== undefined && !this.#shedder.admits(turn.caller, this.#now(), turns.length, 0))
-      return tooLate(turn);
+      return timeoutRefusal(turn);
     this.#count(turn, 1);
     return undefined;
   }
@@ -88,7 +88,7 @@ export class TurnBacklog {
     return mayBegin;
   }
 
-  #limitReached({ bytes = 0 }: Turn, saving: number): Answer | undefined {
+  #limitReached({ bytes = 0 }: Turn, saving: number): HostReply | undefined {
     const { mailbox, mailboxBytes } = this.#cluster;
     const turns = this.#turns;
     if (turns.length + saving >= mailbox) return [FULL, "mailbox", mailbox];
@@ -114,7 +114,7 @@ export class TurnBacklog {
   #removeExpired(): void {
     const nowMs = this.#now();
     for (const turn of this.#turns.splice(0)) {
-      if (turn.caller !== undefined && this.#isExpired(turn, nowMs)) turn.refuse(tooLate(turn));
+      if (turn.caller !== undefined && this.#isExpired(turn, nowMs)) turn.refuse(timeoutRefusal(turn));
       else this.#turns.push(turn);
     }
   }

@@ -1,31 +1,33 @@
 import type { Clock } from "../../../kernel/clock.ts";
-import { doubled } from "../../../kernel/random.ts";
+import { exponentialBackoff } from "../../../kernel/random.ts";
 import { inEmptyContext } from "../../../kernel/user-code.ts";
 import type { StoreRequest } from "../../store.ts";
-import { STORE_MS, StoreDeadline, transferMs } from "../deadline.ts";
+import { STORE_TIMEOUT_MS, StoreDeadline, transferMs } from "../deadline.ts";
 
-export { STORE_MS };
+export { STORE_TIMEOUT_MS as STORE_MS };
 
 /**
  * Deadlines double after each timeout, so that a slow store gets the time it needs. The limits are also the longest wait, after an
  * outage, for a request that was lost in it. The size of a reply is not known beforehand, so reads may take longer than saves.
  */
-const READ_MS = { first: STORE_MS, last: 60_000 } as const;
-const SAVE_MS = { first: STORE_MS, last: 20_000 } as const;
+const READ_MS = { first: STORE_TIMEOUT_MS, last: 60_000 } as const;
+const SAVE_MS = { first: STORE_TIMEOUT_MS, last: 20_000 } as const;
 const TRANSFER_FACTOR = { first: 1, last: 32 } as const;
 
 /** @param timeouts how many earlier tries have timed out */
 export function readTimeoutMs(timeouts: number): number {
-  return doubled(READ_MS, timeouts);
+  return exponentialBackoff(READ_MS, timeouts);
 }
 
 /** @param timeouts how many earlier tries have timed out */
 export function saveTimeoutMs(timeouts: number, bytes: number): number {
-  return doubled(SAVE_MS, timeouts) + transferMs(bytes) * doubled(TRANSFER_FACTOR, timeouts);
+  return (
+    exponentialBackoff(SAVE_MS, timeouts) + transferMs(bytes) * exponentialBackoff(TRANSFER_FACTOR, timeouts)
+  );
 }
 
 /** The result of one request. */
-export type StoreAnswer<T> =
+export type StoreResult<T> =
   | { readonly answer: T }
   | {
       readonly failure: unknown;
@@ -39,13 +41,13 @@ export type StoreAnswer<T> =
  * @param read throws for a malformed reply
  * @param stalledMs see `StoreDeadline`
  */
-export function askStore<T>(
+export function sendToStore<T>(
   clock: Clock,
   timeoutMs: number,
-  ask: (request: StoreRequest) => unknown,
+  send: (request: StoreRequest) => unknown,
   read: (reply: unknown) => T,
   stalledMs: () => number,
-): Promise<StoreAnswer<T>> {
+): Promise<StoreResult<T>> {
   return new Promise((resolve) => {
     let deliver: (answered: { readonly answer: T }) => void = resolve;
     const onExpired = (failure: unknown): void => {
@@ -58,7 +60,7 @@ export function askStore<T>(
     // One save covers the calls of many callers, so it must not join the transaction or trace of one of them.
     const run = async (): Promise<void> => {
       try {
-        const answer = read(await inEmptyContext(() => ask(deadline)));
+        const answer = read(await inEmptyContext(() => send(deadline)));
         deliver({ answer });
       } catch (failure) {
         resolve({ failure });

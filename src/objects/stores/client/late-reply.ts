@@ -1,5 +1,5 @@
 import { type Clock, pause } from "../../../kernel/clock.ts";
-import type { StoreAnswer } from "./ask-store.ts";
+import type { StoreResult } from "./ask-store.ts";
 
 /** Catches a late reply to an attempt that has timed out. Such a reply cuts short the backoff, or the wait for the retry. */
 export class LateReply<T> {
@@ -8,9 +8,9 @@ export class LateReply<T> {
   #wake: ((reply: { readonly answer: T }) => void) | undefined;
 
   /** @param isValid checks on arrival whether the reply can still be used */
-  expect(asked: StoreAnswer<T>, isValid = (): boolean => true): void {
-    if ("answer" in asked) return;
-    void asked.late?.then((reply) => {
+  expect(result: StoreResult<T>, isValid = (): boolean => true): void {
+    if ("answer" in result) return;
+    void result.late?.then((reply) => {
       if (!isValid()) return;
       this.reply ??= reply;
       this.#wake?.(reply);
@@ -18,11 +18,11 @@ export class LateReply<T> {
   }
 
   async pause(clock: Clock, ms: number): Promise<void> {
-    if (this.reply === undefined) await this.or(pause(clock, ms));
+    if (this.reply === undefined) await this.race(pause(clock, ms));
   }
 
   /** The result of the work, or the late reply if that comes first. */
-  or<R>(work: Promise<R>): Promise<R | { readonly answer: T }> {
+  race<R>(work: Promise<R>): Promise<R | { readonly answer: T }> {
     return new Promise((resolve) => {
       this.#wake = resolve;
       void work.then(resolve);

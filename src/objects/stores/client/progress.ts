@@ -1,6 +1,6 @@
 /** Replies are sampled at most this often, and 240 samples cover one minute. */
-const STEP_MS = 250;
-const MOST_NOTED = 240;
+const SAMPLE_MS = 250;
+const MAX_SAMPLES = 240;
 
 /**
  * Distinguishes a request that is queued inside the store from one that was lost. As long as the store is answering earlier
@@ -23,8 +23,8 @@ export class StoreProgress {
     const replies = this.#replies;
     while ((replies.at(-1)?.order ?? 0) > order) replies.pop();
     const last = replies.at(-1);
-    if (last !== undefined && atMs - last.atMs < STEP_MS) return;
-    if (replies.push({ order, atMs }) > MOST_NOTED) replies.shift();
+    if (last !== undefined && atMs - last.atMs < SAMPLE_MS) return;
+    if (replies.push({ order, atMs }) > MAX_SAMPLES) replies.shift();
   }
 
   /** Returns when the store last answered a request that was sent before this one. */

@@ -1,7 +1,7 @@
 import { ByteBudget } from "../../../kernel/byte-budget.ts";
 import { type Clock, monotonicNow } from "../../../kernel/clock.ts";
-import { STORE_MS, transferMs } from "../deadline.ts";
-import { askStore, type StoreAnswer } from "./ask-store.ts";
+import { STORE_TIMEOUT_MS, transferMs } from "../deadline.ts";
+import { type StoreResult, sendToStore } from "./ask-store.ts";
 import { StoreBacklog, type StoreJob, type WaitingJob } from "./backlog.ts";
 import type { StoreProgress } from "./progress.ts";
 import { StoreRate } from "./rate.ts";
@@ -18,7 +18,7 @@ const DELAYED_MS = 100;
 /** A rejected request keeps its slot for this long, multiplied by the fraction of requests that are being rejected. */
 const REJECTED_MS = 500;
 /** How long a retry may be held back because the store is answering requests that have timed out. */
-const HELD_MS = 60_000;
+const MAX_RETRY_HOLD_MS = 60_000;
 
 export interface StoreLimits {
   readonly storeRequests: number;
@@ -45,7 +45,7 @@ export class StoreQueue {
   readonly rate = new StoreRate();
   readonly #clock: Clock;
   readonly #progress: StoreProgress;
-  readonly #most: number;
+  readonly #maxRequests: number;
   readonly #window: StoreWindow;
   readonly #bytes: ByteBudget;
   readonly #backlog: StoreBacklog;
@@ -64,7 +64,7 @@ export class StoreQueue {
   constructor(clock: Clock, progress: StoreProgress, { storeBytes, storeRequests }: StoreLimits) {
     this.#clock = clock;
     this.#progress = progress;
-    this.#most = storeRequests;
+    this.#maxRequests = storeRequests;
     this.#window = new StoreWindow(storeRequests);
     this.#bytes = new ByteBudget("storeBytes", storeBytes);
     this.#backlog = new StoreBacklog(this.#bytes, storeBytes / storeRequests);
@@ -82,12 +82,12 @@ export class StoreQueue {
   /**
    * Estimates how much longer than `baseMs` a request will take. Zero unless the store is known to be saturated.
    *
-   * @param place the queue position, for a request that is already waiting
+   * @param position the queue position, for a request that is already waiting
    */
-  delayMs(place?: number): number {
+  delayMs(position?: number): number {
     const { perMs } = this.rate;
     if (perMs === undefined) return 0;
-    return Math.max(0, (this.#backlog.ahead(place) + this.#slots.size + 1) / perMs - this.baseMs);
+    return Math.max(0, (this.#backlog.ahead(position) + this.#slots.size + 1) / perMs - this.baseMs);
   }
 
   /** Restores the priority of a deferred request, because a caller is waiting for it again. */
@@ -96,7 +96,7 @@ export class StoreQueue {
   }
 
   /** Sends a request as soon as a slot is free. Resolves to undefined if it is no longer wanted by then. Never rejects. */
-  ask<T>(job: StoreJob<T>): Promise<StoreAnswer<T> | undefined> {
+  submit<T>(job: StoreJob<T>): Promise<StoreResult<T> | undefined> {
     return new Promise((resolve) => {
       const nowMs = this.#nowMs;
       if (this.isIdle && !job.isRetry) this.#unansweredSinceMs = nowMs;
@@ -124,7 +124,7 @@ export class StoreQueue {
       this.#backlog.prune(perMs === undefined ? nowMs : nowMs + this.#slots.size / perMs);
       if (this.#slots.size + 1 > size) return;
       const waiting = this.#backlog.take(
-        isCatchingUp ? this.#withoutLag(nowMs) - HELD_MS : Number.POSITIVE_INFINITY,
+        isCatchingUp ? this.#withoutLag(nowMs) - MAX_RETRY_HOLD_MS : Number.POSITIVE_INFINITY,
       );
       if (waiting === undefined) return;
       this.#send(waiting, nowMs);
@@ -136,26 +136,26 @@ export class StoreQueue {
     const progress = this.#progress;
     const slot: Slot = { order: progress.next(), bytes: job.bytes(), sentAtMs, freeAtMs: undefined };
     this.#slots.add(slot);
-    this.#bytes.take(this.#backlog.counted(slot.bytes));
+    this.#bytes.take(this.#backlog.chargedBytes(slot.bytes));
     this.#sentAtMs = sentAtMs;
     progress.inFlight += 1;
     const load = { own: this.#slots.size, all: progress.inFlight };
     const beganMs = this.#withoutLag(sentAtMs);
     const stalledMs = (): number => this.#nowMs - progress.lastBeforeMs(slot.order);
-    void askStore(this.#clock, job.timeoutMs(), job.send, job.read, stalledMs).then((asked) => {
+    void sendToStore(this.#clock, job.timeoutMs(), job.send, job.read, stalledMs).then((result) => {
       const nowMs = this.#nowMs;
       // Resolve before sending more requests, because a late reply may make them unnecessary.
-      resolve(asked);
-      if ("answer" in asked) this.#answered(slot, { beganMs, load, sinceMs: waiting.sinceMs }, nowMs);
-      else if (asked.late === undefined) this.#rejected(job, slot, nowMs);
+      resolve(result);
+      if ("answer" in result) this.#answered(slot, { beganMs, load, sinceMs: waiting.sinceMs }, nowMs);
+      else if (result.late === undefined) this.#rejected(job, slot, nowMs);
       else {
         this.#expire(slot, nowMs);
-        void asked.late.then(() => this.#answeredLate(slot));
+        void result.late.then(() => this.#answeredLate(slot));
       }
       this.#sendWaiting(nowMs);
       if (!this.isIdle) return;
       this.rate.reset();
-      if ("answer" in asked) this.#window.idle();
+      if ("answer" in result) this.#window.idle();
     });
   }
 
@@ -165,17 +165,17 @@ export class StoreQueue {
     this.#window.answered(endedMs - beganMs, load, isBackedUp ? this.#slots.size : 0);
     // Count the time in the queue only if there is still a backlog. Otherwise it merely shows that the window had to grow.
     this.rate.answered(endedMs - (isBackedUp ? sinceMs : beganMs) > 2 * this.baseMs + DELAYED_MS);
-    this.#noteAnswer(slot, nowMs);
+    this.#recordReply(slot, nowMs);
     this.#free(slot);
   }
 
   #answeredLate(slot: Slot): void {
     this.#answeredLateAtMs = this.#nowMs;
     this.#window.answeredLate();
-    this.#noteAnswer(slot, this.#answeredLateAtMs);
+    this.#recordReply(slot, this.#answeredLateAtMs);
   }
 
-  #noteAnswer({ order }: Slot, nowMs: number): void {
+  #recordReply({ order }: Slot, nowMs: number): void {
     this.#progress.answered(order, nowMs);
     this.#answeredAtMs = nowMs;
     this.#unansweredSinceMs = undefined;
@@ -199,7 +199,7 @@ export class StoreQueue {
   /** @returns true if the slot was still in use */
   #free(slot: Slot): boolean {
     if (!this.#slots.delete(slot)) return false;
-    this.#bytes.release(this.#backlog.counted(slot.bytes));
+    this.#bytes.release(this.#backlog.chargedBytes(slot.bytes));
     this.#progress.inFlight -= 1;
     return true;
   }
@@ -229,14 +229,14 @@ export class StoreQueue {
     if (isSilent) this.rate.reset();
     this.#sendWaiting(nowMs);
     if (isSilent && nowMs - this.#sentAtMs >= silenceMs)
-      this.#sendWaiting(nowMs, Math.min(this.#most, this.#slots.size + 1));
+      this.#sendWaiting(nowMs, Math.min(this.#maxRequests, this.#slots.size + 1));
     this.#isTicking = false;
     if (!this.isIdle) this.#tickLater(nowMs);
   }
 
   /** True if a request should lose its slot. A retry has a longer deadline, but keeps its slot no longer than a first attempt. */
   #isLost({ bytes, order, sentAtMs }: Slot, nowMs: number): boolean {
-    const sinceMs = nowMs - STORE_MS - transferMs(bytes);
+    const sinceMs = nowMs - STORE_TIMEOUT_MS - transferMs(bytes);
     return sentAtMs <= sinceMs && this.#progress.lastBeforeMs(order) <= sinceMs;
   }
 }

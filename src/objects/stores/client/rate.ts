@@ -15,7 +15,7 @@ export class StoreRate {
   #onTime = 0;
   #delayed = 0;
   /** How long replies have contradicted `#isSaturated`. Undefined if the latest ones agreed with it. */
-  #contraryMs: number | undefined;
+  #disagreementMs: number | undefined;
   /** Exponentially decaying sums. */
   #replies = 0;
   #refusals = 0;
@@ -44,31 +44,31 @@ export class StoreRate {
     const isDelayed = this.#delayed > this.#onTime;
     this.#onTime = 0;
     this.#delayed = 0;
-    const kept = Math.exp(-elapsedMs / Math.max(AVERAGE_MS, 3 * baseMs));
-    this.#replies = this.#replies * kept + replies;
-    this.#refusals *= kept;
-    this.#elapsedMs = this.#elapsedMs * kept + elapsedMs;
-    if (this.#contraryMs !== undefined) this.#contraryMs += elapsedMs;
+    const decay = Math.exp(-elapsedMs / Math.max(AVERAGE_MS, 3 * baseMs));
+    this.#replies = this.#replies * decay + replies;
+    this.#refusals *= decay;
+    this.#elapsedMs = this.#elapsedMs * decay + elapsedMs;
+    if (this.#disagreementMs !== undefined) this.#disagreementMs += elapsedMs;
     if (replies === 0) return;
-    if (isDelayed === this.#isSaturated) this.#contraryMs = undefined;
-    else if (this.#contraryMs === undefined) {
-      this.#contraryMs = 0;
+    if (isDelayed === this.#isSaturated) this.#disagreementMs = undefined;
+    else if (this.#disagreementMs === undefined) {
+      this.#disagreementMs = 0;
       // Discard the earlier samples: they measured the callers' demand, not the store's capacity.
-      if (isDelayed) this.#forget();
-    } else if (this.#contraryMs >= EVIDENCE_MS[isDelayed ? "saturated" : "recovered"]) {
+      if (isDelayed) this.#clearSums();
+    } else if (this.#disagreementMs >= EVIDENCE_MS[isDelayed ? "saturated" : "recovered"]) {
       this.#isSaturated = isDelayed;
-      this.#contraryMs = undefined;
+      this.#disagreementMs = undefined;
     }
   }
 
   /** Discards the measurement when the store is idle or unresponsive, because its later speed is unknown. */
   reset(): void {
     this.#isSaturated = false;
-    this.#contraryMs = undefined;
-    this.#forget();
+    this.#disagreementMs = undefined;
+    this.#clearSums();
   }
 
-  #forget(): void {
+  #clearSums(): void {
     this.#replies = 0;
     this.#refusals = 0;
     this.#elapsedMs = 0;

@@ -1,6 +1,6 @@
 import { isUint8Array } from "node:util/types";
 import { quote } from "../../../kernel/quote.ts";
-import { isRecord, loose } from "../../../kernel/unknown-fields.ts";
+import { isRecord, looseFields } from "../../../kernel/unknown-fields.ts";
 import { SHARDS } from "../../shards.ts";
 import type { Claimed, Key, ObjectRecord } from "../../store.ts";
 
@@ -9,7 +9,7 @@ import type { Claimed, Key, ObjectRecord } from "../../store.ts";
 export function readClaim(reply: unknown): Claimed | "superseded" {
   if (reply === "superseded") return reply;
   if (!isRecord(reply)) throw malformed("claim", typeOf(reply), '"superseded" or { turn, record }');
-  const { record, state, turn } = loose<"record" | "state" | "turn">(reply);
+  const { record, state, turn } = looseFields<"record" | "state" | "turn">(reply);
   if (typeof turn !== "bigint") throw malformed("claim", `the turn ${quote(turn)}`, "a bigint");
   if (record !== undefined) return { turn, record: readRecord(record) };
   if (state !== undefined) throw malformed("claim", "a state outside of `record`", "{ turn, record }");
@@ -19,7 +19,7 @@ export function readClaim(reply: unknown): Claimed | "superseded" {
 function readRecord(record: unknown): ObjectRecord {
   if (!isRecord(record))
     throw malformed("claim", `a record that is ${typeOf(record)}`, "an object, or undefined for no state");
-  const { alarmMs, state, version } = loose<"alarmMs" | "state" | "version">(record);
+  const { alarmMs, state, version } = looseFields<"alarmMs" | "state" | "version">(record);
   if (!isUint8Array(state)) throw malformed("claim", `a state that is ${typeOf(state)}`, "a Uint8Array");
   return {
     version: readNumber(version, "version"),
@@ -51,7 +51,7 @@ export function readDue(reply: unknown): DueKeys {
   const keys: Key[] = [];
   let error: Error | undefined;
   for (const entry of reply as readonly unknown[]) {
-    const { key } = loose<"key">(entry);
+    const { key } = looseFields<"key">(entry);
     if (isKey(key)) keys.push(key);
     else error ??= malformed("due", `the entry ${quote(entry)}`, "{ key, atMs }");
   }

@@ -1,5 +1,5 @@
 import type { Clock } from "../../../kernel/clock.ts";
-import { doubled, fraction, type Growing, type Random } from "../../../kernel/random.ts";
+import { type BackoffRange, exponentialBackoff, fraction, type Random } from "../../../kernel/random.ts";
 import type { ObjectStore } from "../../store.ts";
 import { StoreProgress } from "./progress.ts";
 import { type StoreLimits, StoreQueue } from "./queue.ts";
@@ -53,8 +53,8 @@ export class StoreClient {
   }
 
   /** Returns an exponential backoff with jitter (50% to 100%), so that requests that failed together do not retry together. */
-  backoffMs(times: Growing, failures: number): number {
-    return (doubled(times, failures) * (1 + fraction(this.#random))) / 2;
+  backoffMs(times: BackoffRange, failures: number): number {
+    return (exponentialBackoff(times, failures) * (1 + fraction(this.#random))) / 2;
   }
 
   /** True if a new call can be answered before its caller times out. Otherwise the call is counted as refused. */

@@ -1,10 +1,10 @@
 /** The initial and the minimum number of concurrent requests. */
-const FIRST = 32;
-const LEAST = 8;
+const INITIAL_SIZE = 32;
+const MIN_SIZE = 8;
 /** The window size to use when the first reply of a burst is slow. */
-const UNANSWERED = 256;
+const HIGH_LATENCY_SIZE = 256;
 /** Slots kept between bursts per millisecond of base latency, so that a high-latency store keeps a larger window. */
-const KEPT_PER_MS = 16;
+const IDLE_SLOTS_PER_MS = 16;
 /** How long requests may queue inside the store, beyond twice its base latency. */
 const QUEUED_MS = 300;
 /** A store with a high latency has few round trips in which to grow: each reply adds one slot per 100 ms of latency. */
@@ -31,13 +31,13 @@ export class StoreWindow {
   baseMs = 0;
   /** The fraction of recent requests that were rejected, from 0 to 1. */
   rejectedShare = 0;
-  readonly #most: number;
+  readonly #maxSize: number;
   /** The load at which `baseMs` was measured. */
   #baseLoad: Load | undefined;
 
-  constructor(most: number) {
-    this.#most = most;
-    this.size = Math.min(most, FIRST);
+  constructor(max: number) {
+    this.#maxSize = max;
+    this.size = Math.min(max, INITIAL_SIZE);
   }
 
   /** @param needed the number of slots in use if requests are waiting for a slot, and otherwise 0 */
@@ -62,7 +62,7 @@ export class StoreWindow {
 
   /** A late reply restores the slot that its timeout removed. Its latency is ignored, because it may reflect an outage. */
   answeredLate(): void {
-    if (this.size < UNANSWERED) this.#resize(this.size + 1);
+    if (this.size < HIGH_LATENCY_SIZE) this.#resize(this.size + 1);
   }
 
   rejected(inFlight: number): void {
@@ -76,17 +76,17 @@ export class StoreWindow {
 
   /** Widens the window when the first reply of a burst is slow, because a high-latency store needs many concurrent requests. */
   expectHighLatency(): void {
-    this.#resize(Math.max(this.size, UNANSWERED));
+    this.#resize(Math.max(this.size, HIGH_LATENCY_SIZE));
   }
 
   /**
    * Shrinks the window when idle, as the store may be slower by the next burst. A fast store regains it within a few round trips.
    */
   idle(): void {
-    this.#resize(Math.min(Math.max(this.size, FIRST), FIRST + this.baseMs * KEPT_PER_MS));
+    this.#resize(Math.min(Math.max(this.size, INITIAL_SIZE), INITIAL_SIZE + this.baseMs * IDLE_SLOTS_PER_MS));
   }
 
   #resize(size: number): void {
-    this.size = Math.min(this.#most, Math.max(LEAST, size));
+    this.size = Math.min(this.#maxSize, Math.max(MIN_SIZE, size));
   }
 }

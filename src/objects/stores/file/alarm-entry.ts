@@ -35,7 +35,7 @@ export function entriesByObject(names: readonly string[]): ReadonlyMap<string, r
  * progress. If the object has an alarm, the newest of the others stays too. An older one would not do: another process that saw
  * the earlier alarm cleared may delete it.
  */
-export function uselessEntries(names: readonly string[], mark: Mark): readonly string[] {
+export function obsoleteEntries(names: readonly string[], mark: Mark): readonly string[] {
   const past = names
     .flatMap(readEntry)
     .filter(({ seq, turn }) => turn < mark.turn || (turn === mark.turn && seq <= mark.seq))

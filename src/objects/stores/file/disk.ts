@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import { constants } from "node:fs";
 import { mkdir, mkdtemp, open, opendir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { loose } from "../../../kernel/unknown-fields.ts";
+import { looseFields } from "../../../kernel/unknown-fields.ts";
 
 /** States may contain secrets, so only the user who runs the program can read them. */
 const FOLDER_MODE = 0o700;
@@ -14,7 +14,7 @@ const READ_FLAGS = constants.O_RDONLY | (constants.O_NONBLOCK ?? 0);
 type Reason = "ENOENT" | "EEXIST" | "EPERM" | "EISDIR";
 
 export function codeOf(error: unknown): unknown {
-  return loose<"code">(error).code;
+  return looseFields<"code">(error).code;
 }
 
 /** Returns a hash that is a valid file name on any file system, including case-insensitive ones. */
@@ -23,7 +23,7 @@ export function hashOf(text: string): string {
 }
 
 /** @returns undefined if the operation failed with one of these error codes */
-async function attempt<T>(step: Promise<T>, ...reasons: readonly Reason[]): Promise<T | undefined> {
+async function ignoreCodes<T>(step: Promise<T>, ...reasons: readonly Reason[]): Promise<T | undefined> {
   try {
     return await step;
   } catch (error) {
@@ -34,12 +34,12 @@ async function attempt<T>(step: Promise<T>, ...reasons: readonly Reason[]): Prom
 
 /** @returns undefined if there is no such folder */
 export async function namesIn(folder: string): Promise<readonly string[] | undefined> {
-  return attempt(readdir(folder), "ENOENT");
+  return ignoreCodes(readdir(folder), "ENOENT");
 }
 
 /** True if the folder exists and is not empty. Reads at most one name. */
 export async function hasEntries(folder: string): Promise<boolean> {
-  const entries = await attempt(opendir(folder, { bufferSize: 1 }), "ENOENT");
+  const entries = await ignoreCodes(opendir(folder, { bufferSize: 1 }), "ENOENT");
   if (entries === undefined) return false;
   try {
     return (await entries.read()) !== null;
@@ -50,7 +50,7 @@ export async function hasEntries(folder: string): Promise<boolean> {
 
 /** @returns undefined if there is no such file; `irregular` if it is a folder, a pipe or a device, or too large */
 export async function contentOf(file: string, maxBytes: number): Promise<Buffer | "irregular" | undefined> {
-  const handle = await attempt(open(file, READ_FLAGS), "ENOENT");
+  const handle = await ignoreCodes(open(file, READ_FLAGS), "ENOENT");
   if (handle === undefined) return undefined;
   try {
     const stats = await handle.stat();
@@ -63,7 +63,7 @@ export async function contentOf(file: string, maxBytes: number): Promise<Buffer 
 /** @returns false if the source file does not exist */
 export async function renameFile(folder: string, former: string, name: string): Promise<boolean> {
   const renaming = rename(join(folder, former), join(folder, name)).then(() => true);
-  return (await attempt(renaming, "ENOENT")) ?? false;
+  return (await ignoreCodes(renaming, "ENOENT")) ?? false;
 }
 
 /** Creates an empty file, unless it already exists. */
@@ -77,7 +77,7 @@ export async function touchFile(file: string): Promise<void> {
  * @returns false if the file already exists
  */
 export async function writeNewFile(file: string, parts: readonly Uint8Array[]): Promise<boolean> {
-  const handle = await attempt(open(file, "wx", FILE_MODE), "EEXIST");
+  const handle = await ignoreCodes(open(file, "wx", FILE_MODE), "EEXIST");
   if (handle === undefined) return false;
   try {
     try {
@@ -95,10 +95,10 @@ export async function writeNewFile(file: string, parts: readonly Uint8Array[]): 
 
 /** Syncs a folder's entries to the disk. Does nothing on Windows, which refuses to open or to sync a folder. */
 export async function syncFolder(folder: string): Promise<void> {
-  const handle = await attempt(open(folder, "r"), "EISDIR");
+  const handle = await ignoreCodes(open(folder, "r"), "EISDIR");
   if (handle === undefined) return;
   try {
-    await attempt(handle.sync(), "EPERM");
+    await ignoreCodes(handle.sync(), "EPERM");
   } finally {
     await handle.close();
   }
@@ -113,13 +113,13 @@ export class SharedSyncs {
   readonly #next = new Map<string, Promise<void>>();
 
   sync(folder: string): Promise<void> {
-    const next = this.#next.get(folder) ?? this.#follow(folder);
+    const next = this.#next.get(folder) ?? this.#syncAfterRunning(folder);
     this.#next.set(folder, next);
     return next;
   }
 
   /** Starts a new sync after the running one, which may have begun before the caller's file existed. */
-  async #follow(folder: string): Promise<void> {
+  async #syncAfterRunning(folder: string): Promise<void> {
     // A failure of the previous sync is reported to its own callers.
     await this.#running.get(folder)?.catch(() => undefined);
     const running = syncFolder(folder);

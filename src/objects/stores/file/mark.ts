@@ -45,7 +45,7 @@ export function stateName(turn: bigint, seq: number, attempt: number): string {
 }
 
 /** Returns the state files that are older than this mark, and so can never be referenced again. */
-export function outdated(names: readonly string[], { seq, turn }: Mark): readonly string[] {
+export function obsoleteStateFiles(names: readonly string[], { seq, turn }: Mark): readonly string[] {
   return names.filter((name) => {
     const [, ofTurn, ofSeq] = STATE.exec(name) ?? [];
     if (ofTurn === undefined) return false;

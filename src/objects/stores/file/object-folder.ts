@@ -1,9 +1,9 @@
 import { join } from "node:path";
 import { messageOf } from "../../../kernel/errors.ts";
-import { loose } from "../../../kernel/unknown-fields.ts";
+import { looseFields } from "../../../kernel/unknown-fields.ts";
 import type { ObjectRecord } from "../../store.ts";
 import { DamagedError, damaged } from "../damage.ts";
-import type { WrittenId } from "../id.ts";
+import type { EncodedId } from "../id.ts";
 import { codeOf, contentOf, hashOf, namesIn, removeFiles, renameFile, writeNewFile } from "./disk.ts";
 import { type Mark, markName, readMarks, stateName } from "./mark.ts";
 
@@ -16,7 +16,7 @@ const MAX_FILE_BYTES = 65 * 2 ** 20;
 /** Errors that one object's files can cause. Others, such as too many open files, say nothing about the object. */
 const DAMAGE_CODES: readonly unknown[] = ["ENOTDIR", "EISDIR", "ELOOP", "ENXIO", "EACCES", "EIO"];
 
-const CHECK = "Check that it is a folder, and that this user may read it and its files.";
+const ACCESS_HINT = "Check that it is a folder, and that this user may read it and its files.";
 
 export interface Listing {
   readonly mark: Mark;
@@ -49,7 +49,7 @@ export class ObjectFolder {
   async list(): Promise<Listing | undefined> {
     let count = 0;
     for (let listings = 0; listings < MAX_LISTINGS; listings += 1) {
-      const names = await this.#reading(namesIn(this.path));
+      const names = await this.#checkedRead(namesIn(this.path));
       if (names === undefined) return undefined;
       const [mark, ...others] = readMarks(names);
       if (mark !== undefined && others.length === 0) return { mark, names };
@@ -65,7 +65,7 @@ export class ObjectFolder {
 
   /** @returns the name of the file */
   async writeState(
-    id: WrittenId,
+    id: EncodedId,
     turn: bigint,
     seq: number,
     { state, version }: ObjectRecord,
@@ -83,7 +83,7 @@ export class ObjectFolder {
    * @throws DamagedError
    */
   async readState(name: string): Promise<StateFile | undefined> {
-    const content = await this.#reading(contentOf(join(this.path, name), MAX_FILE_BYTES));
+    const content = await this.#checkedRead(contentOf(join(this.path, name), MAX_FILE_BYTES));
     if (content === undefined) {
       // A save removes the old state file only after the mark has stopped referring to it.
       if ((await this.list())?.mark.state !== name) return undefined;
@@ -105,12 +105,12 @@ export class ObjectFolder {
     return damaged(`The folder ${this.path}`, fault);
   }
 
-  async #reading<T>(step: Promise<T>): Promise<T> {
+  async #checkedRead<T>(step: Promise<T>): Promise<T> {
     try {
       return await step;
     } catch (error) {
       if (!DAMAGE_CODES.includes(codeOf(error))) throw error;
-      throw new DamagedError(`The folder ${this.path} cannot be read (${messageOf(error)}). ${CHECK}`, {
+      throw new DamagedError(`The folder ${this.path} cannot be read (${messageOf(error)}). ${ACCESS_HINT}`, {
         cause: error,
       });
     }
@@ -121,7 +121,7 @@ function parseState(content: Buffer): StateFile | undefined {
   const end = content.indexOf("\n");
   if (end < 0) return undefined;
   try {
-    const { key, version } = loose<"key" | "version">(JSON.parse(content.toString("utf8", 0, end)));
+    const { key, version } = looseFields<"key" | "version">(JSON.parse(content.toString("utf8", 0, end)));
     if (typeof key !== "string" || typeof version !== "number") return undefined;
     return { key, version, state: content.subarray(end + 1) };
   } catch {

@@ -3,10 +3,17 @@ import { CachedCheck } from "../cached-check.ts";
 import { Connections, type PostgresPool } from "./connections.ts";
 import { isTableMissing, wasRolledBack } from "./errors.ts";
 import { booleanOf, optionalTextOf, rowsOf } from "./rows.ts";
-import { commentOn, createSequence, createTables, describeTable, refusalOf, transaction } from "./tables.ts";
+import {
+  commentOn,
+  createSequence,
+  createTables,
+  describeTable,
+  tableProblem,
+  transaction,
+} from "./tables.ts";
 
 /** Retry limit after a rollback. One of the conflicting transactions always succeeds, so reaching it means another problem. */
-const MOST_TRIES = 100;
+const MAX_TRIES = 100;
 
 /** Runs statements, creating the table first if necessary and retrying after conflicts. */
 export class Database {
@@ -27,7 +34,7 @@ export class Database {
         return rowsOf(await this.#connections.query({ text, values }, request));
       } catch (error) {
         if (isTableMissing(error) && tries === 1) this.#prepared.reset();
-        else if (!wasRolledBack(error) || tries === MOST_TRIES) throw error;
+        else if (!wasRolledBack(error) || tries === MAX_TRIES) throw error;
       }
     }
   }
@@ -51,7 +58,7 @@ export class Database {
     const [row] = rowsOf(await this.#connections.query({ text: describeTable(table) }, request));
     if (row === undefined) return false;
     const comment = optionalTextOf(row, "comment");
-    const refusal = refusalOf(table, comment, booleanOf(row, "fits"));
+    const refusal = tableProblem(table, comment, booleanOf(row, "fits"));
     if (refusal !== undefined) throw new Error(refusal);
     // A restored dump may lack the comment or sequence. Only earlier releases need them, so a failure to add them is ignored.
     const repair = (text: string) =>

@@ -1,5 +1,5 @@
 import { monotonicNow, pause } from "../../../kernel/clock.ts";
-import { doubled } from "../../../kernel/random.ts";
+import { exponentialBackoff } from "../../../kernel/random.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
 import type { StoreRequest } from "../../store.ts";
 import { isLockTimeout } from "./errors.ts";
@@ -13,7 +13,7 @@ export function asLocked(error: unknown): typeof LOCKED {
   throw error;
 }
 
-const AGAIN_MS = { first: 2, last: 250 } as const;
+const RETRY_MS = { first: 2, last: 250 } as const;
 
 /**
  * Retries while a row is locked, without holding a connection in between, so that other objects are not blocked.
@@ -28,7 +28,7 @@ export async function retryWhileLocked<T>(
   for (let tries = 0; ; tries += 1) {
     const result = await attempt(tries > 0);
     if (result !== LOCKED) return result;
-    const delayMs = doubled(AGAIN_MS, tries);
+    const delayMs = exponentialBackoff(RETRY_MS, tries);
     if (monotonicNow(realClock) + delayMs >= endsAtMs)
       throw new Error(
         "The object's row in PostgreSQL is locked by another transaction. Find it in pg_stat_activity, and end it.",

@@ -11,12 +11,12 @@ export interface PostgresObjectsOptions {
   readonly table?: string | undefined;
 }
 
-const OWNER = "postgresObjects";
+const FUNCTION_NAME = "postgresObjects";
 const DEFAULT_TABLE = "rollcall_object";
 /** Table names are limited to 48 characters, because index names add a suffix and must fit in 63 bytes. */
 const TABLE = /^(?:[a-z_][a-z0-9_]{0,47}\.)?[a-z_][a-z0-9_]{0,47}$/;
 
-const TAKES = {
+const EXPECTED = {
   table: 'a name such as "rollcall_object" or "shop.object", in lower case letters, digits and underscores',
 };
 
@@ -29,10 +29,10 @@ export function checkPostgresObjects(
   pool: unknown,
   input: unknown,
 ): { readonly pool: PostgresPool; readonly table: string } {
-  const { table = DEFAULT_TABLE } = checkBusOptions(OWNER, schema, input, TAKES);
+  const { table = DEFAULT_TABLE } = checkBusOptions(FUNCTION_NAME, schema, input, EXPECTED);
   if (!isPool(pool))
     // Hide the value, which may be a URL or options with a password.
-    throw new InvalidArgumentError(`${OWNER}.pool`, "(hidden)", 'a Pool of package "pg"');
+    throw new InvalidArgumentError(`${FUNCTION_NAME}.pool`, "(hidden)", 'a Pool of package "pg"');
   return { pool, table };
 }
 

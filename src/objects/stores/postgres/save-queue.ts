@@ -1,14 +1,14 @@
 import { monotonicNow } from "../../../kernel/clock.ts";
-import { forgetOldest } from "../../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../../kernel/forget-oldest.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
 import type { ObjectRecord, StoreRequest } from "../../store.ts";
 import { StoreTimeoutError, transferMs } from "../deadline.ts";
-import type { WrittenId } from "../id.ts";
+import type { EncodedId } from "../id.ts";
 import { withDeadline } from "../request.ts";
 import type { LOCKED } from "./locks.ts";
 
 export interface Save {
-  readonly id: WrittenId;
+  readonly id: EncodedId;
   readonly turn: bigint;
   readonly seq: number;
   readonly record: ObjectRecord | undefined;
@@ -28,12 +28,12 @@ export type SendSaves = (saves: readonly Save[], request: StoreRequest) => Promi
 const STATEMENTS = { usual: 2, most: 8 } as const;
 const SLOW_MS = 500;
 /** Limits on the saves and bytes in one statement. A single larger state is sent alone. */
-const MOST_SAVES = 500;
-const MOST_BYTES = 4 * 2 ** 20;
+const MAX_SAVES = 500;
+const MAX_BYTES = 4 * 2 ** 20;
 /** Maximum number of objects remembered as having been in a failed statement. */
-const MOST_SUSPECTS = 10_000;
+const MAX_SUSPECTS = 10_000;
 
-interface Waiting extends Save {
+interface QueuedSave extends Save {
   readonly object: string;
   readonly timeoutMs: number;
   readonly expiresAtMs: number;
@@ -44,7 +44,7 @@ interface Waiting extends Save {
 /** Batches saves. Those that arrive while statements are in flight are sent together in the next statement. */
 export class SaveQueue {
   readonly #send: SendSaves;
-  #waiting: Waiting[] = [];
+  #waiting: QueuedSave[] = [];
   #running = 0;
   #slow = 0;
   /**
@@ -52,7 +52,7 @@ export class SaveQueue {
    * first, and twice as many after each success.
    */
   readonly #suspects = new Map<string, true>();
-  #suspectsAtOnce = 1;
+  #suspectBatchSize = 1;
 
   constructor(send: SendSaves) {
     this.#send = send;
@@ -83,11 +83,11 @@ export class SaveQueue {
     while (this.#running - this.#slow < STATEMENTS.usual && this.#running < STATEMENTS.most) {
       const saves = this.#takeBatch();
       if (saves.length === 0) return;
-      void this.#sendOne(saves);
+      void this.#sendBatch(saves);
     }
   }
 
-  async #sendOne(saves: readonly Waiting[]): Promise<void> {
+  async #sendBatch(saves: readonly QueuedSave[]): Promise<void> {
     let isSlow = false;
     this.#running += 1;
     const cancel = realClock.after(SLOW_MS, () => {
@@ -99,14 +99,14 @@ export class SaveQueue {
       const results = await withDeadline(timeoutOf(saves), (request) => this.#send(saves, request));
       for (const [place, result] of results.entries()) saves[place]?.resolve(result);
       const cleared = saves.filter(({ object }) => this.#suspects.delete(object));
-      if (cleared.length > 0) this.#suspectsAtOnce = Math.min(MOST_SAVES, 2 * cleared.length);
+      if (cleared.length > 0) this.#suspectBatchSize = Math.min(MAX_SAVES, 2 * cleared.length);
     } catch (error) {
       for (const { object, reject } of saves) {
         this.#suspects.set(object, true);
         reject(error);
       }
-      this.#suspectsAtOnce = 1;
-      forgetOldest(this.#suspects, MOST_SUSPECTS);
+      this.#suspectBatchSize = 1;
+      evictOldest(this.#suspects, MAX_SUSPECTS);
     } finally {
       cancel();
       this.#running -= 1;
@@ -116,19 +116,19 @@ export class SaveQueue {
   }
 
   /** Takes the next batch, with each object at most once, because a statement cannot update a row twice. Rejects expired saves. */
-  #takeBatch(): readonly Waiting[] {
+  #takeBatch(): readonly QueuedSave[] {
     if (this.#waiting.length === 0) return [];
     const nowMs = monotonicNow(realClock);
-    const batch: Waiting[] = [];
-    const left: Waiting[] = [];
+    const batch: QueuedSave[] = [];
+    const left: QueuedSave[] = [];
     const objects = new Set<string>();
     let bytes = 0;
     let hasSuspects = false;
     for (const save of this.#waiting) {
       const length = save.record?.state.length ?? 0;
       const isSuspect = this.#suspects.has(save.object);
-      const most = isSuspect ? this.#suspectsAtOnce : MOST_SAVES;
-      const hasRoom = batch.length < most && bytes + length <= MOST_BYTES;
+      const max = isSuspect ? this.#suspectBatchSize : MAX_SAVES;
+      const hasRoom = batch.length < max && bytes + length <= MAX_BYTES;
       const fits = batch.length === 0 || (hasRoom && isSuspect === hasSuspects);
       if (save.expiresAtMs <= nowMs) save.reject(new StoreTimeoutError(save.timeoutMs));
       else if (!fits || objects.has(save.object)) left.push(save);
@@ -148,7 +148,7 @@ export class SaveQueue {
  * Returns a batch's timeout: the longest full timeout of its saves, ignoring time already queued, plus the other states' upload
  * time.
  */
-function timeoutOf(saves: readonly Waiting[]): number {
+function timeoutOf(saves: readonly QueuedSave[]): number {
   const lengths = saves.map(({ record }) => record?.state.length ?? 0);
   const otherBytes = lengths.reduce((sum, length) => sum + length, 0) - Math.max(...lengths);
   return Math.max(...saves.map(({ timeoutMs }) => timeoutMs)) + transferMs(otherBytes);

@@ -29,7 +29,7 @@ FROM pg_class AS c WHERE c.oid = to_regclass('${quoted(table)}')`;
 }
 
 /** @returns why the existing table cannot be used */
-export function refusalOf(
+export function tableProblem(
   table: string,
   comment: string | undefined,
   hasColumns: boolean,

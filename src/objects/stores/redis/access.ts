@@ -2,7 +2,7 @@ import type { Socket } from "node:net";
 import type { ConnectionOptions } from "node:tls";
 import type { RedisAddress } from "../../../clients/redis/address.ts";
 import type { Argument } from "../../../clients/redis/connection.ts";
-import { outcome, RedisConnection } from "../../../clients/redis/connection.ts";
+import { RedisConnection, toResult } from "../../../clients/redis/connection.ts";
 import { logIn } from "../../../clients/redis/login.ts";
 import { valueAt } from "../../../kernel/unknown-fields.ts";
 import { WarningFilter } from "../../../kernel/warning-filter.ts";
@@ -16,12 +16,12 @@ import { Watchdog } from "./watchdog.ts";
 const CONNECT_MS = 5_000;
 
 /** After a failed connect, requests get the same error for this long instead of each trying to connect. */
-const REST_MS = 100;
+const RECONNECT_DELAY_MS = 100;
 
 /** A store's access to its Redis server, through its own connection or the user's client. */
 export interface RedisAccess extends AsyncDisposable {
   /** Names the server in messages, without a password. */
-  readonly place: string;
+  readonly label: string;
   readonly mayBeCluster: boolean;
   /** Changes with each new connection, which may reach another server. Undefined for a `Cluster`. */
   readonly connection: unknown;
@@ -41,13 +41,13 @@ export interface RedisClient {
 }
 
 /** Replaces the server's address in messages when the user supplied the client. */
-const GIVEN = "(of the given client)";
+const USER_CLIENT_LABEL = "(of the given client)";
 
 /** Access through a client that the user supplies, connects and closes. */
-export class GivenClient implements RedisAccess {
-  readonly place = GIVEN;
+export class UserClient implements RedisAccess {
+  readonly label = USER_CLIENT_LABEL;
   readonly mayBeCluster: boolean;
-  readonly warn = warnerOf(GIVEN);
+  readonly warn = warnOnce(USER_CLIENT_LABEL);
   readonly #client: RedisClient;
   readonly #commands: Commands;
 
@@ -70,7 +70,7 @@ export class GivenClient implements RedisAccess {
           if (error !== null) throw error;
           return result;
         } catch (error) {
-          throw explain(error, GIVEN);
+          throw explain(error, USER_CLIENT_LABEL);
         }
       },
     };
@@ -89,7 +89,7 @@ export class GivenClient implements RedisAccess {
 
 /** Access through the store's own connection. It is opened on demand, and again after it has closed. */
 export class OwnConnection implements RedisAccess {
-  readonly place: string;
+  readonly label: string;
   readonly mayBeCluster = false;
   readonly warn: Warn;
   readonly #address: RedisAddress;
@@ -100,8 +100,8 @@ export class OwnConnection implements RedisAccess {
   constructor(address: RedisAddress, tls: ConnectionOptions | undefined) {
     this.#address = address;
     this.#tls = tls;
-    this.place = address.text;
-    this.warn = warnerOf(address.text);
+    this.label = address.text;
+    this.warn = warnOnce(address.text);
   }
 
   get connection(): unknown {
@@ -122,7 +122,7 @@ export class OwnConnection implements RedisAccess {
     try {
       return await this.#connect();
     } catch (error) {
-      realClock.after(REST_MS, () => {
+      realClock.after(RECONNECT_DELAY_MS, () => {
         this.#commands = undefined;
       });
       throw error;
@@ -136,7 +136,7 @@ export class OwnConnection implements RedisAccess {
       const connection = new RedisConnection(
         { address: this.#address, tls: this.#tls, silentMs: CONNECT_MS, isWatched: true },
         () => {
-          withDeadline(CONNECT_MS, () => greet(connection, this.#address, this.warn)).then(
+          withDeadline(CONNECT_MS, () => handshake(connection, this.#address, this.warn)).then(
             () => {
               isOpen = true;
               resolve(commandsOf(connection, text));
@@ -158,26 +158,26 @@ export class OwnConnection implements RedisAccess {
 }
 
 /** Wraps a connection so that it keeps the OS process alive only while commands are in flight. Programs then need not close it. */
-function commandsOf(connection: RedisConnection, place: string): Commands {
-  let underWay = 0;
-  connection.hold(false);
+function commandsOf(connection: RedisConnection, label: string): Commands {
+  let inFlight = 0;
+  connection.keepProcessAlive(false);
   const watchdog = new Watchdog(connection.client, false);
   return {
     async command(request, name, ...args) {
       watch(connection.client, watchdog, request, args);
-      if (underWay === 0) connection.hold(true);
-      underWay += 1;
-      connection.gather();
+      if (inFlight === 0) connection.keepProcessAlive(true);
+      inFlight += 1;
+      connection.batchWrites();
       try {
         return await connection.command(name, ...args);
       } catch (error) {
-        const failure = explain(error, place);
+        const failure = explain(error, label);
         // After a failover, a new connection to the same address may reach the new primary.
         if (failure.code === "READONLY") void connection.close();
         throw failure;
       } finally {
-        underWay -= 1;
-        if (underWay === 0) connection.hold(false);
+        inFlight -= 1;
+        if (inFlight === 0) connection.keepProcessAlive(false);
       }
     },
   };
@@ -195,13 +195,13 @@ function watch(client: unknown, watchdog: Watchdog, request: RequestTime, args: 
 }
 
 /** Logs in and names the connection. @throws RedisFailure if the server cannot be used */
-async function greet(connection: RedisConnection, address: RedisAddress, warn: Warn): Promise<void> {
+async function handshake(connection: RedisConnection, address: RedisAddress, warn: Warn): Promise<void> {
   const { databaseError, userError, warning } = await logIn(connection, address);
   const error = userError ?? databaseError;
   if (error !== undefined) throw new RedisFailure(`Redis ${address.text} cannot be used. ${error}`);
   if (warning !== undefined) warn(warning);
   // The name only helps operators. Managed servers may forbid the command.
-  await outcome(connection.command("CLIENT", "SETNAME", "rollcall-objects"));
+  await toResult(connection.command("CLIENT", "SETNAME", "rollcall-objects"));
 }
 
 type Warn = (message: string) => void;
@@ -210,10 +210,10 @@ type Warn = (message: string) => void;
  * Reports warnings with `process.emitWarning`, because a store has no logger. Each message is emitted once, even across
  * reconnects.
  */
-function warnerOf(place: string): Warn {
+function warnOnce(label: string): Warn {
   const filter = new WarningFilter();
   return (message) => {
     if (!filter.allows(message)) return;
-    process.emitWarning(`Redis ${place} keeps objects. ${message}`, { code: "ROLLCALL_REDIS" });
+    process.emitWarning(`Redis ${label} keeps objects. ${message}`, { code: "ROLLCALL_REDIS" });
   };
 }

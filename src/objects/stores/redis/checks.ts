@@ -2,7 +2,7 @@ import type { StoreRequest } from "../../store.ts";
 import { CachedCheck } from "../cached-check.ts";
 import type { RedisAccess } from "./access.ts";
 import { RedisFailure } from "./failure.ts";
-import { judgeForObjects } from "./fitness.ts";
+import { assessServer } from "./fitness.ts";
 import { INFO, runScript } from "./script.ts";
 
 /** How long a check is cached. `CONFIG SET`, a failover and a slot migration can all change the settings without notice. */
@@ -38,7 +38,7 @@ export class ServerChecks {
   }
 
   async #check(prefix: string, request: StoreRequest): Promise<void> {
-    const { place } = this.#access;
+    const { label: place } = this.#access;
     const commands = await this.#access.commands();
     let info: unknown;
     try {
@@ -52,7 +52,7 @@ export class ServerChecks {
       return;
     }
     this.#connection = this.#access.connection;
-    const { refusal, warnings } = judgeForObjects(String(info));
+    const { refusal, warnings } = assessServer(String(info));
     if (refusal !== undefined) throw new RedisFailure(`Redis ${place} cannot keep objects. ${refusal}`);
     for (const warning of warnings) this.#access.warn(warning);
   }

@@ -35,20 +35,20 @@ export class RedisFailure extends Error {
  * Converts a client error to one that an operator can act on. The original is not kept, because `ioredis` attaches the command,
  * including the object's state.
  *
- * @param place the server's address, without a password
+ * @param label the server's address, without a password
  */
-export function explain(error: unknown, place: string): RedisFailure {
+export function explain(error: unknown, label: string): RedisFailure {
   // A `Cluster` that gives up reports the last answer only in its message.
   const last = /^Too many Cluster redirections\. Last error: ReplyError: (.*)$/s.exec(messageOf(error))?.[1];
   const message = last ?? messageOf(error);
   const isAnswer = last !== undefined || (error instanceof Error && error.name === "ReplyError");
-  if (!isAnswer) return new RedisFailure(`The connection to Redis ${place} failed: ${message}`);
+  if (!isAnswer) return new RedisFailure(`The connection to Redis ${label} failed: ${message}`);
   // Strip the suffix "script: …, on @user_script:62.", which means nothing to users.
   const answer = message.replace(/ script: [0-9a-f]{40}, on @user_script:\d+\.?$/, "");
   const [code = ""] = answer.split(" ", 1);
   const remedy = REMEDIES.get(code) ?? "Check its log.";
   return new RedisFailure(
-    `Redis ${place} answered with an error: ${answer.replace(/\.$/, "")}. ${remedy}`,
+    `Redis ${label} answered with an error: ${answer.replace(/\.$/, "")}. ${remedy}`,
     code,
   );
 }

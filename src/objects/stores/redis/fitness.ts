@@ -3,14 +3,14 @@ import { parseInfo } from "../../../clients/redis/info.ts";
 /** The oldest supported Redis version. The scripts need effects replication. */
 const OLDEST_VERSION = 6;
 
-export interface Fitness {
+export interface ServerAssessment {
   /** Why the server must not be used for states. Undefined if it is acceptable. */
   readonly refusal: string | undefined;
   readonly warnings: readonly string[];
 }
 
 /** Checks a server's `INFO` output for settings that could lose states. */
-export function judgeForObjects(info: string): Fitness {
+export function assessServer(info: string): ServerAssessment {
   const fields = parseInfo(info);
   const warnings: string[] = [];
   const version = fields.get("redis_version");

@@ -4,7 +4,7 @@ import { checkBusOptions } from "../../../clients/options.ts";
 import { readRedisAddress } from "../../../clients/redis/address.ts";
 import { InvalidArgumentError } from "../../../kernel/errors.ts";
 import { hasMethod, isRecord } from "../../../kernel/unknown-fields.ts";
-import { GivenClient, OwnConnection, type RedisAccess, type RedisClient } from "./access.ts";
+import { OwnConnection, type RedisAccess, type RedisClient, UserClient } from "./access.ts";
 
 export interface RedisObjectsOptions {
   /**
@@ -27,13 +27,13 @@ export interface RedisObjectsSettings {
   readonly replicas: number;
 }
 
-const OWNER = "redisObjects";
-const MOST_REPLICAS = 10;
-const TAKES_SERVER = 'a URL such as "redis://:password@host:6379", or a client of ioredis';
+const FUNCTION_NAME = "redisObjects";
+const MAX_REPLICAS = 10;
+const EXPECTED_SERVER = 'a URL such as "redis://:password@host:6379", or a client of ioredis';
 
-const TAKES = {
+const EXPECTED = {
   namespace: "1 to 64 letters, digits, dots, dashes and underscores",
-  replicas: `a whole number from 0 to ${MOST_REPLICAS}`,
+  replicas: `a whole number from 0 to ${MAX_REPLICAS}`,
   tls: "an object with options of node:tls",
 };
 
@@ -42,38 +42,42 @@ const schema: z.ZodType<RedisObjectsOptions> = z.strictObject({
     .string()
     .regex(/^[A-Za-z0-9._-]{1,64}$/)
     .optional(),
-  replicas: z.int().min(0).max(MOST_REPLICAS).optional(),
+  replicas: z.int().min(0).max(MAX_REPLICAS).optional(),
   tls: z.custom<ConnectionOptions>(isRecord).optional(),
 });
 
 /** @throws InvalidArgumentError if the server or an option is invalid */
 export function checkRedisObjects(server: unknown, input: unknown): RedisObjectsSettings {
-  const { namespace = "default", replicas = 0, tls } = checkBusOptions(OWNER, schema, input, TAKES);
+  const {
+    namespace = "default",
+    replicas = 0,
+    tls,
+  } = checkBusOptions(FUNCTION_NAME, schema, input, EXPECTED);
   return { access: accessTo(server, { replicas, tls }), namespace, replicas };
 }
 
 function accessTo(server: unknown, { replicas, tls }: RedisObjectsOptions): RedisAccess {
   if (typeof server !== "string") {
     if (!hasMethod(server, "pipeline"))
-      throw new InvalidArgumentError(`${OWNER}.server`, "(hidden)", TAKES_SERVER);
+      throw new InvalidArgumentError(`${FUNCTION_NAME}.server`, "(hidden)", EXPECTED_SERVER);
     // A user's client may reconnect between a write and its `WAIT`, which would then give a wrong answer.
     if (replicas !== 0) throw onlyWithUrl("replicas");
     if (tls !== undefined) throw onlyWithUrl("tls");
-    return new GivenClient(server as unknown as RedisClient);
+    return new UserClient(server as unknown as RedisClient);
   }
   const address = readRedisAddress(server);
   if ("wrong" in address) {
-    const message = `${OWNER}.server is not a valid Redis URL. ${address.wrong}`;
-    throw new InvalidArgumentError(`${OWNER}.server`, "(hidden)", TAKES_SERVER, message);
+    const message = `${FUNCTION_NAME}.server is not a valid Redis URL. ${address.wrong}`;
+    throw new InvalidArgumentError(`${FUNCTION_NAME}.server`, "(hidden)", EXPECTED_SERVER, message);
   }
   if (tls !== undefined && !address.tls) {
-    const message = `${OWNER}.tls has no effect, because the URL does not start with rediss://.`;
-    throw new InvalidArgumentError(`${OWNER}.tls`, "(hidden)", "left out", message);
+    const message = `${FUNCTION_NAME}.tls has no effect, because the URL does not start with rediss://.`;
+    throw new InvalidArgumentError(`${FUNCTION_NAME}.tls`, "(hidden)", "left out", message);
   }
   return new OwnConnection(address, tls);
 }
 
 function onlyWithUrl(option: string): InvalidArgumentError {
-  const message = `${OWNER}.${option} only works with a URL. A client has settings of its own.`;
-  return new InvalidArgumentError(`${OWNER}.${option}`, "(hidden)", "left out", message);
+  const message = `${FUNCTION_NAME}.${option} only works with a URL. A client has settings of its own.`;
+  return new InvalidArgumentError(`${FUNCTION_NAME}.${option}`, "(hidden)", "left out", message);
 }

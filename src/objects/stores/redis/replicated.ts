@@ -1,4 +1,4 @@
-import { STORE_MS } from "../deadline.ts";
+import { STORE_TIMEOUT_MS } from "../deadline.ts";
 import type { RedisAccess } from "./access.ts";
 import { RedisFailure } from "./failure.ts";
 import { numberOf } from "./replies.ts";
@@ -7,7 +7,7 @@ import type { Commands } from "./script.ts";
 /** How long to wait for replicas. After that the write is reported as failed, although it may have been applied. */
 const REPLICAS_MS = 2_000;
 
-interface Waiting {
+interface QueuedWrite {
   readonly send: (commands: Commands) => Promise<unknown>;
   readonly resolve: (answer: unknown) => void;
   readonly reject: (error: unknown) => void;
@@ -20,7 +20,7 @@ interface Waiting {
 export class ReplicatedWrites {
   readonly #access: RedisAccess;
   readonly #replicas: number;
-  #waiting: Waiting[] = [];
+  #waiting: QueuedWrite[] = [];
   #isRunning = false;
 
   constructor(access: RedisAccess, replicas: number) {
@@ -43,7 +43,7 @@ export class ReplicatedWrites {
       await undefined;
       const writes = this.#waiting.splice(0);
       try {
-        await this.#carryOut(writes);
+        await this.#writeBatch(writes);
       } catch (error) {
         for (const { reject } of writes) reject(error);
       }
@@ -52,10 +52,10 @@ export class ReplicatedWrites {
   }
 
   /** Sends the writes and their `WAIT` on one connection, because `WAIT` covers only its own connection's writes. */
-  async #carryOut(writes: readonly Waiting[]): Promise<void> {
+  async #writeBatch(writes: readonly QueuedWrite[]): Promise<void> {
     const commands = await this.#access.commands();
     const results = await Promise.allSettled(writes.map(({ send }) => send(commands)));
-    const wait = { timeoutMs: REPLICAS_MS + STORE_MS };
+    const wait = { timeoutMs: REPLICAS_MS + STORE_TIMEOUT_MS };
     const confirmed = numberOf(await commands.command(wait, "WAIT", this.#replicas, REPLICAS_MS));
     if (confirmed < this.#replicas)
       throw new RedisFailure(

@@ -23,14 +23,14 @@ export function numberOf(reply: unknown): number {
   throw unexpected(text, "a number");
 }
 
-export function wordOf<const W extends string>(reply: unknown, ...words: readonly W[]): W {
+export function oneOf<const W extends string>(reply: unknown, ...allowed: readonly W[]): W {
   const text = textOf(reply);
-  if (words.includes(text as W)) return text as W;
-  throw unexpected(text, words.join(" or "));
+  if (allowed.includes(text as W)) return text as W;
+  throw unexpected(text, allowed.join(" or "));
 }
 
 export function claimOf(reply: unknown): Claimed | "superseded" {
-  if (!Array.isArray(reply)) return wordOf(reply, "superseded");
+  if (!Array.isArray(reply)) return oneOf(reply, "superseded");
   const [turnReply, aboutReply, state] = reply as readonly unknown[];
   const [digits, about] = [textOf(turnReply), textOf(aboutReply)];
   if (!/^\d+$/.test(digits)) throw unexpected(digits, "a turn");

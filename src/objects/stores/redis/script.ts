@@ -10,7 +10,7 @@ export const KEY_PREFIX = "rollcall:objects:";
  * Expiry of the key of an object without a state, which only records the current claim. After a claim, it outlasts any activation
  * that never saves. After a deletion, it outlasts any older request that may still be in flight.
  */
-const EMPTY_MS = { claimed: 30 * 86_400_000, deleted: 600_000 } as const;
+const EMPTY_TTL_MS = { claimed: 30 * 86_400_000, deleted: 600_000 } as const;
 
 export interface Commands {
   /** Strings in the reply are Buffers. @throws RedisFailure */
@@ -90,7 +90,7 @@ local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 turn = string.format('%.0f', now > tonumber(turn) and now or turn + 1 + time[2] % 100000)
 redis.call('HSET', KEYS[1], 'about', turn .. ' 0 ' .. token .. ' ' .. record)
-if record == '' then redis.call('PEXPIRE', KEYS[1], ${EMPTY_MS.claimed}) end
+if record == '' then redis.call('PEXPIRE', KEYS[1], ${EMPTY_TTL_MS.claimed}) end
 return {turn, record, state or ''}
 `);
 
@@ -119,7 +119,7 @@ about = turn .. ' ' .. ARGV[2] .. ' ' .. token .. ' ' .. ARGV[4]
 if ARGV[4] == '' then
   redis.call('HDEL', KEYS[1], 'state')
   redis.call('HSET', KEYS[1], 'about', about)
-  redis.call('PEXPIRE', KEYS[1], ${EMPTY_MS.deleted})
+  redis.call('PEXPIRE', KEYS[1], ${EMPTY_TTL_MS.deleted})
 else
   redis.call('HSET', KEYS[1], 'about', about, 'state', ARGV[5])
   if record == '' then redis.call('PERSIST', KEYS[1]) end

@@ -1,14 +1,14 @@
 import type { Argument } from "../../../clients/redis/connection.ts";
 import { SHARDS } from "../../shards.ts";
 import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore, StoreRequest } from "../../store.ts";
-import { checkType, readKey, writeId } from "../id.ts";
+import { checkType, decodeKey, encodeId } from "../id.ts";
 import { withRequest } from "../request.ts";
 import type { RedisAccess } from "./access.ts";
 import { ServerChecks } from "./checks.ts";
 import { RedisFailure } from "./failure.ts";
 import type { RedisObjectsSettings } from "./options.ts";
 import { ReplicatedWrites } from "./replicated.ts";
-import { bufferOf, claimOf, listOf, numberOf, textOf, wordOf } from "./replies.ts";
+import { bufferOf, claimOf, listOf, numberOf, oneOf, textOf } from "./replies.ts";
 import { CLAIM, type Commands, DUE_SHARDS, KEY_PREFIX, runScript, SAVE } from "./script.ts";
 
 /**
@@ -33,7 +33,7 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
     token: bigint | undefined,
     given?: StoreRequest,
   ): Promise<Claimed | "superseded"> {
-    const { key, type } = writeId(id);
+    const { key, type } = encodeId(id);
     const prefix = this.#prefixOf(type);
     const send: Send<unknown> = (commands, request) =>
       runScript(commands, request, CLAIM, [`${prefix}state:${key}`], [`${token ?? ""}`]);
@@ -47,7 +47,7 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
     record: ObjectRecord | undefined,
     given?: StoreRequest,
   ): Promise<"saved" | "superseded"> {
-    const { key, type } = writeId(id);
+    const { key, type } = encodeId(id);
     const prefix = this.#prefixOf(type);
     const keys = [`${prefix}state:${key}`, `${prefix}alarms:`];
     const args =
@@ -64,7 +64,7 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
       this.#access.mayBeCluster
         ? saveInCluster(commands, request, keys, args, record?.alarmMs !== undefined)
         : runScript(commands, request, SAVE, keys, args);
-    return wordOf(await this.#write(prefix, given, record?.state.length ?? 0, send), "saved", "superseded");
+    return oneOf(await this.#write(prefix, given, record?.state.length ?? 0, send), "saved", "superseded");
   }
 
   async due(
@@ -82,7 +82,7 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
     // Depending on the protocol version, the reply is a list of pairs or a flat list.
     const found = listOf(reply).flat();
     return Array.from({ length: Math.ceil(found.length / 2) }, (_, index) => ({
-      key: readKey(textOf(found[2 * index])),
+      key: decodeKey(textOf(found[2 * index])),
       atMs: numberOf(found[2 * index + 1]),
     }));
   }

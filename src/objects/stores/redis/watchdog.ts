@@ -9,25 +9,25 @@ import { KEY_PREFIX, largeStateIn } from "./script.ts";
 interface Connection {
   readonly stream?: Socket;
   readonly commandQueue?: {
-    peekFront(): Sent | undefined;
-    toArray(): readonly Sent[];
+    peekFront(): SentCommand | undefined;
+    toArray(): readonly SentCommand[];
   };
   readonly options?: { readonly retryStrategy?: ((times: number) => unknown) | null };
 }
 
-interface Sent {
+interface SentCommand {
   readonly command: { readonly name: string; readonly args: readonly unknown[] };
 }
 
 /** The oldest unanswered command of a connection, and since when nothing has arrived. */
 interface Silence {
-  readonly oldest: Sent;
+  readonly oldest: SentCommand;
   readonly bytesRead: number;
   readonly limitMs: number;
   readonly sinceMs: number;
 }
 
-const LOOK_MS = 250;
+const CHECK_MS = 250;
 /** Timeouts are multiplied by this for a user's client, because its connection may be busy with other commands. */
 const SHARED_FACTOR = 2;
 
@@ -54,17 +54,17 @@ export class Watchdog {
     const state = largeStateIn(args);
     if (state !== undefined) this.#uploads.set(state, timeoutMs);
     this.#latestTimeoutMs = timeoutMs;
-    this.#lookLater();
+    this.#scheduleCheck();
   }
 
-  #lookLater(): void {
+  #scheduleCheck(): void {
     if (this.#isWatching) return;
     this.#isWatching = true;
     // Check after I/O, so that replies that arrived during an event loop stall are read first.
-    realClock.after(LOOK_MS, () => realClock.endOfTurn(() => this.#look()));
+    realClock.after(CHECK_MS, () => realClock.endOfTurn(() => this.#check()));
   }
 
-  #look(): void {
+  #check(): void {
     this.#isWatching = false;
     const nowMs = monotonicNow(realClock);
     const before = this.#silences;
@@ -81,7 +81,7 @@ export class Watchdog {
       if (nowMs - silence.sinceMs >= silence.limitMs && this.#mayClose(connection))
         stream.destroy(new Error(`The server has sent nothing for ${silence.limitMs} ms.`));
     }
-    if (this.#silences.size > 0) this.#lookLater();
+    if (this.#silences.size > 0) this.#scheduleCheck();
   }
 
   /** Returns the client's connections. A `Cluster` has one for each server. */
@@ -91,7 +91,7 @@ export class Watchdog {
     return (Array.isArray(nodes) ? nodes : [client]) as readonly Connection[];
   }
 
-  #limitOf({ command }: Sent): number {
+  #limitOf({ command }: SentCommand): number {
     const state = largeStateIn(command.args);
     const timeoutMs = (state && this.#uploads.get(state)) ?? this.#latestTimeoutMs;
     return this.#isShared ? SHARED_FACTOR * timeoutMs : timeoutMs;
@@ -100,7 +100,7 @@ export class Watchdog {
   /** False if closing the connection would make the client resend the user's own commands, or stay disconnected. */
   #mayClose({ commandQueue, options }: Connection): boolean {
     if (!this.#isShared) return true;
-    const isOurs = ({ command }: Sent): boolean =>
+    const isOurs = ({ command }: SentCommand): boolean =>
       command.args.some((arg) => typeof arg === "string" && arg.includes(KEY_PREFIX));
     if (commandQueue?.toArray().every(isOurs) !== true) return false;
     try {

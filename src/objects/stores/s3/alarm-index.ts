@@ -68,7 +68,7 @@ export async function findDueShards(
 ): Promise<readonly number[]> {
   const due = new Set<string>();
   // The shards not yet covered, sorted as strings like the file names.
-  let open = Array.from({ length: SHARDS }, (_, shard) => `${shard}`).sort();
+  let uncovered = Array.from({ length: SHARDS }, (_, shard) => `${shard}`).sort();
 
   const cover = async (first: string): Promise<void> => {
     const after = first === "0" ? undefined : `${shardFolder(type, first)}0`;
@@ -82,18 +82,18 @@ export async function findDueShards(
       return shard < last.shard || (shard === last.shard && endsDueEntries(last, beforeMs));
     };
     if (page.next === undefined || isSorted(entries))
-      open = open.filter((shard) => !due.has(shard) && (shard < first || !isCovered(shard)));
+      uncovered = uncovered.filter((shard) => !due.has(shard) && (shard < first || !isCovered(shard)));
   };
 
-  for (let pages = 1; open.length > 0; pages = Math.min(2 * pages, MAX_PAGES_AT_ONCE)) {
-    const before = open.length;
+  for (let pages = 1; uncovered.length > 0; pages = Math.min(2 * pages, MAX_PAGES_AT_ONCE)) {
+    const before = uncovered.length;
     const step = Math.max(MIN_SHARDS_PER_PAGE, Math.ceil(before / pages));
-    const starts = open.filter((_, index) => index % step === 0);
+    const starts = uncovered.filter((_, index) => index % step === 0);
     await Promise.all(starts.map(cover));
     // Do not give up after the first page, because its shard may be the only crowded one.
-    if (pages > 1 && before - open.length < starts.length * MIN_SHARDS_PER_PAGE) break;
+    if (pages > 1 && before - uncovered.length < starts.length * MIN_SHARDS_PER_PAGE) break;
   }
-  return [...new Set([...due, ...open])].map(Number).filter((shard) => shard < SHARDS);
+  return [...new Set([...due, ...uncovered])].map(Number).filter((shard) => shard < SHARDS);
 }
 
 /** Parses an alarm entry's name. Returns an empty array for other files, such as the folder markers that S3 consoles create. */

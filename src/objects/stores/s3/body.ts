@@ -2,7 +2,7 @@ import { z } from "zod";
 import type { ObjectRecord } from "../../store.ts";
 
 /** The header of an object's file: everything except its state. */
-export interface Head {
+export interface FileHeader {
   /** The key as JSON, from `writeId`. It cannot be recovered from the file name, which may be a hash. */
   readonly key: string;
   readonly turn: bigint;
@@ -17,7 +17,7 @@ export interface Head {
 }
 
 export interface Decoded {
-  readonly head: Head;
+  readonly head: FileHeader;
   readonly state: Uint8Array;
 }
 
@@ -25,13 +25,13 @@ export interface Decoded {
  * Encodes an object's file: a line of JSON, then the state. The fencing data is in the body and not in metadata, because ETags
  * depend only on the body. So files of different claims never have the same ETag.
  */
-export function encodeBody(head: Head, state: Uint8Array): Buffer {
+export function encodeBody(head: FileHeader, state: Uint8Array): Buffer {
   const line = JSON.stringify({ ...head, turn: `${head.turn}`, token: `${head.token}` });
   return Buffer.concat([Buffer.from(`${line}\n`), state]);
 }
 
 const digits = z.string().regex(/^\d+$/).transform(BigInt);
-const HEAD = z.object({
+const HEADER_SCHEMA = z.object({
   key: z.string(),
   turn: digits,
   seq: z.number(),
@@ -44,7 +44,7 @@ const HEAD = z.object({
 /** @returns undefined if it is not what `encodeBody` writes */
 export function decodeBody(body: Uint8Array): Decoded | undefined {
   const end = body.indexOf(10);
-  const { data } = HEAD.safeParse(parseLine(body.subarray(0, Math.max(0, end))));
+  const { data } = HEADER_SCHEMA.safeParse(parseLine(body.subarray(0, Math.max(0, end))));
   if (data === undefined) return undefined;
   const { alarm, alarmMs, version } = data;
   const state = new Uint8Array(body.subarray(end + 1));
@@ -61,6 +61,6 @@ function parseLine(line: Uint8Array): unknown {
   }
 }
 
-export function recordOf({ alarmMs, version }: Head, state: Uint8Array): ObjectRecord | undefined {
+export function recordOf({ alarmMs, version }: FileHeader, state: Uint8Array): ObjectRecord | undefined {
   return version === undefined ? undefined : { version, alarmMs, state };
 }

@@ -15,7 +15,7 @@ import { valueAt } from "../../../kernel/unknown-fields.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
 import type { StoreRequest } from "../../store.ts";
 import { CachedCheck } from "../cached-check.ts";
-import { STORE_MS } from "../deadline.ts";
+import { STORE_TIMEOUT_MS } from "../deadline.ts";
 import { withDeadline } from "../request.ts";
 import { type Page, readBody, readEtag, readPage } from "./replies.ts";
 
@@ -34,7 +34,7 @@ export interface StoredFile {
 }
 
 /** The result of a conditional write. */
-export type Written =
+export type WriteResult =
   | { readonly kind: "written"; readonly etag: string }
   /**
    * Another client has written the file. If `isCertain`, this write was never applied. Otherwise it was sent more than once, and
@@ -106,7 +106,7 @@ export class BucketFiles {
     body: Uint8Array,
     former: string | undefined,
     request: StoreRequest,
-  ): Promise<Written> {
+  ): Promise<WriteResult> {
     await this.#conditionsCheck.ensure(request);
     return this.#writeIf(name, body, former, request);
   }
@@ -126,7 +126,7 @@ export class BucketFiles {
 
   /** Removes a file that does no harm if it stays, with a deadline of its own. Never rejects. */
   discard(name: string): Promise<void> {
-    return withDeadline(STORE_MS, (request) => this.remove(name, request)).catch(() => undefined);
+    return withDeadline(STORE_TIMEOUT_MS, (request) => this.remove(name, request)).catch(() => undefined);
   }
 
   /** One page of the names that begin with `folder`. */
@@ -197,10 +197,10 @@ export class BucketFiles {
     body: Uint8Array,
     former: string | undefined,
     request: StoreRequest,
-  ): Promise<Written> {
+  ): Promise<WriteResult> {
     const condition = former === undefined ? { IfNoneMatch: "*" } : { IfMatch: former };
     let tries = 0;
-    return this.#send(request, async (options): Promise<Written> => {
+    return this.#send(request, async (options): Promise<WriteResult> => {
       tries += 1;
       try {
         const command = new PutObjectCommand({ ...this.#address(name), Body: body, ...condition });
@@ -239,8 +239,8 @@ export class BucketFiles {
 
   #explain(error: unknown): Error {
     const code = error instanceof Error ? error.name : "";
-    const said = messageOf(error).replace(/\.$/, "");
-    const what = code === "" || code === "Error" || said === code ? said : `${code}: ${said}`;
+    const message = messageOf(error).replace(/\.$/, "");
+    const what = code === "" || code === "Error" || message === code ? message : `${code}: ${message}`;
     return new Error(`The S3 bucket ${this.#bucket} could not be used: ${what}.`, { cause: error });
   }
 }

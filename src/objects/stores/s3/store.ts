@@ -1,17 +1,17 @@
 import { createHash } from "node:crypto";
-import { forgetOldest } from "../../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../../kernel/forget-oldest.ts";
 import type { Random } from "../../../kernel/random.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
 import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore, StoreRequest } from "../../store.ts";
 import { DamageCollector, damaged } from "../damage.ts";
-import { checkType, readKey, writeId } from "../id.ts";
+import { checkType, decodeKey, encodeId } from "../id.ts";
 import { withRequest } from "../request.ts";
 import { type AlarmEntry, entriesBefore, entryName, findDueShards, shardFolder } from "./alarm-index.ts";
-import { type Decoded, decodeBody, encodeBody, type Head, recordOf } from "./body.ts";
+import { type Decoded, decodeBody, encodeBody, type FileHeader, recordOf } from "./body.ts";
 import type { BucketFiles } from "./bucket.ts";
 
 /** Size of the cache of ETags and headers, which lets a save take one request. Uncached objects need a read first. */
-const MAX_KNOWN = 100_000;
+const MAX_CACHED = 100_000;
 
 /** Limit on retries after another writer changed the file. Each retry means that some other writer made progress. */
 const MAX_ROUNDS = 100;
@@ -20,16 +20,16 @@ const MAX_ROUNDS = 100;
 const HEAD_RANGE = "bytes=0-4095";
 
 /** Number of random low bits in a claim number (`turn`). */
-const TURN_CHANCE_BITS = 64n;
+const TURN_RANDOM_BITS = 64n;
 
 interface DueAlarm {
   readonly key: Key;
   readonly atMs: number;
 }
 
-interface Known {
+interface CachedHeader {
   readonly etag: string;
-  readonly head: Head;
+  readonly head: FileHeader;
 }
 
 /**
@@ -40,7 +40,7 @@ export class S3ObjectStore implements ObjectStore {
   readonly #bucket: BucketFiles;
   readonly #random: Random;
   /** The last ETag and header written for each file, oldest write first. */
-  readonly #known = new Map<string, Known>();
+  readonly #cache = new Map<string, CachedHeader>();
 
   constructor(bucket: BucketFiles, random: Random) {
     this.#bucket = bucket;
@@ -91,8 +91,8 @@ export class S3ObjectStore implements ObjectStore {
       const former = await this.#read(name, request);
       const highest = former?.head.token ?? 0n;
       if (token !== undefined && token < highest) return "superseded";
-      const head: Head = {
-        ...{ key: writeId(id).key, version: undefined, alarmMs: undefined, alarm: undefined },
+      const head: FileHeader = {
+        ...{ key: encodeId(id).key, version: undefined, alarmMs: undefined, alarm: undefined },
         ...former?.head,
         ...{ turn: this.#turnAfter(former?.head.turn), seq: 0, token: token ?? highest },
       };
@@ -114,15 +114,15 @@ export class S3ObjectStore implements ObjectStore {
     request: StoreRequest,
   ): Promise<"saved" | "superseded"> {
     const name = fileOf(id);
-    let known = this.#known.get(name);
+    let cached = this.#cache.get(name);
     // If the server's If-Match ignores a missing file, read first. Otherwise a former owner could revive a deleted object.
-    if (known?.head.turn !== turn || !this.#bucket.refusesMissing) known = undefined;
+    if (cached?.head.turn !== turn || !this.#bucket.refusesMissing) cached = undefined;
     let isCertain = true;
     for (let round = 0; round < MAX_ROUNDS; round += 1) {
-      known ??= await this.#read(name, request, HEAD_RANGE);
-      const former = known?.head;
-      if (known === undefined || former?.turn !== turn || seq < former.seq) {
-        this.#known.delete(name);
+      cached ??= await this.#read(name, request, HEAD_RANGE);
+      const former = cached?.head;
+      if (cached === undefined || former?.turn !== turn || seq < former.seq) {
+        this.#cache.delete(name);
         if (isCertain) return "superseded";
         throw new Error(
           "The S3 bucket did not say whether it saved the object, and somebody else has it now.",
@@ -133,7 +133,7 @@ export class S3ObjectStore implements ObjectStore {
       if (head.alarm !== undefined && head.alarm !== former.alarm)
         await this.#bucket.write(head.alarm, request);
       const body = encodeBody(head, record?.state ?? new Uint8Array());
-      const written = await this.#bucket.replace(name, body, known.etag, request);
+      const written = await this.#bucket.replace(name, body, cached.etag, request);
       if (written.kind === "written") {
         this.#remember(name, { etag: written.etag, head });
         // Best-effort cleanup: the old entry is stale now, and `due` would remove it too.
@@ -142,7 +142,7 @@ export class S3ObjectStore implements ObjectStore {
         return "saved";
       }
       isCertain &&= written.isCertain;
-      known = undefined;
+      cached = undefined;
     }
     throw tooManyRounds(id);
   }
@@ -179,14 +179,18 @@ export class S3ObjectStore implements ObjectStore {
   async #alarmOf(type: string, entry: AlarmEntry, request: StoreRequest): Promise<DueAlarm | undefined> {
     const { head } = (await this.#read(`${type}/objects/${entry.object}`, request, HEAD_RANGE)) ?? {};
     if (head?.alarm === entry.name && head.alarmMs !== undefined)
-      return { key: readKey(head.key), atMs: head.alarmMs };
+      return { key: decodeKey(head.key), atMs: head.alarmMs };
     // An entry is written before its object's file, so delete it only if its save can no longer be in progress.
     if (head?.turn !== entry.turn || entry.seq <= head.seq) await this.#bucket.remove(entry.name, request);
     return undefined;
   }
 
   /** @throws DamagedError */
-  async #read(name: string, request: StoreRequest, range?: string): Promise<(Known & Decoded) | undefined> {
+  async #read(
+    name: string,
+    request: StoreRequest,
+    range?: string,
+  ): Promise<(CachedHeader & Decoded) | undefined> {
     const file = await this.#bucket.read(name, request, range);
     if (file === undefined) return undefined;
     const decoded = decodeBody(file.body);
@@ -197,12 +201,12 @@ export class S3ObjectStore implements ObjectStore {
     return { ...decoded, etag: file.etag };
   }
 
-  #remember(name: string, known: Known): void {
-    this.#known.delete(name);
+  #remember(name: string, cached: CachedHeader): void {
+    this.#cache.delete(name);
     // Do not cache a deleted object, which is unlikely to be saved again soon.
-    if (known.head.version === undefined && known.head.seq > 0) return;
-    this.#known.set(name, known);
-    forgetOldest(this.#known, MAX_KNOWN);
+    if (cached.head.version === undefined && cached.head.seq > 0) return;
+    this.#cache.set(name, cached);
+    evictOldest(this.#cache, MAX_CACHED);
   }
 
   /**
@@ -210,32 +214,37 @@ export class S3ObjectStore implements ObjectStore {
    * hand. Its low bits are random, so that two concurrent claims get different numbers.
    */
   #turnAfter(former = 0n): bigint {
-    const next = (former >> TURN_CHANCE_BITS) + 1n;
+    const next = (former >> TURN_RANDOM_BITS) + 1n;
     const now = BigInt(Math.floor(realClock.now().wallMs));
-    const chance = (BigInt(this.#random.u32()) << 32n) | BigInt(this.#random.u32());
-    return ((now > next ? now : next) << TURN_CHANCE_BITS) | chance;
+    const randomBits = (BigInt(this.#random.u32()) << 32n) | BigInt(this.#random.u32());
+    return ((now > next ? now : next) << TURN_RANDOM_BITS) | randomBits;
   }
 }
 
 /** Returns a file's header after a save. */
-function headAfter(former: Head, id: ObjectId, seq: number, record: ObjectRecord | undefined): Head {
+function headAfter(
+  former: FileHeader,
+  id: ObjectId,
+  seq: number,
+  record: ObjectRecord | undefined,
+): FileHeader {
   const { alarmMs, version } = record ?? {};
   const { key, token, turn } = former;
   const folder = shardFolder(nameOf(id.type), id.shard);
   let alarm: string | undefined;
   if (alarmMs !== undefined) {
     const isSame = alarmMs === former.alarmMs && former.alarm?.startsWith(folder) === true;
-    alarm = isSame ? former.alarm : entryName(folder, alarmMs, nameOfKey(writeId(id).key), turn, seq);
+    alarm = isSame ? former.alarm : entryName(folder, alarmMs, nameOfKey(encodeId(id).key), turn, seq);
   }
   return { key, turn, seq, token, version, alarmMs, alarm };
 }
 
 function fileOf(id: ObjectId): string {
-  const { key, type } = writeId(id);
+  const { key, type } = encodeId(id);
   return `${nameOf(type)}/objects/${nameOfKey(key)}`;
 }
 
-/** @param written the key as JSON, from `writeId` */
+/** @param written the key as JSON, from `encodeId` */
 function nameOfKey(written: string): string {
   const [, text = ""] = /^"(.*)"$/.exec(written) ?? [];
   return nameOf(text, written);

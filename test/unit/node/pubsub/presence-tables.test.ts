@@ -9,7 +9,7 @@ import {
   type Presences,
 } from "../../../../src/index.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
-import { KEPT_TABLES } from "../../../../src/node/pubsub/presence-tables.ts";
+import { MAX_CACHED_TABLES } from "../../../../src/node/pubsub/presence-tables.ts";
 import { partsOf } from "../../../../src/node/running-node.ts";
 import { countCollectionWork } from "../../../support/counted-collections.ts";
 import { Shells } from "../../../support/shells.ts";
@@ -303,7 +303,7 @@ describe("in the middle of a step", () => {
         for await (const event of onA.watch("room")) events.push(event);
       })();
       stopped = a.stop();
-      partsOf(a).core.pump.afterwards(() => {
+      partsOf(a).core.pump.whenIdle(() => {
         areOthersDone = true;
       });
     }).catch(() => undefined);
@@ -403,7 +403,7 @@ describe("a table", () => {
   test("a table of the topic that was read longest ago goes when there are too many", async () => {
     const { a, onA } = await setUp("too many");
     const process = a.spawn();
-    const topics = Array.from({ length: KEPT_TABLES + 1 }, (_, index) => `t${index}`);
+    const topics = Array.from({ length: MAX_CACHED_TABLES + 1 }, (_, index) => `t${index}`);
     for (const topic of topics) onA.track(process, topic, "ann");
     for (const topic of topics.slice(0, -1)) onA.list(topic);
     onA.getByKey("t0", "ann");
@@ -423,7 +423,7 @@ describe("a table", () => {
     void (async () => {
       for await (const event of onA.watch("room")) seen.push(event);
     })();
-    for (let topic = 0; topic <= KEPT_TABLES; topic += 1) {
+    for (let topic = 0; topic <= MAX_CACHED_TABLES; topic += 1) {
       onA.track(process, `t${topic}`, "ann");
       onA.list(`t${topic}`);
     }

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { IndeterminateError, NoSuchNameError, type TimeoutError } from "../../../../src/kernel/errors.ts";
-import { HOLDERS_KEPT } from "../../../../src/node/strict/limits.ts";
+import { MAX_CACHED_HOLDERS } from "../../../../src/node/strict/limits.ts";
 import type { StrictNameEvent } from "../../../../src/node/strict/types.ts";
 import { setUp, TTL_MS } from "./stage.ts";
 
@@ -63,9 +63,9 @@ describe("whoever asks for the holder", () => {
 
   test("whoever asks for the holder always knows of what its own node holds, and hears of its end", async () => {
     const { shells, start } = setUp("own names");
-    const a = await start("a", { limits: { watchQueue: 2 * HOLDERS_KEPT } });
+    const a = await start("a", { limits: { watchQueue: 2 * MAX_CACHED_HOLDERS } });
     const process = a.spawn();
-    const names = Array.from({ length: HOLDERS_KEPT + 500 }, (_, index) => `n${index}`);
+    const names = Array.from({ length: MAX_CACHED_HOLDERS + 500 }, (_, index) => `n${index}`);
     const events: string[] = [];
     const watch = a.strictNames.watch();
     void (async () => {

@@ -1,8 +1,8 @@
 import type { Command } from "commander";
 import { InvalidArgumentError } from "../kernel/errors.ts";
-import type { CommandContext, CommonFlags, RunOptions } from "./visit.ts";
+import type { CommandContext, CommonFlags, RunOptions } from "./run-in-cluster.ts";
 
-export type { CommandContext as Visit, CommonFlags } from "./visit.ts";
+export type { CommandContext as Visit, CommonFlags } from "./run-in-cluster.ts";
 
 /**
  * Adds a command, or several related commands, to the program. Each file in `commands` exports one such function.
@@ -39,7 +39,7 @@ export async function runInCluster(
   options: RunOptions,
   work: (runInCluster: CommandContext) => Promise<number>,
 ): Promise<number> {
-  return (await import("./visit.ts")).runInCluster(flags, options, work);
+  return (await import("./run-in-cluster.ts")).runInCluster(flags, options, work);
 }
 
 /** Resolves when the signal aborts. */

@@ -2,7 +2,7 @@ import { decodeText } from "../kernel/decode-text.ts";
 import { JsonLossError, readJson } from "../kernel/json.ts";
 import { quote } from "../kernel/quote.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
-import { escapeText } from "./shown.ts";
+import { escapeText } from "./format-values.ts";
 
 /** Maximum size of standard input, far above any message size limit. */
 const MAX_INPUT_BYTES = 64 * 1_024 * 1_024;

@@ -1,6 +1,6 @@
 import { spawn } from "node:child_process";
 import { fstatSync } from "node:fs";
-import { escapeText, formatJson, jsonDocument } from "./shown.ts";
+import { escapeText, formatJson, jsonDocument } from "./format-values.ts";
 
 /** A command's output. Results go to standard output, and everything else to standard error. */
 export class Output {

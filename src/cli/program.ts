@@ -20,7 +20,7 @@ import { addTop } from "./commands/top.ts";
 import { addWatch } from "./commands/watch.ts";
 import { addWhereis } from "./commands/whereis.ts";
 import { CommandError, EXIT, exitCodeOf } from "./exit-codes.ts";
-import { escapeText } from "./shown.ts";
+import { escapeText } from "./format-values.ts";
 
 /** All commands, in the order in which the help lists them. This is the only place where a new command must be added. */
 const COMMANDS: readonly AddCommand[] = [

@@ -1,4 +1,4 @@
-import { evictOldest } from "../kernel/forget-oldest.ts";
+import { evictOldest } from "../kernel/evict-oldest.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Arbiter } from "./arbiter.ts";

@@ -1,6 +1,6 @@
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
-import type { NodeContext } from "../monitor/surroundings.ts";
+import type { NodeContext } from "../monitor/node-context.ts";
 import type { ScopeLog } from "../replication/scope-log.ts";
 import type { Clash } from "../resolve/types.ts";
 import type { NameMessage } from "./messages.ts";

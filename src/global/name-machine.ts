@@ -10,7 +10,6 @@ import { Claimer } from "./claimer.ts";
 import { ClashCoordinator, type ResolverOutcome } from "./clash-coordinator.ts";
 import { ClashParticipant } from "./clash-participant.ts";
 import type { NameContext, NameCounts, ReadableNameTable } from "./context.ts";
-import { SeenClashes } from "./heard-clashes.ts";
 import { LocalCommands, type NameCommand } from "./local-commands.ts";
 import type { NameMessage } from "./messages.ts";
 import { type HolderChange, sameRegistration, toRegistration } from "./name-entry.ts";
@@ -19,6 +18,7 @@ import { NameTable, type NameTablePort } from "./name-table.ts";
 import { OwnVerdicts } from "./own-verdicts.ts";
 import { Owner } from "./owner.ts";
 import { RemoteCommands } from "./remote-commands.ts";
+import { SeenClashes } from "./seen-clashes.ts";
 import type { Task } from "./task.ts";
 import type { NameEvent, UnregisterReason } from "./types.ts";
 

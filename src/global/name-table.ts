@@ -4,7 +4,7 @@ import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts"
 import type { SequencedOp } from "../replication/messages.ts";
 import type { Registration } from "../resolve/types.ts";
 import { EndedRegistrations, RecentEnds } from "./causality.ts";
-import { LookupCache } from "./lookups.ts";
+import { LookupCache } from "./lookup-cache.ts";
 import {
   byAge,
   EntriesByProcess,

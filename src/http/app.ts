@@ -6,7 +6,6 @@ import { requiredScope } from "./access.ts";
 import { readBody } from "./body.ts";
 import type { ServiceEnv, ServiceParts } from "./context.ts";
 import { VERSION } from "./files.ts";
-import { withTrailingNewline } from "./line-end.ts";
 import { withOwnKeys } from "./own-keys.ts";
 import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "./problem.ts";
 import { headersOf } from "./problem-headers.ts";
@@ -20,6 +19,7 @@ import { describeIssue } from "./schemas.ts";
 import { forwardRequest } from "./sessions/forwarding.ts";
 import { isForwarded } from "./sessions/relay.ts";
 import { RemoteSessionError } from "./sessions/session-id.ts";
+import { withTrailingNewline } from "./trailing-newline.ts";
 
 /** How long a browser may cache the result of a CORS preflight request. */
 const CORS_MAX_AGE_SECONDS = 600;

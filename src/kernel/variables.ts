@@ -1,4 +1,4 @@
-import { stripBomAndNewline } from "./file-marks.ts";
+import { stripBomAndNewline } from "./bom-and-newline.ts";
 
 export type EnvVariables = Readonly<Record<string, string | undefined>>;
 

@@ -1,4 +1,4 @@
-import { evictOldest } from "./forget-oldest.ts";
+import { evictOldest } from "./evict-oldest.ts";
 
 /** How many different warnings are remembered. Warnings that contain numbers or names can be many. */
 const MAX_WARNINGS = 50;

@@ -7,7 +7,7 @@ import type { Clock } from "../kernel/clock.ts";
 import { messageOf } from "../kernel/errors.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import { pack, unpack } from "../kernel/msgpack.ts";
-import { decodeLeaseHandover, encodeLeaseHandover } from "./estate.ts";
+import { decodeLeaseHandover, encodeLeaseHandover } from "./handover.ts";
 import { decodeEntry, encodeEntry } from "./jetstream/entry.ts";
 import { integer, list } from "./jetstream/fields.ts";
 import { LOG_START } from "./jetstream/log-mark.ts";

@@ -13,7 +13,7 @@ import { type MonitorEffect, type MonitorInput, Monitors } from "../monitor/watc
 import type { LogSizes } from "../replication/limits.ts";
 import type { Piece } from "../wire/pieces.ts";
 import { type MemoryLimits, ScopeBudgets } from "./budgets.ts";
-import { PieceAssembler } from "./piece-table.ts";
+import { PieceAssembler } from "./piece-assembler.ts";
 import { type ClusterMessage, PROTOCOL_VERSIONS } from "./protocol.ts";
 import { DEFAULT_SCOPE, ScopeSet } from "./scope-set.ts";
 import type {

@@ -7,7 +7,7 @@ import { GroupTable } from "../groups/group-table.ts";
 import type { GroupEvent } from "../groups/types.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
-import type { NodeContext } from "../monitor/surroundings.ts";
+import type { NodeContext } from "../monitor/node-context.ts";
 import type { LogSizes } from "../replication/limits.ts";
 import type { ReplicationMessage, SequencedOp } from "../replication/messages.ts";
 import { Replication } from "../replication/replication.ts";

@@ -4,11 +4,11 @@ import { invariant } from "../kernel/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import { type NodeId, type Pid, serialOfPid } from "../kernel/ids.ts";
 import type { ReplicationMessage } from "../replication/messages.ts";
-import { ScopeOpener } from "./openings.ts";
 import type { Operation } from "./operations.ts";
 import type { ClusterMessage, TableMessage } from "./protocol.ts";
 import { ScopeMachine, type ScopePort } from "./scope-machine.ts";
-import { SettleTracker } from "./settling.ts";
+import { ScopeOpener } from "./scope-opener.ts";
+import { SettleTracker } from "./settle-tracker.ts";
 import type { NodeEffect, NodeInput, ScopeCommand } from "./types.ts";
 
 /** The scope that every node has open. */

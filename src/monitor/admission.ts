@@ -1,9 +1,9 @@
 import { type NodeId, nameOfNode } from "../kernel/ids.ts";
 import type { Discovery } from "./discovery.ts";
+import { resolveDuplicateName } from "./duplicate-name.ts";
 import type { EffectCollector } from "./effect-collector.ts";
 import { Handshake } from "./handshake.ts";
 import type { MembershipCounts, VersionRange } from "./membership-types.ts";
-import { resolveDuplicateName } from "./namesakes.ts";
 import type { Peer } from "./peer.ts";
 import type { Peers } from "./peers.ts";
 import type { Hello, MembershipMessage } from "./protocol.ts";

@@ -1,6 +1,6 @@
 import type { NodeDownCause } from "../kernel/exit-reason.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import { DisconnectTracker, type DisconnectTrackerPort } from "./accusations.ts";
+import { DisconnectTracker, type DisconnectTrackerPort } from "./disconnect-tracker.ts";
 import {
   FAILED_PROBES_PER_REPORT,
   LAG_REPORT_TTL_MS,

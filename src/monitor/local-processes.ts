@@ -1,5 +1,5 @@
+import { evictOldest } from "../kernel/evict-oldest.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
-import { evictOldest } from "../kernel/forget-oldest.ts";
 import { isPidOnNode, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { MAX_EXIT_REASONS } from "./limits.ts";
 

@@ -9,20 +9,20 @@ import type { Calls } from "../runtime/calls.ts";
 import type { Counts } from "../runtime/counts.ts";
 import type { DrainDeadline } from "../runtime/drain-deadline.ts";
 import type { WatchQuota } from "../runtime/event-streams.ts";
+import type { LimitErrorCache } from "../runtime/limit-error-cache.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { MachineRequests } from "../runtime/machine-requests.ts";
 import type { LocalProcess } from "../runtime/process.ts";
 import type { ProcessTable } from "../runtime/process-table.ts";
 import type { ProcessSettings } from "../runtime/process-types.ts";
 import type { Pump } from "../runtime/pump.ts";
-import type { LimitErrorCache } from "../runtime/refusals.ts";
 import type { ResolverTable } from "../runtime/resolver-table.ts";
 import type { RunQueue } from "../runtime/run-queue.ts";
 import type { Waits } from "../runtime/waits.ts";
 import type { Outbox } from "../wire/outbox.ts";
 import type { Subjects } from "../wire/subjects.ts";
 import type { Limits } from "./options.ts";
-import type { SendFailures } from "./unsent.ts";
+import type { SendFailures } from "./send-failures.ts";
 
 /** The state and services that all components of one node share. */
 export interface NodeCore {

@@ -14,7 +14,7 @@ import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
 import { safeLogger } from "../runtime/logger.ts";
 import { realClock } from "../runtime/real-clock.ts";
 import { SystemRandom } from "../runtime/system-random.ts";
-import { checkMaxPayload } from "../wire/least-payload.ts";
+import { checkMaxPayload } from "../wire/payload-limit.ts";
 import { type NodeOptions, type NodeSettings, parseOptions } from "./options.ts";
 import { RunningNode } from "./running-node.ts";
 import { Shell } from "./shell.ts";

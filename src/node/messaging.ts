@@ -3,7 +3,7 @@ import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts"
 import { Value } from "../kernel/value.ts";
 import type { PendingCall } from "../runtime/calls.ts";
 import { Delivery } from "../runtime/delivery.ts";
-import { markNotStarted } from "../runtime/not-begun.ts";
+import { markNotStarted } from "../runtime/not-started.ts";
 import { toWaitOptions } from "../runtime/option-checks.ts";
 import { RemoteCall } from "../runtime/remote-call.ts";
 import { LocalReply } from "../runtime/reply.ts";

@@ -5,7 +5,7 @@ import type { Down } from "../monitor/types.ts";
 import type { Pump } from "../runtime/pump.ts";
 import { type Deferred, deferred } from "../runtime/waits.ts";
 import type { NodeCore } from "./core.ts";
-import { tablesFullError } from "./table-room.ts";
+import { tablesFullError } from "./table-capacity.ts";
 import type { Monitor } from "./types.ts";
 
 /** The memory that one monitor counts against `limits.tableBytes`, including its state in the state machine. */

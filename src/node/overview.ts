@@ -1,5 +1,5 @@
 import { compareText, type NodeId } from "../kernel/ids.ts";
-import { UNHOSTED_GROUP } from "../objects/caller/missed-types.ts";
+import { UNHOSTED_GROUP } from "../objects/caller/unhosted-types.ts";
 import { hostMetaOf, typeOfGroup } from "../objects/host-meta.ts";
 import { type FailingObject, type HostReport, readReport } from "../objects/host-report.ts";
 import { REPORT } from "../objects/messages.ts";

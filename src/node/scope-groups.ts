@@ -15,7 +15,7 @@ import type { PidLike, WatchIterator, WatchOptions } from "../runtime/types.ts";
 import { checkOptions, toPid, toPids } from "./arguments.ts";
 import type { NodeCore } from "./core.ts";
 import { GroupMessaging } from "./group-messaging.ts";
-import { checkGroupCapacity, encodeMeta } from "./table-room.ts";
+import { checkGroupCapacity, encodeMeta } from "./table-capacity.ts";
 import type { Groups, PickStrategy, PublishOptions } from "./types.ts";
 
 /** The public `Groups` of one scope. It validates arguments and passes changes to the state machine. */

@@ -22,7 +22,7 @@ import { formatOperation, Wait, type WaitOptions } from "../runtime/waits.ts";
 import { noPeersHint } from "./addressing.ts";
 import { checkOptions, toPid } from "./arguments.ts";
 import type { NodeCore } from "./core.ts";
-import { encodeMeta } from "./table-room.ts";
+import { encodeMeta } from "./table-capacity.ts";
 import type { NameRegisterOptions, Names, ResolvedRegisterOptions, UnregisterOptions } from "./types.ts";
 
 /** The public `Names` of one scope. It validates arguments, sends requests to the state machine, and awaits the answers. */

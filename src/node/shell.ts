@@ -17,10 +17,10 @@ import { ReconnectWait } from "../runtime/reconnect-wait.ts";
 import { type Deferred, deferred, Wait, type WaitOptions } from "../runtime/waits.ts";
 import { STATE } from "../wire/frame.ts";
 import type { AdmittedFrame } from "../wire/frame-gate.ts";
-import { checkMaxPayload } from "../wire/least-payload.ts";
+import { checkMaxPayload } from "../wire/payload-limit.ts";
 import { Subjects } from "../wire/subjects.ts";
 import { assembleNode, type NodeDependencies, type NodeParts } from "./parts.ts";
-import { ReadThrottle } from "./read-watch.ts";
+import { ReadThrottle } from "./read-throttle.ts";
 import type { NodeClosed } from "./types.ts";
 
 type Phase = "claiming" | "joining" | "running" | "draining" | "stopping" | "stopped";

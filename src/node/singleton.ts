@@ -21,7 +21,7 @@ import type { Process } from "../runtime/types.ts";
 import { type Deferred, deferred } from "../runtime/waits.ts";
 import { checkSpawnOptions } from "./arguments.ts";
 import { type NodeCore, spawnProcess } from "./core.ts";
-import { SingletonRun } from "./singleton-role.ts";
+import { SingletonRun } from "./singleton-run.ts";
 import type { Lease } from "./strict/types.ts";
 import type { ClusterNode, Role, Singleton, SingletonOptions, Started } from "./types.ts";
 

@@ -1,10 +1,10 @@
 import type { NodeId } from "../kernel/ids.ts";
-import { ReplyRateLimiter } from "./answer-budget.ts";
 import { Feed, type FeedPort } from "./feed.ts";
 import { BYTES_PER_MESSAGE, LOG_SIZES, type LogSizes, MESSAGES_PER_REPLY } from "./limits.ts";
 import { LogBudgets } from "./log-budgets.ts";
 import type { ReplicationMessage, SequencedOp } from "./messages.ts";
 import { OwnLog } from "./own-log.ts";
+import { ReplyRateLimiter } from "./reply-rate-limiter.ts";
 import type { ScopeLog } from "./scope-log.ts";
 import { SnapshotServer } from "./snapshot-server.ts";
 

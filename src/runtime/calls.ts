@@ -4,7 +4,7 @@ import { HashTable } from "../kernel/hash-table.ts";
 import { isPidOnNode, type NodeId, type Pid } from "../kernel/ids.ts";
 import type { AbortListeners } from "./abort-listeners.ts";
 import type { Deadlines } from "./deadlines.ts";
-import { markNotStarted } from "./not-begun.ts";
+import { markNotStarted } from "./not-started.ts";
 import type { RemoteCall } from "./remote-call.ts";
 import { Wait, type WaitOptions, Waits } from "./waits.ts";
 

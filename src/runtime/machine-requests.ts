@@ -5,8 +5,8 @@ import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { Value } from "../kernel/value.ts";
 import type { Answer, NodeEffect, NodeInput, NodeMachinePort, RequestId } from "../machine/types.ts";
 import type { Registration } from "../resolve/types.ts";
+import type { LimitErrorCache } from "./limit-error-cache.ts";
 import type { Pump } from "./pump.ts";
-import type { LimitErrorCache } from "./refusals.ts";
 import { type Queueable, REQUEST_WEIGHT, type RequestQueue } from "./request-queue.ts";
 import { WAIT_BYTES, Wait, type WaitOptions, type Waits } from "./waits.ts";
 

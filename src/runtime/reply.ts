@@ -11,14 +11,14 @@ import { MAX_NAME_BYTES } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
 import type { ByteLimit } from "../kernel/value-walk.ts";
 import { USER } from "../wire/frame.ts";
-import { tooLargeForBus } from "../wire/least-payload.ts";
 import { type FailureCause, type UserMessage, userMessages } from "../wire/message-wire.ts";
 import type { Outbox } from "../wire/outbox.ts";
+import { tooLargeForBus } from "../wire/payload-limit.ts";
 import { exitReason } from "../wire/reason.ts";
 import { attachTrace, trace, traceOf } from "../wire/trace-wire.ts";
 import type { BlockedCall } from "./callbacks.ts";
 import type { PendingCall } from "./calls.ts";
-import { markNotStarted } from "./not-begun.ts";
+import { markNotStarted } from "./not-started.ts";
 
 /** Why a call was not answered. */
 export interface Failure {

@@ -1,5 +1,5 @@
 import type { ClusterNode } from "../node/types.ts";
-import type { NodeInstance } from "./world.ts";
+import type { NodeInstance } from "./simulated-cluster.ts";
 
 /** Describes the first reason why a cluster has not settled, or returns undefined if it has. */
 export function findDisagreement(present: readonly NodeInstance[]): string | undefined {

@@ -2,7 +2,7 @@ import nodeCrypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers";
 import timersPromises from "node:timers/promises";
-import { apisOf, GLOBAL_APIS, type NondeterministicApi, replaceProperty } from "./leaks.ts";
+import { apisOf, GLOBAL_APIS, type NondeterministicApi, replaceProperty } from "./nondeterministic-apis.ts";
 
 /** The global sources of nondeterminism, plus their equivalents in Node's built-in modules. */
 const NONDETERMINISTIC_APIS: readonly NondeterministicApi[] = [

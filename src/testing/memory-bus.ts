@@ -1,5 +1,5 @@
-import { SubscriberIndex } from "../bus/interest.ts";
 import type { Bus, BusConnection, BusConnectOptions } from "../bus/port.ts";
+import { SubscriberIndex } from "../bus/subscriber-index.ts";
 import type { Clock } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import type { Random } from "../kernel/random.ts";

@@ -4,8 +4,8 @@ import { parseOptions } from "../node/options.ts";
 import { checkCount, checkMs } from "./arguments.ts";
 import { SimulationFailedError, type SimulationLine } from "./failure.ts";
 import { DeterminismGuard } from "./guard.ts";
+import { SimulatedCluster } from "./simulated-cluster.ts";
 import { type SimulatedNodeOptions, Simulation } from "./simulation.ts";
-import { SimulatedCluster } from "./world.ts";
 
 export interface SimulateOptions {
   /** How many seeds to run: 1, 2, 3 and so on. Default: 100. */

@@ -8,7 +8,7 @@ import { findDisagreement } from "./agreement.ts";
 import { checkMs } from "./arguments.ts";
 import { CuttableLeases, type MemoryLeaseStore } from "./memory-leases.ts";
 import { SimulatedObjects } from "./memory-objects.ts";
-import type { NodeInstance, SimulatedCluster } from "./world.ts";
+import type { NodeInstance, SimulatedCluster } from "./simulated-cluster.ts";
 
 /** A node of the simulation, or its name. */
 export type SimulatedNode = ClusterNode | string;

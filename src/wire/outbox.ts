@@ -13,9 +13,9 @@ import {
   type Stream,
   USER,
 } from "./frame.ts";
-import { tooLargeForBus } from "./least-payload.ts";
 import { OutboundLimit } from "./outbound-limit.ts";
 import { framingBytes, OutgoingFrame, type Route } from "./outgoing-frame.ts";
+import { tooLargeForBus } from "./payload-limit.ts";
 import { splitIntoPieces } from "./pieces.ts";
 import type { Subjects } from "./subjects.ts";
 

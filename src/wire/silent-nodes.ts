@@ -1,5 +1,5 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
-import { evictOldest } from "../kernel/forget-oldest.ts";
+import { evictOldest } from "../kernel/evict-oldest.ts";
 import type { NodeId } from "../kernel/ids.ts";
 
 /** Longer than the `write_deadline` of NATS, after which the server closes a connection that takes no data. */

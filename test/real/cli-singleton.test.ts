@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
-import type { NameAcquirer } from "../../src/cli/singleton/lines.ts";
+import type { NameAcquirer } from "../../src/cli/singleton/acquirers.ts";
 import { Singleton } from "../../src/cli/singleton/singleton.ts";
 import { embeddedBus, startNode } from "../../src/index.ts";
 import { freePort } from "../support/free-port.ts";

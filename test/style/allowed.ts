@@ -31,7 +31,11 @@ export const ALLOWED: readonly Allowance[] = [
     ["import of a program, (top) -> http"],
     "the service's own entrance for users, `rollcall/http`: nothing in src imports it",
   ),
-  ...allow("src/testing/leaks.ts", ["hrtime"], "names what must not be used while a simulation runs"),
+  ...allow(
+    "src/testing/nondeterministic-apis.ts",
+    ["hrtime"],
+    "names what must not be used while a simulation runs",
+  ),
   ...allow(
     "src/testing/guard.ts",
     ["node:timers", "setImmediate"],

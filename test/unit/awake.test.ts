@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { afterActiveTime } from "../../src/kernel/awake.ts";
+import { afterActiveTime } from "../../src/kernel/active-time.ts";
 import { VirtualClock } from "../../src/testing/virtual-clock.ts";
 
 test("a wait that counts only while the event loop goes takes its time, and can be withdrawn", () => {

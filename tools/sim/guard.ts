@@ -1,4 +1,9 @@
-import { apisOf, GLOBAL_APIS, type NondeterministicApi, replaceProperty } from "../../src/testing/leaks.ts";
+import {
+  apisOf,
+  GLOBAL_APIS,
+  type NondeterministicApi,
+  replaceProperty,
+} from "../../src/testing/nondeterministic-apis.ts";
 
 /** Machines wait for nothing either, not even for the end of the present turn. */
 const LEAKS: readonly NondeterministicApi[] = [

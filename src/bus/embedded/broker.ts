@@ -1,7 +1,7 @@
 import type { Server, Socket } from "node:net";
-import { afterActiveTime } from "../../kernel/awake.ts";
+import { afterActiveTime } from "../../kernel/active-time.ts";
 import { type Clock, waitAtMost } from "../../kernel/clock.ts";
-import { SubscriberIndex } from "../interest.ts";
+import { SubscriberIndex } from "../subscriber-index.ts";
 import type { BrokerLimits } from "./limits.ts";
 import { Session, type Subscription } from "./session.ts";
 import { CANDIDATES_SUBJECT, encodeHandover, SUCCESSION_SUBJECT, SUCCESSOR_REQUEST } from "./succession.ts";

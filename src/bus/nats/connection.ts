@@ -13,7 +13,7 @@ import { BusClosedError, UnauthorizedError } from "../../kernel/errors.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
 import { WarningFilter } from "../../kernel/warning-filter.ts";
 import type { BusConnection, BusConnectOptions } from "../port.ts";
-import { PermissionTracker } from "./allowance.ts";
+import { PermissionTracker } from "./permission-tracker.ts";
 import { ProbeTable } from "./probe-table.ts";
 
 /** A server may refuse something ten times a second for each peer. The same warning is logged once in this time. */

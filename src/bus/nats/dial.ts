@@ -5,9 +5,9 @@ import { BusClosedError, InvalidArgumentError, messageOf, UnauthorizedError } fr
 import { randomId } from "../../kernel/random.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
 import type { BusConnectOptions } from "../port.ts";
-import { forgetFutureDials } from "./calendar.ts";
+import { BuiltInNatsClient, causesOf } from "./built-in-client.ts";
+import { forgetFutureDials } from "./clock-step-workaround.ts";
 import { NatsBusConnection, type NatsLinkSettings } from "./connection.ts";
-import { BuiltInNatsClient, causesOf } from "./own-client.ts";
 
 interface DialOptions {
   readonly settings: NatsSettings;

@@ -15,7 +15,7 @@ import {
   type TlsSetting,
   tlsOptionsFor,
 } from "../../clients/nats/tls.ts";
-import { afterActiveTime } from "../../kernel/awake.ts";
+import { afterActiveTime } from "../../kernel/active-time.ts";
 import type { Cancel, Clock } from "../../kernel/clock.ts";
 import { isRecord } from "../../kernel/unknown-fields.ts";
 import { WriteBuffer } from "../write-buffer.ts";

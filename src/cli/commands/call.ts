@@ -9,9 +9,9 @@ import {
   withCommonFlags,
 } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
+import { formatValue } from "../format-values.ts";
 import { readMessage } from "../message.ts";
 import { OBJECT_FLAG, objectAddress, objectMessage } from "../object-address.ts";
-import { formatValue } from "../shown.ts";
 
 interface Flags extends CommonFlags {
   readonly object?: string;

@@ -8,8 +8,8 @@ import {
   withCommonFlags,
 } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
+import { formatValue } from "../format-values.ts";
 import { parseMeta } from "../message.ts";
-import { formatValue } from "../shown.ts";
 
 interface Flags extends CommonFlags {
   readonly meta?: string;

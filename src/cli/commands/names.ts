@@ -1,7 +1,7 @@
 import type { Registration } from "../../index.ts";
 import { type AddCommand, addExamples, flagsOf, runInCluster, withCommonFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
-import { escapeText, formatValue } from "../shown.ts";
+import { escapeText, formatValue } from "../format-values.ts";
 
 export const addNames: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("names"))

@@ -2,8 +2,8 @@ import { nameOfNode } from "../../kernel/ids.ts";
 import type { ObjectTypeView } from "../../node/overview.ts";
 import { type AddCommand, addExamples, flagsOf, runInCluster, withClusterFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
+import { escapeText, formatValue } from "../format-values.ts";
 import type { Output } from "../output.ts";
-import { escapeText, formatValue } from "../shown.ts";
 
 export const addObjects: AddCommand = (program, done) => {
   const command = withClusterFlags(program.command("objects"))

@@ -11,9 +11,9 @@ import {
   type Visit,
   withCommonFlags,
 } from "../command.ts";
-import { formatGroupEvent, formatNameEvent, formatNodeEvent } from "../event-words.ts";
 import { EXIT } from "../exit-codes.ts";
-import { type Line, type Rates, renderSnapshot, type Snapshot } from "../top/picture.ts";
+import { formatGroupEvent, formatNameEvent, formatNodeEvent } from "../format-events.ts";
+import { type Line, type Rates, renderSnapshot, type Snapshot } from "../top/render.ts";
 
 interface Flags extends CommonFlags {
   readonly once?: boolean;

@@ -7,8 +7,8 @@ import {
   type Visit,
   withCommonFlags,
 } from "../command.ts";
-import { formatGroupEvent, formatNameEvent, formatNodeEvent } from "../event-words.ts";
 import { CommandError, EXIT } from "../exit-codes.ts";
+import { formatGroupEvent, formatNameEvent, formatNodeEvent } from "../format-events.ts";
 
 const WATCH_TARGETS = ["names", "groups", "nodes"] as const;
 

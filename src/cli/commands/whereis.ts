@@ -7,7 +7,7 @@ import {
   withCommonFlags,
 } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
-import { formatValue } from "../shown.ts";
+import { formatValue } from "../format-values.ts";
 
 interface Flags extends CommonFlags {
   readonly strict?: boolean;

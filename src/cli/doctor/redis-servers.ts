@@ -174,7 +174,7 @@ function fieldOf(info: string | undefined, field: string): string | undefined {
 async function probeServer(address: RedisAddress, stateKey: string): Promise<RedisProbe> {
   // Imported lazily, because only Redis users have installed its package.
   const { RedisConnection } = await import("../../clients/redis/connection.ts");
-  const greeting = await import("../../lease/redis/greeting.ts");
+  const greeting = await import("../../lease/redis/handshake.ts");
   return new Promise<RedisProbe>((resolve) => {
     const settings = { address, tls: undefined, silentMs: REPLY_TIMEOUT_MS };
     const connection = new RedisConnection(

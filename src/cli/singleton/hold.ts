@@ -6,7 +6,7 @@ import { leaseTtlOf } from "../leases.ts";
 import { parseMeta } from "../message.ts";
 import { openNode } from "../open-node.ts";
 import { Output } from "../output.ts";
-import { AvailableAcquirer, StrictAcquirer } from "./lines.ts";
+import { AvailableAcquirer, StrictAcquirer } from "./acquirers.ts";
 import type { GuardTimes } from "./protocol.ts";
 import { Singleton } from "./singleton.ts";
 

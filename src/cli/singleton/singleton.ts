@@ -7,7 +7,7 @@ import type { Now } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { realClock } from "../../runtime/real-clock.ts";
 import { exitCodeOf } from "../exit-codes.ts";
-import type { HeldName, NameAcquirer } from "./lines.ts";
+import type { HeldName, NameAcquirer } from "./acquirers.ts";
 import { isGroupRunning, signalGroup } from "./process-group.ts";
 import { type FromWatchdog, type GuardTimes, readLines, type ToWatchdog, writeLine } from "./protocol.ts";
 import { Runner, type RunnerEffect, type RunnerInput } from "./runner.ts";

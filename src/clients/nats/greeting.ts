@@ -1,5 +1,5 @@
 import { createConnection } from "node:net";
-import { afterActiveTime } from "../../kernel/awake.ts";
+import { afterActiveTime } from "../../kernel/active-time.ts";
 import type { Clock } from "../../kernel/clock.ts";
 import { isRecord } from "../../kernel/unknown-fields.ts";
 import { NOT_NATS, ServerReader, type ServerSink } from "./server-reader.ts";

@@ -1,7 +1,7 @@
 import { type Authenticator, nkeyAuthenticator, type TlsOptions } from "nats";
 import { z } from "zod";
+import { stripBomAndNewline } from "../../kernel/bom-and-newline.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { stripBomAndNewline } from "../../kernel/file-marks.ts";
 import { isRecord, looseFields } from "../../kernel/unknown-fields.ts";
 import { checkBusOptions } from "../options.ts";
 import { InvalidAddressError, readAddresses, type ServerAddress } from "./address.ts";

@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import { type EventStream, sseEvent } from "./event-stream.ts";
 import type { Feed, FeedPosition } from "./feed.ts";
 import { FeedReader } from "./feed-reader.ts";
-import type { ChunkWriter } from "./turns.ts";
+import type { ChunkWriter } from "./write-scheduler.ts";
 
 const DIGEST_CHARS = 12;
 const ID = new RegExp(`^(\\d{1,15}(?:\\.\\d{1,15}){0,15})\\.([\\w-]{${DIGEST_CHARS}})$`);

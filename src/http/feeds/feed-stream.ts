@@ -1,7 +1,7 @@
 import { sseEvent } from "./event-stream.ts";
 import type { Feed, FeedPosition } from "./feed.ts";
 import { FeedReader } from "./feed-reader.ts";
-import type { ChunkWriter } from "./turns.ts";
+import type { ChunkWriter } from "./write-scheduler.ts";
 
 /** The destination that a watcher's events are written to. */
 export interface FeedSink {

@@ -1,7 +1,7 @@
 import type { Clock } from "../../kernel/clock.ts";
 import type { Evictable, EvictingBudget } from "../../kernel/evicting-budget.ts";
 import { Snapshot } from "./snapshot.ts";
-import type { WriteScheduler } from "./turns.ts";
+import type { WriteScheduler } from "./write-scheduler.ts";
 
 /** A snapshot of at least `LARGE_ROWS` rows is reused for new readers while it is at most `MAX_STALE_CHANGES` changes old. */
 const LARGE_ROWS = 2_000;

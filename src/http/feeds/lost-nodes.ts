@@ -1,4 +1,4 @@
-import { evictOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/evict-oldest.ts";
 import type { Feed, Row } from "./feed.ts";
 import type { NodesTable, TimelineEvent } from "./tables.ts";
 

@@ -7,7 +7,7 @@ import { CombinedStream } from "../feeds/combined-stream.ts";
 import { EventStream, sseEvent } from "../feeds/event-stream.ts";
 import type { Feed } from "../feeds/feed.ts";
 import { FeedStream } from "../feeds/feed-stream.ts";
-import { WATCH_KINDS } from "../feeds/watching.ts";
+import { WATCH_KINDS } from "../feeds/table-feeds.ts";
 import { VERSION } from "../files.ts";
 import { ServiceError } from "../problem.ts";
 import * as schemas from "../schemas.ts";

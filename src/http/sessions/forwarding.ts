@@ -5,9 +5,9 @@ import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { Context } from "hono";
 import type { Pid } from "../../kernel/ids.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
-import type { Tunnel } from "./line.ts";
 import { type Relay, toForwardingError } from "./relay.ts";
 import type { RemoteSessionError } from "./session-id.ts";
+import type { Tunnel } from "./tunnel.ts";
 
 /* Transparently forwards requests for a session to the server that owns the session. */
 

@@ -9,7 +9,7 @@ import type { HandlerContext, Process } from "../../runtime/types.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";
-import { Tunnel, type TunnelMessage } from "./line.ts";
+import { Tunnel, type TunnelMessage } from "./tunnel.ts";
 
 interface RelayOptions {
   readonly node: ClusterNode;

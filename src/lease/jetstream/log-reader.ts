@@ -1,6 +1,7 @@
 import { MalformedError } from "../../kernel/malformed.ts";
 import type { LeaseReply } from "../requests.ts";
 import { decodeEntry, type LogEntry } from "./entry.ts";
+import { maxNextEpoch, maxNextToken } from "./jump-limits.ts";
 import {
   BYTES_PER_SNAPSHOT,
   ENTRIES_PER_SNAPSHOT,
@@ -9,7 +10,6 @@ import {
   SNAPSHOTS_PER_STREAM,
 } from "./limits.ts";
 import { type LogMark, MarkHistory } from "./log-mark.ts";
-import { maxNextEpoch, maxNextToken } from "./reach.ts";
 import type { LeaseReplica, LogPosition } from "./replica.ts";
 import { type Snapshot, SnapshotAssembler, type WholeSnapshot } from "./snapshot.ts";
 

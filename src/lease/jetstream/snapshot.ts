@@ -1,4 +1,4 @@
-import { evictOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
 import { pack, unpack } from "../../kernel/msgpack.ts";
 import type { DataDump } from "../memory/data.ts";

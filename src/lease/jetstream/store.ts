@@ -8,7 +8,7 @@ import { JetstreamLink } from "./link.ts";
 import type { JetstreamLeasesSettings } from "./options.ts";
 
 /** Version of the format and semantics of entries and snapshots. Changes when older nodes would compute different replies. */
-const LAYOUT_VERSION = 3;
+const LAYOUT = 3;
 
 /** The stream counts as a single lease server, however many NATS servers replicate it. */
 const SERVER_INDEX = 0;
@@ -31,7 +31,7 @@ export class JetstreamLeaseStore implements LeaseStore {
     const link = new JetstreamLink(
       {
         jetstream: this.#jetstream,
-        configuration: JSON.stringify({ layout: LAYOUT_VERSION, ttlMs, clockRateBound }),
+        configuration: JSON.stringify({ layout: LAYOUT, ttlMs, clockRateBound }),
         nonce: randomId(options.random),
         silentMs: Math.min(SILENCE_TIMEOUT_MS.max, Math.max(SILENCE_TIMEOUT_MS.min, ttlMs / 3)),
       },

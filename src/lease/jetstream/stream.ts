@@ -7,7 +7,7 @@ import {
   type StreamConfig,
   type StreamInfo,
 } from "nats";
-import { refusalOf, remedyFor } from "./remedies.ts";
+import { refusalOf, remedyFor } from "./errors.ts";
 
 /** The result of checking the server and the stream on a new connection. */
 export type StreamCheck =

@@ -1,8 +1,8 @@
 import type { Vote } from "../requests.ts";
 import type { QuorumCore } from "./core.ts";
 import type { HeldNames } from "./held-names.ts";
-import { quorumExpectedAtMs, quorumOf } from "./kept-out.ts";
-import type { HolderQueries } from "./questions.ts";
+import type { HolderQueries } from "./holder-queries.ts";
+import { quorumExpectedAtMs, quorumOf } from "./quorum-status.ts";
 import type { ServerLink } from "./server-link.ts";
 import type { FailingServers, Refusal } from "./types.ts";
 import type { BallotWindow } from "./window.ts";

@@ -3,7 +3,7 @@ import { hashText } from "../../kernel/hash.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import { BACKOFF_MS, MAX_TOKEN } from "../limits.ts";
 import { type LeaseSettings, type LeaseTimes, leaseTimes, majorityOf } from "../settings.ts";
-import { TaskSchedule } from "./agenda.ts";
+import { TaskSchedule } from "./task-schedule.ts";
 import type { LeaseEffect } from "./types.ts";
 
 export interface QuorumOptions {

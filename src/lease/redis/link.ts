@@ -4,7 +4,7 @@ import type { Cancel } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../link.ts";
 import type { LeaseReply, LeaseRequest } from "../requests.ts";
-import { handshake, look, refusedFor } from "./greeting.ts";
+import { handshake, look, refusedFor } from "./handshake.ts";
 import { SCRIPT, SCRIPT_SHA } from "./script/script.ts";
 import { argumentsOf, decodeReply } from "./wire.ts";
 

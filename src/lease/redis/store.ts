@@ -14,7 +14,7 @@ import type { RedisLeasesSettings } from "./options.ts";
 const SILENCE_TIMEOUT_MS = { min: 1_000, max: 10_000 } as const;
 
 /** Version of the data layout on the servers. Changes when older nodes could not work with the new layout. */
-const LAYOUT_VERSION = 1;
+const LAYOUT = 1;
 
 const SINGLE_SERVER_WARNING =
   "Only one Redis server is configured. If it goes down, all strict names are lost. Use three independent servers in production.";
@@ -100,5 +100,5 @@ class RedisLinks implements LeaseLinks {
 function configurationOf({ addresses, lease }: RedisLeasesSettings, server: number): string {
   const { clockRateBound, serverStepMs, ttlMs } = lease;
   const servers = addresses.map(({ text }) => text);
-  return JSON.stringify({ layout: LAYOUT_VERSION, servers, server, ttlMs, clockRateBound, serverStepMs });
+  return JSON.stringify({ layout: LAYOUT, servers, server, ttlMs, clockRateBound, serverStepMs });
 }

@@ -6,7 +6,7 @@ import { createValidator, type StandardSchema } from "../../pubsub/schema.ts";
 import { checkMethodOptions, keysOf } from "../../runtime/option-checks.ts";
 import type { NodeParts } from "../parts.ts";
 import type { ClusterNode } from "../types.ts";
-import { attachFactory, getFactory, PRESENCE_FACTORY, PUBSUB_FACTORY } from "./copies.ts";
+import { attachFactory, getFactory, PRESENCE_FACTORY, PUBSUB_FACTORY } from "./factories.ts";
 import { NodePresence } from "./node-presence.ts";
 import { NodePubSub } from "./node-pubsub.ts";
 import { NodeTopics } from "./node-topics.ts";

@@ -21,7 +21,7 @@ import type { PidLike, WatchIterator, WatchOptions } from "../../runtime/types.t
 import { checkOptions, toPid } from "../arguments.ts";
 import type { NodeParts } from "../parts.ts";
 import type { ScopeGroups } from "../scope-groups.ts";
-import { checkGroupCapacity, encodeMeta } from "../table-room.ts";
+import { checkGroupCapacity, encodeMeta } from "../table-capacity.ts";
 import { PresenceTables } from "./presence-tables.ts";
 import type { Presence } from "./types.ts";
 

@@ -8,7 +8,7 @@ import type { Payload } from "../../wire/payload.ts";
 import { checkSpawnOptions } from "../arguments.ts";
 import type { GroupMessaging } from "../group-messaging.ts";
 import type { NodeParts } from "../parts.ts";
-import { tablesFullError } from "../table-room.ts";
+import { tablesFullError } from "../table-capacity.ts";
 
 /** The memory that one subscription counts against `limits.tableBytes`, excluding its topic name. */
 const SUBSCRIPTION_BYTES = 768;

@@ -1,4 +1,4 @@
-import { evictOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { HashTable } from "../../kernel/hash-table.ts";
 import { keyOf, nameOfKey, type ScopedName } from "./key.ts";
 import { MAX_CACHED_HOLDERS } from "./limits.ts";

@@ -8,7 +8,7 @@ import {
   type RollcallError,
   TimeoutError,
 } from "../../kernel/errors.ts";
-import { evictOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { HashTable } from "../../kernel/hash-table.ts";
 import { isNodeId, type NodeId, type Pid } from "../../kernel/ids.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
@@ -32,7 +32,7 @@ import { encodeHolder, makeHolder, readHolder } from "./holder.ts";
 import { keyOf, nameOfKey } from "./key.ts";
 import { type HolderChange, KnownHolders } from "./known-holders.ts";
 import { HeldLease, LeaseHandle, type LeaseHost } from "./lease.ts";
-import { LeaseQuota } from "./lease-room.ts";
+import { LeaseQuota } from "./lease-quota.ts";
 import { BACKSTOP_MS, MAX_IN_FLIGHT, MAX_PENDING_QUESTIONS, RELEASE_MS } from "./limits.ts";
 import type { StrictHolder } from "./types.ts";
 

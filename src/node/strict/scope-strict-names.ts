@@ -9,7 +9,7 @@ import type { PidLike, WaitingOptions, WatchIterator, WatchOptions } from "../..
 import type { WaitOptions } from "../../runtime/waits.ts";
 import { checkOptions, toPid } from "../arguments.ts";
 import type { NodeCore } from "../core.ts";
-import { encodeMeta } from "../table-room.ts";
+import { encodeMeta } from "../table-capacity.ts";
 import { keyOf } from "./key.ts";
 import type { Leases } from "./leases.ts";
 import type { Lease, StrictHolder, StrictNameEvent, StrictNames, StrictRegisterOptions } from "./types.ts";

@@ -33,7 +33,7 @@ import {
   VALUE,
 } from "../messages.ts";
 import type { Key } from "../store.ts";
-import type { CallRouter, RoutedCall } from "./routes.ts";
+import type { CallRouter, RoutedCall } from "./call-router.ts";
 
 export interface CallSettings {
   readonly type: string;

@@ -1,8 +1,8 @@
 import { type Clock, monotonicNow, pause } from "../../kernel/clock.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import type { Key, StoreRequest } from "../store.ts";
-import { readTimeoutMs, type StoreResult } from "../stores/client/ask-store.ts";
 import { readDue, readDueShards } from "../stores/client/replies.ts";
+import { readTimeoutMs, type StoreResult } from "../stores/client/send-to-store.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
 import { NEAR_MS } from "./activation/alarm.ts";
 

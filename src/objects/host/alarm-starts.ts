@@ -6,7 +6,7 @@ import { FULL, type HostReply, NOT_STARTED } from "../messages.ts";
 import { textOfKey } from "../shards.ts";
 import type { ObjectId } from "../store.ts";
 import { WAKE_AHEAD_MS } from "./activation/alarm.ts";
-import type { PendingRequest } from "./starting.ts";
+import type { PendingRequest } from "./starting-object.ts";
 
 /** Retry backoff for failed starts. */
 const RETRY_MS = { first: 500, last: 30_000 } as const;

@@ -1,5 +1,5 @@
 import { type Clock, monotonicNow } from "../../kernel/clock.ts";
-import { evictOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import { type FailingObject, MAX_FAILING, reasonOf } from "../host-report.ts";
 import { keyOfText } from "../shards.ts";

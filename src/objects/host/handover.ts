@@ -9,7 +9,7 @@ import type { ObjectRecord } from "../store.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
 import type { AnyDefinition } from "../types.ts";
 import { ownCopy } from "./activation/record.ts";
-import type { HandoverRecords } from "./handed-states.ts";
+import type { HandoverRecords } from "./handover-states.ts";
 import type { ObjectTable } from "./object-table.ts";
 import type { Ownership } from "./ownership.ts";
 

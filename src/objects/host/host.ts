@@ -3,8 +3,8 @@ import { messageOf, ObjectMovedError } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import type { ByteLimit } from "../../kernel/value-walk.ts";
 import type { HandlerContext, Process } from "../../runtime/types.ts";
-import { type CycleProbe, continueCycleSearch } from "../circles.ts";
 import type { Cluster, NodeChange } from "../cluster.ts";
+import { type CycleProbe, continueCycleSearch } from "../deadlock-detector.ts";
 import { groupOf, type HostMeta, hostMetaOf, TOGETHER_DIFFERS } from "../host-meta.ts";
 import type { HostReport } from "../host-report.ts";
 import {
@@ -31,17 +31,17 @@ import { bitsOf, checkKey, SHARDS, shardOfObject, textOfKey } from "../shards.ts
 import type { Key, ObjectId } from "../store.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
 import type { AnyDefinition, StopReason } from "../types.ts";
-import { SplitDetector } from "./absences.ts";
 import type { Activation } from "./activation/activation.ts";
 import type { ActivationHost } from "./activation/activation-host.ts";
 import { timeoutRefusal } from "./activation/turn-backlog.ts";
 import { AlarmSearch, type AlarmSearchOwner } from "./alarm-search.ts";
-import { IncomingCall } from "./arrived-call.ts";
 import { Handover } from "./handover.ts";
+import { IncomingCall } from "./incoming-call.ts";
 import { ObjectTable, type ObjectTableHost } from "./object-table.ts";
 import { Ownership } from "./ownership.ts";
-import { SentBackCalls } from "./refusals.ts";
+import { SentBackCalls } from "./sent-back-calls.ts";
 import { ShardCloser, type ShardCloserHost } from "./shard-closer.ts";
+import { SplitDetector } from "./split-detector.ts";
 
 /** Ownership changes within this window are published in one update. */
 const PUBLISH_DELAY_MS = 2;

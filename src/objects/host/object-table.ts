@@ -4,10 +4,10 @@ import type { Pid } from "../../kernel/ids.ts";
 import { Value } from "../../kernel/value.ts";
 import type { FailingObject } from "../host-report.ts";
 import { type CallLink, FULL, type HostReply, NOT_OWNER, NOT_STARTED } from "../messages.ts";
-import { hasRoom } from "../room.ts";
+import { hasRoom } from "../queue-capacity.ts";
 import { SHARDS, textOfKey } from "../shards.ts";
 import type { Claimed, ObjectId, ObjectRecord } from "../store.ts";
-import { STORE_MS } from "../stores/client/ask-store.ts";
+import { STORE_MS } from "../stores/client/send-to-store.ts";
 import { callbackName, hookTurn, type Turn } from "../turn.ts";
 import type { StopReason } from "../types.ts";
 import { Activation } from "./activation/activation.ts";
@@ -19,10 +19,10 @@ import { OBJECT_BYTES } from "./activation/memory-account.ts";
 import { ownCopy } from "./activation/record.ts";
 import { timeoutRefusal } from "./activation/turn-backlog.ts";
 import { AlarmStarts } from "./alarm-starts.ts";
-import { IncomingCall } from "./arrived-call.ts";
 import { FailedStarts } from "./failed-starts.ts";
-import { type HandoverRecords, HandoverStates } from "./handed-states.ts";
-import { type PendingRequest, StartingObject } from "./starting.ts";
+import { type HandoverRecords, HandoverStates } from "./handover-states.ts";
+import { IncomingCall } from "./incoming-call.ts";
+import { type PendingRequest, StartingObject } from "./starting-object.ts";
 import { StoreAdmission } from "./store-admission.ts";
 
 /** The search for idle objects is spread over this many steps, so that thousands do not stop at once. */

@@ -6,7 +6,7 @@ import type { Pid } from "../../kernel/ids.ts";
 import type { ImmediateResolver } from "../../resolve/resolvers.ts";
 import type { Process } from "../../runtime/types.ts";
 import type { Cluster, ShardLease, ShardLeases, ShardNames } from "../cluster.ts";
-import { hasRoom } from "../room.ts";
+import { hasRoom } from "../queue-capacity.ts";
 import type { StopReason } from "../types.ts";
 
 /** Retry interval for unregistering a shard's name. */

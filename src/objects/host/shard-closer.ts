@@ -4,7 +4,7 @@ import type { Cluster } from "../cluster.ts";
 import type { CallLink } from "../messages.ts";
 import type { StopReason } from "../types.ts";
 import { FINISH_MS } from "./activation/activation.ts";
-import type { HandoverRecords } from "./handed-states.ts";
+import type { HandoverRecords } from "./handover-states.ts";
 import type { ObjectTable, Slot } from "./object-table.ts";
 
 /**

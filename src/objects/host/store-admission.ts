@@ -2,8 +2,8 @@ import { type Clock, monotonicNow } from "../../kernel/clock.ts";
 import { FULL } from "../messages.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
 import type { Activation } from "./activation/activation.ts";
-import { IncomingCall } from "./arrived-call.ts";
-import type { PendingRequest } from "./starting.ts";
+import { IncomingCall } from "./incoming-call.ts";
+import type { PendingRequest } from "./starting-object.ts";
 
 /** Refuses a call before it runs, if it would wait for a saturated store until its caller has given up. One per object type. */
 export class StoreAdmission {

@@ -1,4 +1,4 @@
-import { evictOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/evict-oldest.ts";
 import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore } from "../store.ts";
 import { checkType, decodeKey, encodeId } from "./id.ts";
 

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { SubscriberIndex } from "../../../src/bus/interest.ts";
+import { SubscriberIndex } from "../../../src/bus/subscriber-index.ts";
 
 const token = fc.constantFrom("a", "b", "*", ">", "a*");
 const pattern = fc.array(token, { minLength: 1, maxLength: 3 }).map((tokens) => tokens.join("."));

@@ -7,7 +7,7 @@ import { createSecureContext, TLSSocket } from "node:tls";
 import { connect as connectV3 } from "@nats-io/transport-node";
 import { connect as connectV2 } from "nats";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { firstSuccessful } from "../../../src/bus/nats/first-of.ts";
+import { firstSuccessful } from "../../../src/bus/nats/first-successful.ts";
 import { natsBus } from "../../../src/bus/nats.ts";
 import type { Bus } from "../../../src/bus/port.ts";
 import { readGreeting } from "../../../src/clients/nats/greeting.ts";

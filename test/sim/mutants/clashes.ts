@@ -147,7 +147,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "who meets a winner again is told of its clash again",
     edits: [
       {
-        file: "src/global/heard-clashes.ts",
+        file: "src/global/seen-clashes.ts",
         find: "if (this.#seen.has(key)) return false;",
         replace: "",
       },

@@ -102,7 +102,7 @@ export const DETECTION: readonly Mutant[] = [
     name: "a connection that is gone has no grace",
     edits: [
       {
-        file: "src/monitor/accusations.ts",
+        file: "src/monitor/disconnect-tracker.ts",
         find: "return evidence.sinceMs + (evidence.busFault",
         replace: "return 0 * evidence.sinceMs * (evidence.busFault",
       },
@@ -183,7 +183,7 @@ export const DETECTION: readonly Mutant[] = [
     name: "who was away does not give way to its successor",
     edits: [
       {
-        file: "src/monitor/namesakes.ts",
+        file: "src/monitor/duplicate-name.ts",
         find: "if (wasAway && hello.replaces)",
         replace: "if (wasAway && proven && !hello.replaces)",
       },
@@ -195,7 +195,7 @@ export const DETECTION: readonly Mutant[] = [
     name: "who was away gives way to a successor that is gone",
     edits: [
       {
-        file: "src/monitor/namesakes.ts",
+        file: "src/monitor/duplicate-name.ts",
         find: 'return proven ? "yield" : "greet";',
         replace: 'return proven || hello.replaces ? "yield" : "greet";',
       },
@@ -207,7 +207,7 @@ export const DETECTION: readonly Mutant[] = [
     name: "who was gone for a moment gives way to its successor",
     edits: [
       {
-        file: "src/monitor/namesakes.ts",
+        file: "src/monitor/duplicate-name.ts",
         find: "if (wasAway && hello.replaces)",
         replace: "if ((wasAway || proven) && hello.replaces)",
       },

@@ -272,7 +272,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/machine/settling.ts",
+        file: "src/machine/settle-tracker.ts",
         find: "settling.wants === undefined && !this.#port.hasPendingBefore(request)",
         replace: "settling.wants === undefined",
       },

@@ -89,7 +89,7 @@ export const SLIPS: readonly Mutant[] = [
     name: "whoever was answered a few times is never answered again",
     edits: [
       {
-        file: "src/replication/answer-budget.ts",
+        file: "src/replication/reply-rate-limiter.ts",
         find: "if (window === undefined || nowMs >= window.startMs + RETRY_MS) {",
         replace: "if (window === undefined || nowMs < window.startMs) {",
       },
@@ -119,7 +119,7 @@ export const SLIPS: readonly Mutant[] = [
     name: "who crashed long ago makes the next crash a fault of the bus",
     edits: [
       {
-        file: "src/monitor/accusations.ts",
+        file: "src/monitor/disconnect-tracker.ts",
         find: "(other) => other.atMs + graceMs >= nowMs && other.peer.id !== peer.id,",
         replace: "(other) => other.atMs + graceMs >= 0 && other.peer.id !== peer.id,",
       },

@@ -41,7 +41,7 @@ export const SURVIVORS: readonly Survivor[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/machine/settling.ts",
+        file: "src/machine/settle-tracker.ts",
         find: "waiting.add(node);\n      this.#ask(request, wants, waiting);",
         replace: "",
       },

@@ -121,7 +121,7 @@ export const WIRE: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/machine/openings.ts",
+        file: "src/machine/scope-opener.ts",
         find: "for (const opening of this.#openings.values()) opening.waiting.delete(node);",
         replace: "void node;",
       },
@@ -134,7 +134,7 @@ export const WIRE: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/machine/openings.ts",
+        file: "src/machine/scope-opener.ts",
         find: "if (opening.waiting.size > 0 || !this.#port.joined(scope)) continue;",
         replace: "if (!this.#port.joined(scope)) continue;",
       },
@@ -160,7 +160,7 @@ export const WIRE: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/machine/piece-table.ts",
+        file: "src/machine/piece-assembler.ts",
         find: "this.drop(from);\n    this.#incomplete.set(",
         replace: "this.#incomplete.set(",
       },

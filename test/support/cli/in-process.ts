@@ -4,7 +4,7 @@ import { type Ended, environmentOf, type Variables } from "./command.ts";
 
 // Else they are loaded by the first command, and all that runs in this process stands still meanwhile.
 import "../../../src/cli/doctor/examine.ts";
-import "../../../src/cli/visit.ts";
+import "../../../src/cli/run-in-cluster.ts";
 
 const STREAMS = ["stdout", "stderr"] as const;
 /** A command listens to these for as long as its process lives. */

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { renderSnapshot, type Snapshot } from "../../../src/cli/top/picture.ts";
+import { renderSnapshot, type Snapshot } from "../../../src/cli/top/render.ts";
 import type { NodeId } from "../../../src/index.ts";
 
 const node = (name: string, state: "up" | "suspect" = "up") => ({

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { escapeText, formatJson, formatValue, jsonDocument } from "../../../src/cli/shown.ts";
+import { escapeText, formatJson, formatValue, jsonDocument } from "../../../src/cli/format-values.ts";
 
 describe("what reaches a terminal", () => {
   test.each<[string, string]>([

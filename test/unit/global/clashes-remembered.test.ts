@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { SeenClashes } from "../../../src/global/heard-clashes.ts";
 import { MAX_REMEMBERED_CLASHES } from "../../../src/global/limits.ts";
 import type { SettledClash } from "../../../src/global/name-ops.ts";
 import { OwnVerdicts } from "../../../src/global/own-verdicts.ts";
+import { SeenClashes } from "../../../src/global/seen-clashes.ts";
 import { makePid } from "../../../src/kernel/ids.ts";
 import { metaOf, nodeNamed, stampAt } from "./entries.ts";
 

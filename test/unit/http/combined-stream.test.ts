@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { CombinedStream } from "../../../src/http/feeds/combined-stream.ts";
 import type { EventStream } from "../../../src/http/feeds/event-stream.ts";
 import { Feed } from "../../../src/http/feeds/feed.ts";
-import { WriteScheduler } from "../../../src/http/feeds/turns.ts";
+import { WriteScheduler } from "../../../src/http/feeds/write-scheduler.ts";
 import { EvictingBudget } from "../../../src/kernel/evicting-budget.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 

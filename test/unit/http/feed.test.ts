@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { Feed } from "../../../src/http/feeds/feed.ts";
 import { type FeedSink, FeedStream } from "../../../src/http/feeds/feed-stream.ts";
-import { WriteScheduler } from "../../../src/http/feeds/turns.ts";
+import { WriteScheduler } from "../../../src/http/feeds/write-scheduler.ts";
 import { EvictingBudget } from "../../../src/kernel/evicting-budget.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 

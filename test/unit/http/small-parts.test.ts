@@ -1,11 +1,11 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AccessControl, type AccessScope, parseTokens } from "../../../src/http/access.ts";
-import { RateLimiter } from "../../../src/http/buckets.ts";
 import { pageOf } from "../../../src/http/feeds/paged-map.ts";
 import { toJson } from "../../../src/http/json.ts";
 import { parseServiceOptions } from "../../../src/http/options.ts";
 import { problemOf, ServiceError } from "../../../src/http/problem.ts";
+import { RateLimiter } from "../../../src/http/rate-limiter.ts";
 import { InvalidArgumentError, LimitExceededError, NameTakenError, type Pid } from "../../../src/index.ts";
 
 const READ = "read-token-0123456789";

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { type ChunkWriter, WriteScheduler } from "../../../src/http/feeds/turns.ts";
+import { type ChunkWriter, WriteScheduler } from "../../../src/http/feeds/write-scheduler.ts";
 import type { Clock } from "../../../src/kernel/clock.ts";
 
 const CHUNK = 64 * 1024;

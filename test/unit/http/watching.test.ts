@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { TableFeeds, WATCH_KINDS } from "../../../src/http/feeds/watching.ts";
+import { TableFeeds, WATCH_KINDS } from "../../../src/http/feeds/table-feeds.ts";
 import { DEFAULT_LIMITS } from "../../../src/http/limits.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import type { ClusterNode, Scope } from "../../../src/node/types.ts";

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { TaskSchedule } from "../../../src/lease/quorum/agenda.ts";
+import { TaskSchedule } from "../../../src/lease/quorum/task-schedule.ts";
 
 test("what is withdrawn long before it is due does not pile up", () => {
   const agenda = new TaskSchedule();

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { LogWarnings } from "../../../src/lease/jetstream/complaints.ts";
+import { type JetstreamFailure, NO_ANSWER, NO_RESPONDERS } from "../../../src/lease/jetstream/errors.ts";
 import { REFUSAL_GRACE_MS, WARNING_REPEAT_MS } from "../../../src/lease/jetstream/limits.ts";
-import { type JetstreamFailure, NO_ANSWER, NO_RESPONDERS } from "../../../src/lease/jetstream/remedies.ts";
+import { LogWarnings } from "../../../src/lease/jetstream/log-warnings.ts";
 import { planOf } from "../../../src/lease/jetstream/stream.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 

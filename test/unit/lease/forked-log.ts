@@ -1,8 +1,8 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { encodeEntry, type LogEntry } from "../../../src/lease/jetstream/entry.ts";
 import { LOSS_REPORTS_PER_TTL } from "../../../src/lease/jetstream/limits.ts";
+import { LogLossTracker } from "../../../src/lease/jetstream/log-loss-tracker.ts";
 import { type LogMessage, LogReader, type ReadResult } from "../../../src/lease/jetstream/log-reader.ts";
-import { LogLossTracker } from "../../../src/lease/jetstream/losses.ts";
 import { LeaseReplica } from "../../../src/lease/jetstream/replica.ts";
 import { encodeSnapshot } from "../../../src/lease/jetstream/snapshot.ts";
 import type { LeaseReply, SessionId } from "../../../src/lease/requests.ts";

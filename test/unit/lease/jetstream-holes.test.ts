@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { GapHandler, type GapResult, type StreamContents } from "../../../src/lease/jetstream/holes.ts";
+import { GapHandler, type GapResult, type StreamContents } from "../../../src/lease/jetstream/gap-handler.ts";
 import { ENTRIES_PER_SNAPSHOT, ENTRIES_PER_URGENT_SNAPSHOT } from "../../../src/lease/jetstream/limits.ts";
 import type { LogMessage } from "../../../src/lease/jetstream/log-reader.ts";
 import { RequestOutcomes } from "../../../src/lease/jetstream/outcomes.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { REFUSAL_BACKOFF_MS } from "../../../src/lease/jetstream/limits.ts";
-import { RefusalBackoff } from "../../../src/lease/jetstream/refusals.ts";
+import { RefusalBackoff } from "../../../src/lease/jetstream/refusal-backoff.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 function setUp() {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { StaleReplyFilter } from "../../../src/lease/jetstream/patience.ts";
+import { StaleReplyFilter } from "../../../src/lease/jetstream/stale-reply-filter.ts";
 
 test("what was asked before nothing came back for too long is not answered, and what is asked afterwards is", () => {
   const patience = new StaleReplyFilter(2_000);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { parseRedisAddress } from "../../../src/clients/redis/address.ts";
 import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
-import { checkInfo } from "../../../src/lease/redis/greeting.ts";
+import { checkInfo } from "../../../src/lease/redis/handshake.ts";
 import { redisLeases } from "../../../src/redis.ts";
 
 const THREE = ["redis://a", "redis://b:6380", "rediss://:secret@C/2"];

@@ -5,7 +5,7 @@ import { HashTable } from "../../../src/kernel/hash-table.ts";
 import type { ClusterNode } from "../../../src/node/types.ts";
 import { RemoteReply } from "../../../src/runtime/reply.ts";
 import type { Process } from "../../../src/runtime/types.ts";
-import { ProcessClock } from "../../../src/testing/own-clock.ts";
+import { ProcessClock } from "../../../src/testing/process-clock.ts";
 import { Shells } from "../../support/shells.ts";
 
 const GIVES_UP_MS = 400;

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
-import { PieceAssembler } from "../../../src/machine/piece-table.ts";
+import { PieceAssembler } from "../../../src/machine/piece-assembler.ts";
 import { clusterMessages } from "../../../src/machine/protocol.ts";
 import { MAX_SPLIT_MESSAGE_BYTES, type Piece } from "../../../src/wire/pieces.ts";
 import { Shells } from "../../support/shells.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { TableFeeds } from "../../../src/http/feeds/watching.ts";
+import { TableFeeds } from "../../../src/http/feeds/table-feeds.ts";
 import { DEFAULT_LIMITS } from "../../../src/http/limits.ts";
 import { type ClusterNode, createPubSub, type Limits } from "../../../src/index.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";

@@ -5,7 +5,7 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import { Value } from "../../../src/kernel/value.ts";
 import type { Cluster, HostView } from "../../../src/objects/cluster.ts";
 import { ObjectCounts } from "../../../src/objects/counts.ts";
-import { SentBackCalls } from "../../../src/objects/host/refusals.ts";
+import { SentBackCalls } from "../../../src/objects/host/sent-back-calls.ts";
 import { CALL, type HostReply, type HostRequest, NOT_OWNER, VALUE } from "../../../src/objects/messages.ts";
 import { Objects } from "../../../src/objects/objects.ts";
 import { bitsOf, SHARDS, shardOf } from "../../../src/objects/shards.ts";

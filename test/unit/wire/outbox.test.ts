@@ -3,7 +3,7 @@ import type { BusConnection } from "../../../src/bus/port.ts";
 import { LimitExceededError } from "../../../src/kernel/errors.ts";
 import { HybridClock } from "../../../src/kernel/hlc.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
-import { PieceAssembler } from "../../../src/machine/piece-table.ts";
+import { PieceAssembler } from "../../../src/machine/piece-assembler.ts";
 import { clusterMessages } from "../../../src/machine/protocol.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import {

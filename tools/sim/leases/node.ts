@@ -2,7 +2,7 @@ import type { Cancel, Clock, Now } from "../../../src/kernel/clock.ts";
 import { QuorumMachine } from "../../../src/lease/quorum/machine.ts";
 import type { LeaseEffect, LeaseInput } from "../../../src/lease/quorum/types.ts";
 import type { LeaseSettings } from "../../../src/lease/settings.ts";
-import { SkewedClock } from "../../../src/testing/local-clock.ts";
+import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
 import type { LeaseFault } from "./plan.ts";
 
 export interface SimLeaseNodeOptions {

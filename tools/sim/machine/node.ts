@@ -5,7 +5,7 @@ import { NodeMachine } from "../../../src/machine/node-machine.ts";
 import type { ClusterMessage } from "../../../src/machine/protocol.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Answer, FailureDetection, NodeEffect, NodeInput } from "../../../src/machine/types.ts";
-import { SkewedClock } from "../../../src/testing/local-clock.ts";
+import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import type { Fault, Plan } from "../plan.ts";
 import type { Station } from "./network.ts";

@@ -1,4 +1,4 @@
-import type { SimulatedCluster } from "../../../src/testing/world.ts";
+import type { SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import type { ObjectPlan } from "./plan.ts";
 
 /** What the checks of one run share. */

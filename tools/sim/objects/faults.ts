@@ -1,4 +1,4 @@
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { ObjectFault } from "./plan.ts";
 import { DEADLINE } from "./rules.ts";
 import { isDetour } from "./store.ts";

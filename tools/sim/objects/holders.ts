@@ -1,4 +1,4 @@
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { RunContext } from "./context.ts";
 import { ONE_HOLDER, TOKENS_RISE } from "./rules.ts";
 

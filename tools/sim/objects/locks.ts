@@ -1,6 +1,6 @@
 import { pause } from "../../../src/kernel/clock.ts";
 import { RollcallError } from "../../../src/kernel/errors.ts";
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { stackOf } from "./context.ts";
 import type { ObjectOperation } from "./plan.ts";
 import { FREED, NO_SURPRISE, ONE_HOLDER } from "./rules.ts";

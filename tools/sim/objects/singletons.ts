@@ -1,7 +1,7 @@
 import { pause } from "../../../src/kernel/clock.ts";
 import { RollcallError } from "../../../src/kernel/errors.ts";
 import type { Role, Running, Singleton } from "../../../src/node/types.ts";
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { type RunContext, stackOf } from "./context.ts";
 import type { Hangs } from "./hangs.ts";
 import type { Holders } from "./holders.ts";

@@ -1,7 +1,7 @@
 import { pause } from "../../../src/kernel/clock.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 import { CuttableLeases } from "../../../src/testing/memory-leases.ts";
-import { type NodeInstance, SimulatedCluster } from "../../../src/testing/world.ts";
+import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import type { Tell } from "../machine/trace-lines.ts";
 import { NOTHING_THROWS } from "../run.ts";
 import { TraceHash } from "../trace.ts";

@@ -1,6 +1,6 @@
 import { CallCircleError, CallFailedError, TimeoutError } from "../../../src/kernel/errors.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Fault, Operation } from "../plan.ts";
 import { FELT_MS } from "../times.ts";
 import type { Hands } from "./hands.ts";

@@ -1,5 +1,5 @@
 import { fraction } from "../../../src/kernel/random.ts";
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { wordsOfFault } from "../machine/trace-lines.ts";
 import type { Fault } from "../plan.ts";
 import type { Programs } from "./programs.ts";

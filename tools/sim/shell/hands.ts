@@ -1,5 +1,5 @@
 import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { RunRecord } from "./record.ts";
 
 interface Handling {

@@ -3,7 +3,7 @@ import type { GroupEvent } from "../../../src/groups/types.ts";
 import type { Scope } from "../../../src/node/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { WatchIterator } from "../../../src/runtime/types.ts";
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { RunRecord } from "./record.ts";
 
 type Tables = Pick<Scope, "names" | "groups">;

@@ -3,7 +3,7 @@ import { fraction, type Random } from "../../../src/kernel/random.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Names } from "../../../src/node/types.ts";
 import type { Clash, Resolver, Verdict } from "../../../src/resolve/types.ts";
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { decide } from "../machine/user-code.ts";
 import { isWhole } from "../undisturbed.ts";
 import { placeOf, type RunRecord } from "./record.ts";

@@ -1,7 +1,7 @@
 import type { Presence, PubSub } from "../../../src/node/pubsub/types.ts";
 import type { ClusterNode, Scope } from "../../../src/node/types.ts";
 import type { Process } from "../../../src/runtime/types.ts";
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Hearsay } from "./hearsay.ts";
 import type { Views } from "./views.ts";
 

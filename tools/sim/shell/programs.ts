@@ -6,7 +6,7 @@ import type { NodeEvent } from "../../../src/monitor/types.ts";
 import { createPresence, createPubSub } from "../../../src/node/pubsub/create.ts";
 import type { ClusterNode } from "../../../src/node/types.ts";
 import type { HandlerContext, Process } from "../../../src/runtime/types.ts";
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { FELT_MS } from "../times.ts";
 import { Asks, isAsked } from "./asks.ts";
 import { Ends } from "./ends.ts";

@@ -1,5 +1,5 @@
 import { RollcallError } from "../../../src/kernel/errors.ts";
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { RunRecord } from "./record.ts";
 
 interface Awaited {

@@ -1,5 +1,5 @@
 import type { NodeId } from "../../../src/kernel/ids.ts";
-import { type NodeInstance, SimulatedCluster } from "../../../src/testing/world.ts";
+import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import type { Tell } from "../machine/trace-lines.ts";
 import type { Fault, Plan } from "../plan.ts";
 import { TraceHash } from "../trace.ts";

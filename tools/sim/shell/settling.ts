@@ -2,7 +2,7 @@ import { TimeoutError } from "../../../src/kernel/errors.ts";
 import type { NodeId } from "../../../src/kernel/ids.ts";
 import type { Scope } from "../../../src/node/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Operation } from "../plan.ts";
 import { FELT_MS } from "../times.ts";
 import { isWhole } from "../undisturbed.ts";

@@ -1,6 +1,6 @@
 import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { Subscription } from "../../../src/node/pubsub/types.ts";
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Operation } from "../plan.ts";
 import { TOPICS } from "./generate.ts";
 import type { Mail } from "./mail.ts";

@@ -7,7 +7,7 @@ import type { ClusterNode } from "../../../src/node/types.ts";
 import { fromMemberMeta, type PresenceEvent, type Presences } from "../../../src/pubsub/presence.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { WatchIterator } from "../../../src/runtime/types.ts";
-import type { NodeInstance } from "../../../src/testing/world.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { endOf, outcomeOf } from "../coverage.ts";
 import { differenceOf } from "../difference.ts";
 import type { Ends } from "./ends.ts";

@@ -1,7 +1,7 @@
 import type { ByteLimit } from "../../../kernel/value-walk.ts";
 import type { Process } from "../../../runtime/types.ts";
-import type { CycleProbe } from "../../circles.ts";
 import type { Cluster } from "../../cluster.ts";
+import type { CycleProbe } from "../../deadlock-detector.ts";
 import type { Key, ObjectId } from "../../store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 import type { Caller } from "../../turn.ts";

@@ -1,11 +1,11 @@
 import { InvalidArgumentError, messageOf } from "../../../kernel/errors.ts";
-import { evictOldest } from "../../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../../kernel/evict-oldest.ts";
 import type { Cluster } from "../../cluster.ts";
 import { textOfKey } from "../../shards.ts";
 import type { Claimed, ObjectId } from "../../store.ts";
-import { readTimeoutMs } from "../../stores/client/ask-store.ts";
 import { LateReply } from "../../stores/client/late-reply.ts";
 import { readClaim } from "../../stores/client/replies.ts";
+import { readTimeoutMs } from "../../stores/client/send-to-store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 
 /** Assumed size of a state until the first one has been loaded. */

@@ -2,12 +2,12 @@ import { type Clock, monotonicNow } from "../../../kernel/clock.ts";
 import type { Outcome } from "../../../kernel/errors.ts";
 import type { ObjectCounts } from "../../counts.ts";
 import type { Claimed, ObjectId, ObjectRecord } from "../../store.ts";
-import { type StoreResult, saveTimeoutMs } from "../../stores/client/ask-store.ts";
 import type { StoreJob } from "../../stores/client/backlog.ts";
 import { LateReply } from "../../stores/client/late-reply.ts";
 import { readSave } from "../../stores/client/replies.ts";
+import { type StoreResult, saveTimeoutMs } from "../../stores/client/send-to-store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
-import { type Save, SaveTracker } from "./save-queue.ts";
+import { type Save, SaveTracker } from "./save-tracker.ts";
 
 /** Retry backoff for failed saves. */
 const RETRY_MS = { first: 50, last: 5_000 } as const;

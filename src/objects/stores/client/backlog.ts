@@ -1,7 +1,7 @@
 import { BoundedQueue } from "../../../kernel/bounded-queue.ts";
 import type { ByteBudget } from "../../../kernel/byte-budget.ts";
 import type { StoreRequest } from "../../store.ts";
-import type { StoreResult } from "./ask-store.ts";
+import type { StoreResult } from "./send-to-store.ts";
 
 const LARGE_BYTES = 2 ** 20;
 /** While other requests are waiting, only one in this many requests sent is a deferred one (whose callers have given up). */

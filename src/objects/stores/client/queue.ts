@@ -1,10 +1,10 @@
 import { ByteBudget } from "../../../kernel/byte-budget.ts";
 import { type Clock, monotonicNow } from "../../../kernel/clock.ts";
 import { STORE_TIMEOUT_MS, transferMs } from "../deadline.ts";
-import { type StoreResult, sendToStore } from "./ask-store.ts";
 import { StoreBacklog, type StoreJob, type WaitingJob } from "./backlog.ts";
 import type { StoreProgress } from "./progress.ts";
 import { StoreRate } from "./rate.ts";
+import { type StoreResult, sendToStore } from "./send-to-store.ts";
 import { type Load, StoreWindow } from "./window.ts";
 
 /** How often a busy queue checks its requests. */

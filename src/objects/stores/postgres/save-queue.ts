@@ -1,5 +1,5 @@
 import { monotonicNow } from "../../../kernel/clock.ts";
-import { evictOldest } from "../../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../../kernel/evict-oldest.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
 import type { ObjectRecord, StoreRequest } from "../../store.ts";
 import { StoreTimeoutError, transferMs } from "../deadline.ts";

@@ -1,8 +1,8 @@
 import type { StoreRequest } from "../../store.ts";
 import { CachedCheck } from "../cached-check.ts";
 import type { RedisAccess } from "./access.ts";
+import { assessServer } from "./assess-server.ts";
 import { RedisFailure } from "./failure.ts";
-import { assessServer } from "./fitness.ts";
 import { INFO, runScript } from "./script.ts";
 
 /** How long a check is cached. `CONFIG SET`, a failover and a slot migration can all change the settings without notice. */

@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { evictOldest } from "../../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../../kernel/evict-oldest.ts";
 import type { Random } from "../../../kernel/random.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
 import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore, StoreRequest } from "../../store.ts";

@@ -1,5 +1,5 @@
 import type { Now } from "../kernel/clock.ts";
-import { evictOldest } from "../kernel/forget-oldest.ts";
+import { evictOldest } from "../kernel/evict-oldest.ts";
 
 interface BucketLimits {
   readonly requestsPerSecond: number;

@@ -1,5 +1,5 @@
 import type { GroupEvent, Member, NameEvent, NodeEvent, NodeView, Registration } from "../index.ts";
-import { escapeText, formatValue } from "./shown.ts";
+import { escapeText, formatValue } from "./format-values.ts";
 
 /** Formats a name event as human-readable lines: `+` added, `-` removed, `~` changed, `=` current state. */
 export function formatNameEvent(event: NameEvent): readonly string[] {

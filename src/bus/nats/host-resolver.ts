@@ -1,6 +1,6 @@
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
-import { afterActiveTime } from "../../kernel/awake.ts";
+import { afterActiveTime } from "../../kernel/active-time.ts";
 import type { Clock } from "../../kernel/clock.ts";
 
 /** Lookup timeout for a host name that was resolved before. After it, the cached addresses are used. */

@@ -1,8 +1,8 @@
 import { fraction, type Random } from "../../kernel/random.ts";
 import type { LogNote } from "./entry.ts";
+import { maxNextEpoch } from "./jump-limits.ts";
 import { EPOCH_STEP } from "./limits.ts";
 import type { LogReader } from "./log-reader.ts";
-import { maxNextEpoch } from "./reach.ts";
 
 /** Tracks lost or forked logs that this node must report to the others. Outlives readers and replicas. */
 export class LogLossTracker {

@@ -1,4 +1,4 @@
-import { evictOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/evict-oldest.ts";
 import type { CallRequest } from "../messages.ts";
 
 /** Maximum number of caller queues tracked. Once a queue is forgotten, one of its calls may overtake an earlier one. */

@@ -1,6 +1,11 @@
 import { type Cancel, type Clock, monotonicNow } from "../../kernel/clock.ts";
 import { type BlockedCall, stillRunningMessage } from "../../runtime/callbacks.ts";
-import { type CycleProbe, DeadlockDetector, type QueuedCall, type WaitGraphNode } from "../circles.ts";
+import {
+  type CycleProbe,
+  DeadlockDetector,
+  type QueuedCall,
+  type WaitGraphNode,
+} from "../deadlock-detector.ts";
 import { NOT_STARTED } from "../messages.ts";
 import type { ObjectId } from "../store.ts";
 import { callbackName } from "../turn.ts";

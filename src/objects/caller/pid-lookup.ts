@@ -5,7 +5,7 @@ import { type Deferred, deferred } from "../../runtime/waits.ts";
 import type { Cluster } from "../cluster.ts";
 import { FIND, type HostReply, type HostRequest, VALUE } from "../messages.ts";
 import type { Key } from "../store.ts";
-import type { CallRouter, RoutedCall } from "./routes.ts";
+import type { CallRouter, RoutedCall } from "./call-router.ts";
 
 /** How often to check that some node still hosts the type. */
 const HOST_CHECK_MS = 1_000;

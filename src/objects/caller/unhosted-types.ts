@@ -1,5 +1,5 @@
 import { monotonicNow } from "../../kernel/clock.ts";
-import { evictOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/evict-oldest.ts";
 import type { Process } from "../../runtime/types.ts";
 import type { Cluster } from "../cluster.ts";
 

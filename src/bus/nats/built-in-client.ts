@@ -16,10 +16,10 @@ import { type Cancel, type Clock, pause } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
-import { type Attempt, firstSuccessful } from "./first-of.ts";
+import { AuthFailureTracker } from "./auth-failure-tracker.ts";
+import { type Attempt, firstSuccessful } from "./first-successful.ts";
+import { HostResolver } from "./host-resolver.ts";
 import { Link } from "./link.ts";
-import { HostResolver } from "./lookup.ts";
-import { AuthFailureTracker } from "./refusals.ts";
 import { type KnownServer, ServerList } from "./server-list.ts";
 import { keepProcessAlive } from "./stay-alive.ts";
 

@@ -7,7 +7,7 @@ import type { Resolver } from "../resolve/types.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { flushMicrotasks } from "./guard.ts";
 import { MemoryNetwork, type ObservedFrame } from "./memory-bus.ts";
-import { ProcessClock } from "./own-clock.ts";
+import { ProcessClock } from "./process-clock.ts";
 import { VirtualClock } from "./virtual-clock.ts";
 
 interface SimulatedClusterOptions {

@@ -3,7 +3,7 @@ import { HashTable } from "../../kernel/hash-table.ts";
 import { memoryOfMeta } from "../../kernel/memory-estimate.ts";
 import { MAX_COMMANDS } from "../../lease/limits.ts";
 import type { NodeCore } from "../core.ts";
-import { tablesFullError } from "../table-room.ts";
+import { tablesFullError } from "../table-capacity.ts";
 import type { RegisterRequest } from "./commands.ts";
 
 /** The memory of one lease, including its state in the quorum machine and its table entries. */

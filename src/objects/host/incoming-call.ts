@@ -20,7 +20,7 @@ import type { Turn } from "../turn.ts";
 import type { AnyDefinition, Self } from "../types.ts";
 import type { Activation } from "./activation/activation.ts";
 import { refusalOf, timeoutRefusal } from "./activation/turn-backlog.ts";
-import { type PendingRequest, replyDeadline } from "./starting.ts";
+import { type PendingRequest, replyDeadline } from "./starting-object.ts";
 
 /** Bytes of the array header and reply kind that precede a read's result. The size limit is checked on the whole reply. */
 const READ_OVERHEAD_BYTES = 2;

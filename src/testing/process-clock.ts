@@ -1,5 +1,5 @@
 import type { Cancel, Clock, Now } from "../kernel/clock.ts";
-import { SkewedClock } from "./local-clock.ts";
+import { SkewedClock } from "./skewed-clock.ts";
 import type { VirtualClock } from "./virtual-clock.ts";
 
 interface Timer {

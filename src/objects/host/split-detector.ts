@@ -1,5 +1,5 @@
 import { monotonicNow } from "../../kernel/clock.ts";
-import { evictOldest } from "../../kernel/forget-oldest.ts";
+import { evictOldest } from "../../kernel/evict-oldest.ts";
 import type { NodeId } from "../../kernel/ids.ts";
 import type { Cluster, HostView, NodeChange } from "../cluster.ts";
 import { hostMetaOf } from "../host-meta.ts";

@@ -1,4 +1,4 @@
-import { evictOldest } from "../kernel/forget-oldest.ts";
+import { evictOldest } from "../kernel/evict-oldest.ts";
 import { nodeOfPid } from "../kernel/ids.ts";
 import { MAX_REMEMBERED_CLASHES } from "./limits.ts";
 import type { SettledClash } from "./name-ops.ts";

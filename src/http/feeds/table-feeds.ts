@@ -14,7 +14,7 @@ import { secretId } from "../secrets.ts";
 import { Feed, type RowSource } from "./feed.ts";
 import { LostNodesTable } from "./lost-nodes.ts";
 import { GroupsTable, NamesTable, NodesTable, StrictNamesTable, type TimelineEvent } from "./tables.ts";
-import { WriteScheduler } from "./turns.ts";
+import { WriteScheduler } from "./write-scheduler.ts";
 
 const SCOPED_KINDS = ["names", "strict-names", "groups"] as const;
 /** In the order in which the combined stream sends them: nodes, then their names and groups, then the timeline. */

@@ -1,7 +1,7 @@
 import type { Clock } from "../../kernel/clock.ts";
 import { WarningFilter } from "../../kernel/warning-filter.ts";
+import { isFull, type JetstreamFailure, NO_ANSWER, NO_RESPONDERS, remedyFor } from "./errors.ts";
 import { REFUSAL_GRACE_MS, WARNING_REPEAT_MS } from "./limits.ts";
-import { isFull, type JetstreamFailure, NO_ANSWER, NO_RESPONDERS, remedyFor } from "./remedies.ts";
 import type { StreamSpec } from "./stream.ts";
 
 /** Reports problems with the lease log to the operator, and suppresses repeats. */

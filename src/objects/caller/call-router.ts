@@ -5,7 +5,7 @@ import type { Cluster } from "../cluster.ts";
 import { groupOf, TOGETHER_DIFFERS } from "../host-meta.ts";
 import { CALL, type HostReply, type HostRequest, NOT_OWNER } from "../messages.ts";
 import { Placement } from "../placement.ts";
-import { hasRoom } from "../room.ts";
+import { hasRoom } from "../queue-capacity.ts";
 
 /** Retry interval after a host replies that it does not own a shard. It covers the loss of the update that names the new owner. */
 const RETRY_MS = 100;

@@ -78,9 +78,9 @@ export class Owner {
       task.started = true;
       this.#run(task);
     } else if (queue === undefined) {
-      const begun = { tasks: [task], draining: false };
-      this.#queues.set(command.name, begun);
-      this.#drainQueue(command.name, begun);
+      const created = { tasks: [task], draining: false };
+      this.#queues.set(command.name, created);
+      this.#drainQueue(command.name, created);
     } else if (queue.tasks.length >= MAX_QUEUED_PER_NAME) {
       this.#forgetResolver(resolver);
       done({ kind: "limit", limit: "queuedPerName", allowed: MAX_QUEUED_PER_NAME });

@@ -1,5 +1,5 @@
 import { OpenAPIHono } from "@hono/zod-openapi";
-import type { Context } from "hono";
+import type { Context, MiddlewareHandler } from "hono";
 import { cors } from "hono/cors";
 import type { Registry } from "prom-client";
 import { requiredScope } from "./access.ts";
@@ -19,7 +19,6 @@ import { describeIssue } from "./schemas.ts";
 import { forwardRequest } from "./sessions/forwarding.ts";
 import { isForwarded } from "./sessions/relay.ts";
 import { RemoteSessionError } from "./sessions/session-id.ts";
-import { withTrailingNewline } from "./trailing-newline.ts";
 
 /** How long a browser may cache the result of a CORS preflight request. */
 const CORS_MAX_AGE_SECONDS = 600;
@@ -200,3 +199,11 @@ function logUnexpected(c: Context<ServiceEnv>, { logger }: ServiceParts, error: 
   else logger.error({ error, method: c.req.method, path: c.req.path }, "A request failed.");
   return INTERNAL_PROBLEM;
 }
+
+/** Appends a newline to JSON responses, so that a shell prompt does not follow the response on the same line. */
+const withTrailingNewline: MiddlewareHandler<ServiceEnv> = async (c, next) => {
+  const json = (value: unknown, status?: number, headers?: Readonly<Record<string, string>>) =>
+    c.body(`${JSON.stringify(value)}\n`, status as 200, { "content-type": "application/json", ...headers });
+  Object.assign(c, { json });
+  await next();
+};

@@ -1,3 +1,4 @@
+import { MessageChannel } from "node:worker_threads";
 import type { ServerAddress } from "../../clients/nats/address.ts";
 import {
   isUnauthorized,
@@ -16,12 +17,10 @@ import { type Cancel, type Clock, pause } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
-import { AuthFailureTracker } from "./auth-failure-tracker.ts";
 import { type Attempt, firstSuccessful } from "./first-successful.ts";
 import { HostResolver } from "./host-resolver.ts";
 import { Link } from "./link.ts";
 import { type KnownServer, ServerList } from "./server-list.ts";
-import { keepProcessAlive } from "./stay-alive.ts";
 
 /** Reconnect delay: short, and with jitter so that nodes do not all retry at once. Retries never stop. */
 const RECONNECT_MS = 100;
@@ -330,4 +329,42 @@ function reasonOf(failure: unknown): string {
       : messageOf(error),
   );
   return [...new Set(words)].join("; ");
+}
+
+/**
+ * How long a server may reject credentials that it accepted before. Long enough for a late auth service or a credentials renewal.
+ */
+const AUTH_GRACE_MS = 60_000;
+/** A gap this long between rejections restarts the timer. Longer than a connection attempt to a silent server. */
+const RESET_AFTER_MS = 15_000;
+
+/** Decides when credentials that were once accepted count as revoked. */
+export class AuthFailureTracker {
+  #firstMs: number | undefined;
+  #lastMs = 0;
+
+  /**
+   * Records a rejection.
+   * @returns true if the credentials have been rejected for too long
+   */
+  refused(nowMs: number): boolean {
+    if (this.#firstMs === undefined || nowMs - this.#lastMs > RESET_AFTER_MS) this.#firstMs = nowMs;
+    this.#lastMs = nowMs;
+    return nowMs - this.#firstMs >= AUTH_GRACE_MS;
+  }
+
+  accepted(): void {
+    this.#firstMs = undefined;
+  }
+}
+
+/**
+ * Keeps the OS process alive until the returned function is called. During a bus outage there is no open socket to keep the
+ * program running, and the clock's timers do not keep it alive either.
+ */
+function keepProcessAlive(): () => void {
+  const { port1 } = new MessageChannel();
+  // A port with a listener keeps the event loop alive.
+  port1.on("message", () => undefined);
+  return () => port1.close();
 }

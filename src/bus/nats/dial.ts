@@ -3,10 +3,9 @@ import type { NatsSettings } from "../../clients/nats/options.ts";
 import { TlsError } from "../../clients/nats/tls.ts";
 import { BusClosedError, InvalidArgumentError, messageOf, UnauthorizedError } from "../../kernel/errors.ts";
 import { randomId } from "../../kernel/random.ts";
-import { looseFields } from "../../kernel/unknown-fields.ts";
+import { isRecord, looseFields } from "../../kernel/unknown-fields.ts";
 import type { BusConnectOptions } from "../port.ts";
 import { BuiltInNatsClient, causesOf } from "./built-in-client.ts";
-import { forgetFutureDials } from "./clock-step-workaround.ts";
 import { NatsBusConnection, type NatsLinkSettings } from "./connection.ts";
 
 interface DialOptions {
@@ -124,4 +123,20 @@ function toConnectError(cause: unknown): UnauthorizedError | BusClosedError {
   return new BusClosedError(`Cannot connect to NATS at ${reason}. ${[...remedies].join(" ")}`, {
     cause: causes.length === 1 ? causes[0] : cause,
   });
+}
+
+/**
+ * Lets a user's NATS client reconnect immediately after the wall clock was set back. Both NATS client packages retry a server
+ * only if the last attempt was a few seconds ago on the wall clock, so correcting a clock that was an hour fast would block them
+ * for an hour. They have no public API for this, so this function changes private fields, and does nothing if those look
+ * unexpected.
+ */
+function forgetFutureDials(client: unknown, wallMs: number): void {
+  const { servers } = looseFields<"servers">(
+    looseFields<"servers">(looseFields<"protocol">(client).protocol).servers,
+  );
+  if (!Array.isArray(servers)) return;
+  for (const server of servers) {
+    if (isRecord(server) && Number(server["lastConnect"]) > wallMs) server["lastConnect"] = 0;
+  }
 }

@@ -1,6 +1,8 @@
 import type { NatsConnection } from "nats";
 import type { ServerAddress } from "../../clients/nats/address.ts";
+import { parseAddress } from "../../clients/nats/address.ts";
 import { connectTo } from "../../clients/nats/connect.ts";
+import { readGreeting } from "../../clients/nats/greeting.ts";
 import { checkNatsOptions } from "../../clients/nats/options.ts";
 import { negotiateTls } from "../../clients/nats/tls.ts";
 import { waitAtMost } from "../../kernel/clock.ts";
@@ -9,7 +11,6 @@ import { checkVersion, planFor, planOf, warnOfVersion } from "../../lease/jetstr
 import { realClock } from "../../runtime/real-clock.ts";
 import type { Environment } from "../environment.ts";
 import { leaseKindOf } from "../leases.ts";
-import { fetchServerInfo, natsAddresses, REPLY_TIMEOUT_MS } from "../nats-servers.ts";
 import { type Finding, fail, leaseFinding, ok, skipped, warn } from "./finding.ts";
 import { isLoopback } from "./machine.ts";
 
@@ -147,4 +148,21 @@ async function dial({ nats, natsCredentials }: Environment): Promise<NatsConnect
     }
   }
   throw new Error(failures.join(", "));
+}
+
+/** How long a server may take to answer. */
+const REPLY_TIMEOUT_MS = 3_000;
+
+/** Returns a NATS server's INFO greeting, or an error message if it cannot be read. */
+async function fetchServerInfo({
+  host,
+  port,
+}: ServerAddress): Promise<Readonly<Record<string, unknown>> | string> {
+  const { signal } = new AbortController();
+  const greeting = await readGreeting({ host, port, timeoutMs: REPLY_TIMEOUT_MS, clock: realClock, signal });
+  return greeting.kind === "greeted" ? greeting.info : greeting.error.message;
+}
+
+function natsAddresses({ nats = [] }: Environment): readonly ServerAddress[] {
+  return nats.map(parseAddress).filter((address) => address !== undefined);
 }

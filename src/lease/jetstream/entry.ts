@@ -3,7 +3,6 @@ import { pack, unpack } from "../../kernel/msgpack.ts";
 import type { AcquireItem, ConfirmItem, LeaseRequest, ReleaseItem, SessionId } from "../requests.ts";
 import { bytes, counter, flag, integer, list, text } from "./fields.ts";
 import { LOG_START, type LogMark } from "./log-mark.ts";
-import { fieldsOf } from "./request-fields.ts";
 
 /** A log entry that is not a lease request. Nodes use notes to tell each other about timeouts and log losses. */
 export type LogNote =
@@ -140,4 +139,39 @@ function readConfirmItem(item: unknown): ConfirmItem {
 function readReleaseItem(item: unknown): ReleaseItem {
   const [name, claim, leave] = list(item);
   return { name: text(name), claim: integer(claim), leave: flag(leave) };
+}
+
+/** Returns a request's fields other than its kind, in the order in which the log stores them. */
+function fieldsOf(request: LeaseRequest): readonly unknown[] {
+  switch (request.kind) {
+    case "status":
+      return [];
+    case "recover":
+      return [request.guard, request.floor, request.first];
+    case "read":
+      return [request.names];
+    case "open":
+    case "renew":
+    case "close":
+      return [request.session, request.connection];
+    case "acquire": {
+      const items = request.items.map(({ claim, name, proposal, ticket, value }) => [
+        name,
+        claim,
+        proposal,
+        value,
+        ticket ?? null,
+      ]);
+      return [request.session, request.connection, items];
+    }
+    case "confirm":
+    case "attach": {
+      const items = request.items.map(({ claim, name, token, value }) => [name, claim, token, value]);
+      return [request.session, request.connection, items];
+    }
+    case "release": {
+      const items = request.items.map(({ claim, leave, name }) => [name, claim, leave]);
+      return [request.session, request.connection, items];
+    }
+  }
 }

@@ -3,9 +3,9 @@ import type { NodeId } from "../../../src/kernel/ids.ts";
 import { MAX_PENDING_HANDSHAKES, MAX_TOMBSTONES } from "../../../src/monitor/limits.ts";
 import { Membership } from "../../../src/monitor/membership.ts";
 import type { MembershipEffect } from "../../../src/monitor/membership-types.ts";
+import { Tombstones } from "../../../src/monitor/peers.ts";
 import type { Hello, MembershipMessage } from "../../../src/monitor/protocol.ts";
 import { DEFAULT_TIMES } from "../../../src/monitor/settings.ts";
-import { Tombstones } from "../../../src/monitor/tombstones.ts";
 import { Cluster } from "./cluster.ts";
 
 const ids = new Cluster();

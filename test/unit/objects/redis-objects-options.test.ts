@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { assessServer } from "../../../src/objects/stores/redis/assess-server.ts";
+import { assessServer } from "../../../src/objects/stores/redis/checks.ts";
 import { redisObjects } from "../../../src/redis.ts";
 
 const client = { pipeline: () => ({ callBuffer: () => ({ exec: async () => null }) }) };

@@ -21,7 +21,7 @@ export class Owner {
   readonly #context: NameContext;
   readonly #claimer: Claimer<Task>;
   readonly #adopt: Adopt;
-  readonly #localNameCount: () => number;
+  readonly #localNameCount: () => number; // In all scopes.
   readonly #queues = new HashTable<string, TaskQueue>();
   /** Resolver id of each name that was registered with its own resolver. */
   readonly #resolvers = new HashTable<string, number>();
@@ -30,12 +30,11 @@ export class Owner {
   /** Names for which this node has a tombstone. */
   readonly #tombstones = new Set<string>();
 
-  /** @param namesHere returns the number of entries that this node has in all its scopes */
-  constructor(context: NameContext, claimer: Claimer<Task>, adopt: Adopt, namesHere: () => number) {
+  constructor(context: NameContext, claimer: Claimer<Task>, adopt: Adopt, countLocalNames: () => number) {
     this.#context = context;
     this.#claimer = claimer;
     this.#adopt = adopt;
-    this.#localNameCount = namesHere;
+    this.#localNameCount = countLocalNames;
   }
 
   /** Number of names with running commands. */

@@ -13,6 +13,14 @@ export function toRow({ mutant, found, failures, tried, unsound }: Finding): str
   return `| ${mutant.name} | ${found?.invariant ?? ""} | ${at} | ${mutant.seeds} | ${others.join("; ")} |`;
 }
 
+/** The last line of a run. It counts the known survivors too, so that "all found" is not taken for "none escapes". */
+export function summaryOf(findings: readonly Finding[], survivors: number): string {
+  const found = findings.filter((finding) => finding.found !== undefined).length;
+  const summary = `Found ${found} of ${findings.length} planted bugs.`;
+  if (survivors === 0) return summary;
+  return `${summary} Known survivors, not tried: ${survivors} (see --survivors).`;
+}
+
 /** What has to be put right. */
 export function failuresOf({ mutant, found, failures, tried, unsound }: Finding): readonly string[] {
   const wrong: string[] = [];

@@ -5,7 +5,7 @@ import { parseArgs } from "node:util";
 import { MUTANTS } from "./all.ts";
 import { type Finding, hunt } from "./hunt.ts";
 import type { Mutant } from "./mutant.ts";
-import { failuresOf, toRow, unsoundOf } from "./report.ts";
+import { failuresOf, summaryOf, toRow, unsoundOf } from "./report.ts";
 import { SURVIVORS } from "./survivors.ts";
 
 // Plants every mutant, and fails unless each is found, by an invariant that was named for it, within its seeds.
@@ -77,6 +77,7 @@ try {
     measured === undefined ? failuresOf(finding) : unsoundOf(finding.unsound, finding.mutant),
   );
   for (const line of new Set(wrong)) console.error(line);
+  console.log(`\n${summaryOf([...findings.values()], values.survivors ? 0 : SURVIVORS.length)}`);
   if (wrong.length > 0) process.exitCode = 1;
   if (values.note) await note([...findings.values()]);
 } finally {

@@ -7,7 +7,7 @@ import { CANARY, MUTANTS } from "../../sim/mutants/all.ts";
 import { bundleMutant, mutate } from "../../sim/mutants/bundle.ts";
 import { type Finding, hunt } from "../../sim/mutants/hunt.ts";
 import { MutantDoesNotApplyError } from "../../sim/mutants/mutant.ts";
-import { failuresOf } from "../../sim/mutants/report.ts";
+import { failuresOf, summaryOf } from "../../sim/mutants/report.ts";
 import { SURVIVORS } from "../../sim/mutants/survivors.ts";
 import type * as Trial from "../../sim/mutants/trial.ts";
 
@@ -33,8 +33,12 @@ describe("planted bugs", () => {
   });
 
   test("a mutant of a file that the simulator does not use is an error", async () => {
-    const edit = { file: "tools/demo/main.ts", find: "import", replace: "import" };
-    await expect(bundleMutant({ ...CANARY, edits: [edit] }, "child", folder)).rejects.toThrow();
+    const file = "tools/demo/main.ts";
+    // The whole text occurs exactly once, whatever it is.
+    const find = await readFile(new URL(`../../../${file}`, import.meta.url), "utf8");
+    await expect(
+      bundleMutant({ ...CANARY, edits: [{ file, find, replace: "" }] }, "child", folder),
+    ).rejects.toThrow(`${file} is no part of the simulator`);
   });
 
   test("every mutant applies, and says what is to find it", async () => {
@@ -71,6 +75,13 @@ describe("planted bugs", () => {
     expect(failuresOf(finding).at(-1)).toContain("npm run sim -- --tier machine --seed mutants:7");
     const ofLeases: Finding = { ...finding, mutant: { ...CANARY, tier: "leases" } };
     expect(failuresOf(ofLeases).at(-1)).toContain("npm run sim -- --workload leases --seed mutants:7");
+  });
+
+  test("the summary counts the known survivors", () => {
+    const missed: Finding = { mutant: CANARY, found: undefined, failures: new Map(), unsound: [], tried: 1 };
+    const findings = [missed, { ...missed, found: { seed: 0, invariant: "a rule", seen: "" } }];
+    expect(summaryOf(findings, 0)).toBe("Found 1 of 2 planted bugs.");
+    expect(summaryOf(findings, 8)).toContain("Known survivors, not tried: 8");
   });
 
   test("what does no harm survives, and what only another invariant finds does not count", async () => {

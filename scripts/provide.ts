@@ -16,6 +16,9 @@ const DEBIAN_PACKAGES = new Map([
   ["chromium", "chromium"],
   ["python3", "python3"],
   ["curl", "curl"],
+  ["spin", "spin"],
+  // With the headers of the C library, which the package gcc only recommends.
+  ["gcc", "build-essential"],
 ]);
 /** Asked by Debian's packages before they start a service. 101 is no. */
 const POLICY = "/usr/sbin/policy-rc.d";

@@ -16,7 +16,7 @@ const BROKEN: ModelRun = {
   expected: "isOnlyHolder",
 };
 
-// Nobody needs spin to test Rollcall.
+// `npm test` provides both programs. Only a direct run of vitest can lack them.
 describeUnless(reason, "the model of strict names", () => {
   test("spin finds nothing in what is as it should be", () => {
     const found = search(MODEL, SOUND);

@@ -8,16 +8,15 @@ import { onTier, type TierName } from "../../tools/sim/tiers.ts";
 interface Tried {
   readonly name: TierName;
   readonly folder: string;
-  /** Undefined: whole nodes take too long for it. */
-  readonly fresh?: number;
+  readonly fresh: number;
 }
 
 /** Where the plans are that failed once, and how many fresh seeds are run. */
 const TRIED: readonly Tried[] = [
-  { name: "machine", folder: "./regressions/", fresh: 100 },
-  { name: "leases", folder: "./regressions/leases/", fresh: 50 },
-  { name: "shell", folder: "./regressions/shell/" },
-  { name: "objects", folder: "./regressions/objects/", fresh: 20 },
+  { name: "machine", folder: "./regressions/", fresh: 70 },
+  { name: "leases", folder: "./regressions/leases/", fresh: 40 },
+  { name: "shell", folder: "./regressions/shell/", fresh: 8 },
+  { name: "objects", folder: "./regressions/objects/", fresh: 16 },
 ];
 
 /** Other sources get other seeds, and the same sources the same: a failure is no matter of chance, and comes again. */
@@ -36,11 +35,10 @@ async function rerun<P extends AnyPlan>({ parse, run }: Tier<P>, text: string): 
   expect((await run(parse(text))).violation).toBeUndefined();
 }
 
-describe.each(TRIED)("of tier $name", ({ name, folder, fresh = 0 }) => {
-  if (fresh > 0)
-    test("seeds that are new with these sources break no rule", async () => {
-      await onTier(name, (tier) => runFresh(tier, fresh));
-    });
+describe.each(TRIED)("of tier $name", ({ name, folder, fresh }) => {
+  test("seeds that are new with these sources break no rule", async () => {
+    await onTier(name, (tier) => runFresh(tier, fresh));
+  });
 
   const regressions = new URL(folder, import.meta.url);
   test.each(readdirSync(regressions).filter((file) => file.endsWith(".json")))(

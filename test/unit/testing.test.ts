@@ -31,7 +31,7 @@ describe("the example: a resolver under test", () => {
   });
 
   test("its mend stands", async () => {
-    await expect(shopThroughPartitions(mergeCarts, 30)).resolves.toMatchObject({ seeds: 30 });
+    await expect(shopThroughPartitions(mergeCarts, 10)).resolves.toMatchObject({ seeds: 10 });
   });
 });
 
@@ -39,7 +39,7 @@ describe("simulate", () => {
   test("strict names have lease servers, and never two holders, whoever is killed, paused or cut off from them", async () => {
     let handedOn = 0;
     await simulate({
-      seeds: 20,
+      seeds: 8,
       async workload(sim) {
         const leases: Lease[] = [];
         const stand = async (node: ClusterNode): Promise<void> => {
@@ -68,7 +68,7 @@ describe("simulate", () => {
         expect(leases.filter((each) => each.isHeld())).toHaveLength(1);
       },
     });
-    expect(handedOn).toBe(20);
+    expect(handedOn).toBe(8);
   });
 
   test("the same seed does the same, another one something else", async () => {

@@ -6,6 +6,7 @@ import { Value } from "../../src/kernel/value.ts";
 import { NODE } from "../../src/kernel/value-graph.ts";
 import { MAX_DEPTH, MAX_HOLES } from "../../src/kernel/value-walk.ts";
 import { anyValue, encode } from "./any-value.ts";
+import { repeated } from "./marathon.ts";
 
 describe("hostile bytes", () => {
   function readOrRefuse(bytes: Uint8Array): void {
@@ -19,13 +20,13 @@ describe("hostile bytes", () => {
   }
 
   test("at random are read or refused as malformed", () => {
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 100 }), readOrRefuse), { numRuns: 10_000 });
+    fc.assert(fc.property(fc.uint8Array({ maxLength: 100 }), readOrRefuse), { numRuns: repeated(2_000) });
   });
 
   test("hostile bytes that a graph's mark is put in front of are read or refused as malformed", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => readOrRefuse(Uint8Array.of(0xc1, ...bytes))),
-      { numRuns: 10_000 },
+      { numRuns: repeated(2_000) },
     );
   });
 
@@ -37,7 +38,7 @@ describe("hostile bytes", () => {
         for (const { at, to } of changes) damaged[at % damaged.length] = to;
         readOrRefuse(damaged);
       }),
-      { numRuns: 5_000 },
+      { numRuns: repeated(1_000) },
     );
   });
 
@@ -70,7 +71,7 @@ describe("hostile bytes", () => {
         const graph = pack(nodes.map(([kind, parts]) => [kind, ...parts]));
         readOrRefuse(Uint8Array.of(0xc1, ...graph));
       }),
-      { numRuns: 20_000 },
+      { numRuns: repeated(4_000) },
     );
     expect(({} as { readonly name?: unknown }).name).toBeUndefined();
   });

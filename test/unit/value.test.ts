@@ -6,6 +6,7 @@ import { InvalidArgumentError, LimitExceededError } from "../../src/kernel/error
 import { Value } from "../../src/kernel/value.ts";
 import { MAX_DEPTH, MAX_HOLES } from "../../src/kernel/value-walk.ts";
 import { anyValue, encode } from "./any-value.ts";
+import { repeated } from "./marathon.ts";
 
 /** As another node gets it: from the middle of a larger buffer. */
 function received(input: unknown): unknown {
@@ -22,7 +23,7 @@ describe("a value", () => {
       fc.property(anyValue, (input) => {
         expect(isDeepStrictEqual(received(input), input)).toBe(true);
       }),
-      { numRuns: 3_000 },
+      { numRuns: repeated(1_000) },
     );
   });
 

@@ -22,6 +22,7 @@ import {
   tuple,
 } from "../../src/wire/schema.ts";
 import { readTuples } from "../../src/wire/tuple-reader.ts";
+import { repeated } from "./marathon.ts";
 
 const node = makeNodeId("web-1", "0abcdefgh12345678");
 const entry = tuple({ serial: nat, name: text, meta: optional(bytes) });
@@ -201,7 +202,7 @@ describe("hostile frames", () => {
   test("random bytes are read or refused as malformed, and nothing else happens", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (body) => onlyMalformed(() => table.decodeAll(body))),
-      { numRuns: 5_000 },
+      { numRuns: repeated(1_500) },
     );
   });
 
@@ -214,7 +215,7 @@ describe("hostile frames", () => {
         for (const { at, to } of changes) damaged[at] = to;
         onlyMalformed(() => table.decodeAll(damaged));
       }),
-      { numRuns: 5_000 },
+      { numRuns: repeated(1_500) },
     );
   });
 
@@ -223,7 +224,7 @@ describe("hostile frames", () => {
       fc.property(fc.integer({ min: 0, max: 4 }), fc.array(fc.anything()), (code, parts) => {
         onlyMalformed(() => table.decodeAll(new Packr({ useRecords: false }).pack([code, ...parts])));
       }),
-      { numRuns: 2_000 },
+      { numRuns: repeated(600) },
     );
   });
 

@@ -1,10 +1,10 @@
 import { beforeAll, expect, test } from "vitest";
+import { repeated } from "../marathon.ts";
 import { type ChurnReport, churn } from "./churn-run.ts";
-import { repeated } from "./marathon.ts";
 
-const SEEDS = Array.from({ length: repeated(20) }, (_, index) => `churn-${index}`);
+const SEEDS = Array.from({ length: repeated(3) }, (_, index) => `churn-${index}`);
 
-/** What holds, without partition or crash, whatever is commanded: shown on machines on virtual time. */
+/** Random commands without partition or crash. Unlike the simulator, this checks which errors a caller may get. */
 let reports: readonly ChurnReport[] = [];
 
 beforeAll(() => {

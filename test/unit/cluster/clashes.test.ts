@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { Pid } from "../../../src/kernel/ids.ts";
 import { type ClusterOptions, MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
+import { repeated } from "../marathon.ts";
 
 type Choice = NonNullable<ClusterOptions["resolver"]>;
 
@@ -205,7 +206,7 @@ describe("three sides", () => {
 
 describe("a plain register while two sides meet", () => {
   test("a plain register while two sides meet takes no name from a live holder: every holder keeps it or is told", () => {
-    for (let round = 0; round < 40; round += 1) {
+    for (let round = 0; round < repeated(12); round += 1) {
       const { cluster, nodes, older, newer } = meet(`standby-${round}`, ({ contenders }) => ({
         winner: contenders.at(-1)?.pid ?? "none",
         losers: "exit",

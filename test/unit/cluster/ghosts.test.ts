@@ -3,10 +3,11 @@ import type { NameEntry } from "../../../src/global/name-entry.ts";
 import { NameTable } from "../../../src/global/name-table.ts";
 import { fraction } from "../../../src/kernel/random.ts";
 import { MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
+import { repeated } from "../marathon.ts";
 
 const NODES = ["a", "b", "c", "d", "e"];
 const NAMES = ["n0", "n1", "n2", "n3"];
-const SEEDS = Array.from({ length: 12 }, (_, index) => `ghosts-${index}`);
+const SEEDS = Array.from({ length: repeated(4) }, (_, index) => `ghosts-${index}`);
 const STEPS = 200;
 /** Well below what makes an arbiter be passed over: then there may be clashes, whose end does not go by age. */
 const SLOWEST_MS = 150;

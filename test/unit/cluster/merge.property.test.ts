@@ -1,9 +1,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { repeated } from "./marathon.ts";
+import { repeated } from "../marathon.ts";
 import { type Happening, ScopeWorld } from "./scope-world.ts";
 
-const RUNS = repeated(300);
+const RUNS = repeated(100);
 
 const index = fc.nat({ max: 11 });
 const node = fc.nat({ max: 2 });

@@ -1,27 +1,23 @@
-import { afterAll, beforeAll, expect, test } from "vitest";
-import { repeated } from "./marathon.ts";
+import { beforeAll, expect, test } from "vitest";
+import { repeated } from "../marathon.ts";
+import { useShortStacks } from "../short-stacks.ts";
 import { RaceArena, type RaceReport } from "./race-arena.ts";
 
-const SEEDS = Array.from({ length: 10 }, (_, index) => `race-${index}`);
-const ROUNDS = repeated(200);
+useShortStacks();
+
+const SEEDS = Array.from({ length: repeated(2) }, (_, index) => `race-${index}`);
+const ROUNDS = 200;
 /** How long a frame is under way at most: in one building, and across an ocean. */
 const MOST_DELAYS_MS = [4, 80];
 
-/** What holds of races without partition or crash, shown on machines on virtual time. */
+/** Races without partition or crash. Unlike the simulator, this checks that every transfer and release succeeds. */
 const reports: RaceReport[] = [];
-const { stackTraceLimit } = Error;
 
 beforeAll(() => {
-  // Four of five answers are errors that nobody reads: where they came from takes a tenth of the time.
-  Error.stackTraceLimit = 0;
   for (const [index, seed] of SEEDS.entries()) {
     const mostDelayMs = MOST_DELAYS_MS[index % MOST_DELAYS_MS.length] ?? 1;
     reports.push(new RaceArena(seed, mostDelayMs).run(ROUNDS));
   }
-});
-
-afterAll(() => {
-  Error.stackTraceLimit = stackTraceLimit;
 });
 
 test(`five nodes race for names ${SEEDS.length * ROUNDS} times, with handovers, joins and leaves between the races`, () => {

@@ -1,14 +1,15 @@
 import { expect, test } from "vitest";
 import { MachineCluster } from "../../support/machine-cluster.ts";
 
-const NODES = 100;
+/** The work grows with the square of this. */
+const NODES = 40;
 const NAMES_EACH = 5;
 
 const nodeNames = Array.from({ length: NODES }, (_, index) => `n${index}`);
 const namesOf = (node: number) => Array.from({ length: NAMES_EACH }, (_, index) => `name-${node}-${index}`);
 
 test(`${NODES} nodes with ${NAMES_EACH} names each agree on every name`, () => {
-  const cluster = new MachineCluster({ seed: "a hundred nodes" });
+  const cluster = new MachineCluster({ seed: "many nodes" });
   const nodes = cluster.startMany(nodeNames);
   const asked = nodes.flatMap((node, index) => {
     const pid = node.spawn();

@@ -1,8 +1,9 @@
 import { describe, expect, test } from "vitest";
 import type { ClusterNode } from "../../../src/index.ts";
 import { Shells } from "../../support/shells.ts";
+import { repeated } from "../marathon.ts";
 
-const ROUNDS = 15;
+const ROUNDS = repeated(6);
 const NAMES = 60;
 
 /** How a node leaves in good order. */

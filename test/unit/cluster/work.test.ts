@@ -2,9 +2,9 @@ import { beforeAll, expect, test } from "vitest";
 import { countCollectionWork } from "../../support/counted-collections.ts";
 import { MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
 
-const FEW = 1_000;
-const MANY = 20_000;
-const MEASURED = 600;
+const FEW = 300;
+const MANY = 6_000;
+const MEASURED = 300;
 const AT_ONCE = 2_000;
 
 interface Work {

@@ -5,6 +5,7 @@ import { GroupTable } from "../../../src/groups/group-table.ts";
 import type { GroupEvent, Member } from "../../../src/groups/types.ts";
 import { makeIncarnation, makeNodeId, makePid, type NodeId, type Pid } from "../../../src/kernel/ids.ts";
 import type { SequencedOp } from "../../../src/replication/messages.ts";
+import { repeated } from "../marathon.ts";
 import { metaOf } from "./meta.ts";
 
 /*
@@ -89,7 +90,7 @@ test("whatever arrives in whatever order, a replica shows each owner's members a
       const ends = world.replicas.map((replica) => shownGroups(replica.table.snapshot()));
       expect(new Set(ends).size).toBe(1);
     }),
-    { numRuns: 300 },
+    { numRuns: repeated(60) },
   );
 });
 

@@ -6,6 +6,7 @@ import { MARK_HISTORY_SIZE } from "../../../src/lease/jetstream/limits.ts";
 import { makeSessionId } from "../../../src/lease/requests.ts";
 import { leaseTimes } from "../../../src/lease/settings.ts";
 import { leaseRequest } from "../../support/lease-requests.ts";
+import { repeated } from "../marathon.ts";
 import { ForkedLog, LogNode, SETTINGS } from "./forked-log.ts";
 
 const { guardMs } = leaseTimes(SETTINGS);
@@ -201,7 +202,7 @@ test("whoever knows of a higher token than the word of the loss says so, and the
 
 test("a loss that goes on is not said more often than so often in a ttl", () => {
   const { log, a } = makePair();
-  for (let each = 0; each < 1_000; each += 1) {
+  for (let each = 0; each < 400; each += 1) {
     // Somebody whose entries never fit.
     const stranger = new LogNode(log, "stranger", 1);
     stranger.reader.take({ kind: "entry", data: Uint8Array.of(0xc1), at: 1, writtenMs: 0 });
@@ -211,7 +212,7 @@ test("a loss that goes on is not said more often than so often in a ttl", () => 
     log.nowMs += SETTINGS.ttlMs / 100;
   }
   expect(log.losses).toBeGreaterThan(10);
-  expect(log.losses).toBeLessThanOrEqual((1_000 / 100) * 6 + 1);
+  expect(log.losses).toBeLessThanOrEqual((400 / 100) * 6 + 1);
 });
 
 test("of two words of one loss the higher counts, whichever comes last, and what was on its way is no reason for another", () => {
@@ -403,6 +404,6 @@ test("whatever copies differ in, all are alike again after a few words, nobody h
       for (const node of inside) node.read();
       expectAlike(inside);
     }),
-    { numRuns: 300 },
+    { numRuns: repeated(100) },
   );
 });

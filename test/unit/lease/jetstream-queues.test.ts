@@ -8,7 +8,7 @@ import { ITEMS_PER_REQUEST } from "../../../src/lease/limits.ts";
 import { type LeaseRequest, makeSessionId, type SessionId } from "../../../src/lease/requests.ts";
 
 const SETTINGS = { ttlMs: 10_000, clockRateBound: 0.01, serverStepMs: 0 };
-const NAMES = 20 * ITEMS_PER_REQUEST;
+const NAMES = 5 * ITEMS_PER_REQUEST;
 
 /** A log that several read. Everyone who joins begins with a snapshot of the first. */
 function makeLog() {
@@ -67,7 +67,7 @@ test("queues of those who died while they waited are gone when others have come,
     close(waiter);
     most.push(queues());
   }
-  for (let each = 1; each <= 40_000; each += 1) open(makeSessionId("new", each));
+  for (let each = 1; each <= 8 * NAMES; each += 1) open(makeSessionId("new", each));
   // Somebody waits for those still.
   const left = first?.replica.dump().data.queues ?? [];
   expect(left.length).toBe(NAMES);

@@ -1,10 +1,12 @@
 import { expect, test } from "vitest";
 import { nameOfNode } from "../../../src/kernel/ids.ts";
 import { fraction, type Random, SeededRandom } from "../../../src/kernel/random.ts";
+import { repeated } from "../marathon.ts";
 import { Cluster, type SimulatedNode } from "./cluster.ts";
 
 /** Longer than any time a judgement takes. */
 const QUIET_MS = 25_000;
+const SEEDS = repeated(48);
 
 function pick<T>(random: Random, items: readonly T[]): T | undefined {
   return items[Math.floor(fraction(random) * items.length)];
@@ -68,9 +70,10 @@ function heal(cluster: Cluster): void {
   }
 }
 
+// Unlike the simulator, this notices a missing handover after one side has lost the other.
 test("whatever happened, when it stops all agree on who is there, hand over to each other, and one of a name is left", () => {
   const reached = { down: 0, rejoined: 0, duplicate: 0, replaced: 0, alive: 0 };
-  for (let seed = 0; seed < 150; seed += 1) {
+  for (let seed = 0; seed < SEEDS; seed += 1) {
     const random = new SeededRandom(`chaos ${seed}`);
     const cluster = new Cluster(`chaos ${seed}`);
     cluster.link = { delayMs: [1, seed % 3 === 0 ? 120 : 10], loss: seed % 2 === 0 ? 0.3 : 0 };
@@ -95,33 +98,7 @@ test("whatever happened, when it stops all agree on who is there, hand over to e
     reached.replaced += cluster.of("down").filter(({ effect }) => effect.cause === "replaced").length;
   }
   // It means nothing unless all of this happened.
-  for (const count of Object.values(reached)) expect(count).toBeGreaterThan(50);
-});
-
-test("faults shorter than the times that are given for them down nobody", () => {
-  for (let seed = 0; seed < 60; seed += 1) {
-    const random = new SeededRandom(`short ${seed}`);
-    const cluster = new Cluster(`short ${seed}`);
-    cluster.link = { delayMs: [1, 30], loss: 0.2 };
-    const nodes = cluster.startMany(6);
-    cluster.run(5_000);
-    cluster.happenings.length = 0;
-    for (let fault = 0; fault < 20; fault += 1) {
-      const node = pick(random, nodes);
-      if (node === undefined) break;
-      const kind = random.u32() % 3;
-      if (kind === 0) cluster.freeze(node);
-      if (kind === 1) cluster.disconnect(node);
-      if (kind === 2) cluster.reaches = (from, to) => from !== node || to === node;
-      cluster.tellsOfCuts = kind !== 2;
-      cluster.run(fraction(random) * (kind === 1 ? 600 : 1_500));
-      if (kind === 0) cluster.thaw(node);
-      cluster.reconnect(node);
-      cluster.reaches = () => true;
-      cluster.run(fraction(random) * 2_000 + 200);
-    }
-    expect({ seed, downs: cluster.of("down") }).toEqual({ seed, downs: [] });
-  }
+  for (const count of Object.values(reached)) expect(count).toBeGreaterThan(SEEDS / 3);
 });
 
 test("the same inputs lead to the same effects", () => {

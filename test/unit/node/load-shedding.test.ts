@@ -3,6 +3,9 @@ import { type ClusterNode, defineObject, LimitExceededError } from "../../../src
 import { pause } from "../../../src/kernel/clock.ts";
 import { BusyClock } from "../../support/busy-clock.ts";
 import { Shells } from "../../support/shells.ts";
+import { useShortStacks } from "../short-stacks.ts";
+
+useShortStacks();
 
 type Job = (number: number) => unknown;
 type Call = (number: number, timeoutMs: number) => Promise<unknown>;
@@ -81,7 +84,8 @@ describe.each([3, 10])("at %i times its capacity", (load) => {
     expect(failed.filter(({ error }) => !isRefusal(error))).toEqual([]);
     expect(failed.filter(({ tookMs }) => tookMs < 100).length).toBeGreaterThan(0.7 * failed.length);
     const refused = ended.filter(({ error }) => isRefusal(error));
-    expect(refused.filter(({ number }) => begun.includes(number))).toEqual([]);
+    const wasBegun = new Set(begun);
+    expect(refused.filter(({ number }) => wasBegun.has(number))).toEqual([]);
     expect(refused[0]?.error).toMatchObject({ outcome: "none", allowed: 1_000 });
     expect(String(refused[0]?.error)).toMatch(/has not begun.*too busy.*timeoutMs is 1000/);
     if (!name.includes("many")) expect(begun).toEqual(begun.toSorted((one, other) => one - other));

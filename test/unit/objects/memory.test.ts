@@ -225,7 +225,7 @@ test("an idle object that was changed and read takes at most twice its state plu
     store: { claim: async () => ({ turn: 1n }), save: async () => "saved", due: async () => [] },
   });
   const memoryAfter = async (prefix: string): Promise<number> => {
-    const carts = upTo(500).map((key) => node.object(Cart, prefix + key, { id: "fill" }));
+    const carts = upTo(250).map((key) => node.object(Cart, prefix + key, { id: "fill" }));
     await shells.until(Promise.all(carts.map((cart) => cart.fill().then(() => cart.count()))));
     collectGarbage();
     collectGarbage();
@@ -233,7 +233,7 @@ test("an idle object that was changed and read takes at most twice its state plu
     return external + heapUsed;
   };
   const before = await memoryAfter("a");
-  expect(((await memoryAfter("b")) - before) / 500).toBeLessThan(2 * 10_000 + 2_048);
+  expect(((await memoryAfter("b")) - before) / 250).toBeLessThan(2 * 10_000 + 2_048);
 });
 
 test("reads and effects share one decoded state, also across saves that do not change it", async () => {

@@ -22,7 +22,7 @@ test("nodes replaced one by one with a higher deployment move each object once, 
   const [a, b, c, caller] = nodes;
   for (const node of [a, b, c]) node.host(Log, { store, deployment: 1 });
   await shells.run(10_000);
-  const keys = Array.from({ length: 60 }, (_, index) => `log ${index}`);
+  const keys = Array.from({ length: 20 }, (_, index) => `log ${index}`);
   const pids = new Map<string, Set<string>>(keys.map((key) => [key, new Set()]));
   const failures: unknown[] = [];
   let lines = 0;

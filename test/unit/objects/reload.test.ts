@@ -5,6 +5,7 @@ import { defineObject, objectNamed } from "../../../src/objects/define.ts";
 import { shardOf } from "../../../src/objects/shards.ts";
 import type { AnyDefinition, Self } from "../../../src/objects/types.ts";
 import { anyValue } from "../any-value.ts";
+import { repeated } from "../marathon.ts";
 import { failureOf, startStage } from "./stage.ts";
 
 type Bag = Record<string, unknown>;
@@ -106,7 +107,7 @@ test.each(Object.entries(SCHEMAS))(
           expect(await shells.until(answersTo(steps))).toEqual(without);
         },
       ),
-      { seed: 1, numRuns: 40 },
+      { seed: 1, numRuns: repeated(20) },
     );
   },
 );

@@ -5,6 +5,9 @@ import { defineObject } from "../../../src/objects/define.ts";
 import type { ObjectStore } from "../../../src/objects/store.ts";
 import { memoryObjects } from "../../../src/objects/stores/memory.ts";
 import { Shells } from "../../support/shells.ts";
+import { useShortStacks } from "../short-stacks.ts";
+
+useShortStacks();
 
 const NEVER = new Promise<never>(() => undefined);
 const REFUSED = "timeoutMs none";

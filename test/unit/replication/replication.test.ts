@@ -298,8 +298,8 @@ describe("a replicated log", () => {
 
 test("a log keeps its tail and no more", () => {
   const log = new OwnLog<number>(RETAINED_OPERATIONS, new LogBudgets().tails);
-  for (let value = 1; value <= RETAINED_OPERATIONS + 10; value += 1)
-    expect(log.append(value, 100)).toBe(value);
+  const values = Array.from({ length: RETAINED_OPERATIONS + 10 }, (_, index) => index + 1);
+  expect(values.filter((value) => log.append(value, 100) !== value)).toEqual([]);
   expect(log.after(RETAINED_OPERATIONS + 7, 100)).toEqual(
     [8, 9, 10].map((value) => RETAINED_OPERATIONS + value),
   );

@@ -5,8 +5,9 @@ import { guarded, LeakError } from "../../../tools/sim/guard.ts";
 import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
 import type { Plan } from "../../../tools/sim/plan.ts";
 import { runSeed } from "../../../tools/sim/run.ts";
+import { repeated } from "../marathon.ts";
 
-const SAMPLE = Array.from({ length: 25 }, (_, index) => `sample ${index}`);
+const SAMPLE = Array.from({ length: repeated(8) }, (_, index) => `sample ${index}`);
 
 function fingerprintOf(seed: string): string {
   const { hash, events } = runSeed(seed);

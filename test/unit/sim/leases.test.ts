@@ -11,8 +11,9 @@ import { parsePlan } from "../../../tools/sim/plan.ts";
 import { type Report, reportOf, textOfPlan, textOfReport } from "../../../tools/sim/report.ts";
 import type { Tier } from "../../../tools/sim/tier.ts";
 import { TIERS } from "../../../tools/sim/tiers.ts";
+import { repeated } from "../marathon.ts";
 
-const SEEDS = 60;
+const SEEDS = repeated(30);
 
 /** Nothing but one name that is held for long, and asked for again by another. */
 const CALM: LeasePlan = {
@@ -95,7 +96,7 @@ describe("a story is told", () => {
     ["of a last answer that takes its time", lastAnswer, ["granted", "lost"]],
   ])("%s, whatever is left to chance", (_what, story, marks) => {
     const draw = new Draw(new SeededRandom("stories"));
-    for (let count = 0; count < 20; count += 1) {
+    for (let count = 0; count < repeated(8); count += 1) {
       const servers = draw.pick([3, 5]);
       const shape = { servers, nodes: draw.between(2, 4), restAtMs: draw.between(4_000, 12_000) };
       const plan: LeasePlan = { ...CALM, ...shape, ...story(draw, shape, CALM.settings), seed: `${count}` };

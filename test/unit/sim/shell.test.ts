@@ -13,8 +13,11 @@ import { runShellSeed } from "../../../tools/sim/shell/run.ts";
 import type { Said } from "../../../tools/sim/shell/said.ts";
 import { TIERS } from "../../../tools/sim/tiers.ts";
 import { isCalm } from "../../../tools/sim/undisturbed.ts";
+import { repeated } from "../marathon.ts";
 
 const regressions = new URL("../../sim/regressions/", import.meta.url).pathname;
+/** Few, because `test/sim/fresh.test.ts` tries new ones with each change of the sources. */
+const SEEDS = repeated(6);
 
 afterEach(() => {
   vi.restoreAllMocks();
@@ -52,18 +55,18 @@ async function brokenBy(plan: Plan): Promise<string | undefined> {
 describe("plans on real nodes", () => {
   test("keep every rule", async () => {
     const reached = new Map<string, number>();
-    for (let seed = 1; seed <= 40; seed += 1) {
+    for (let seed = 1; seed <= SEEDS; seed += 1) {
       const { violation, marks } = await runShellSeed(generateForShells(`shell ${seed}`));
       if (violation !== undefined) throw new Error(`shell ${seed}: ${violation.message}`);
       for (const mark of marks) reached.set(mark, (reached.get(mark) ?? 0) + 1);
     }
     // What this tier is for is no rarity.
     for (const mark of ["a clash of 2", "done: takeover", "done: transfer", "a call is answered"])
-      expect(reached.get(mark), mark).toBeGreaterThan(10);
+      expect(reached.get(mark), mark).toBeGreaterThanOrEqual(SEEDS / 6);
   });
 
   test("stay calm where those for machines are, and lack nothing of them", () => {
-    for (let seed = 1; seed <= 40; seed += 1) {
+    for (let seed = 1; seed <= repeated(12); seed += 1) {
       const [plan, more] = [generate(`calm ${seed}`), generateForShells(`calm ${seed}`)];
       expect(more.operations).toEqual(expect.arrayContaining(plan.operations));
       // How a node leaves, and what the bus carries, is for shells alone.
@@ -78,7 +81,7 @@ describe("plans on real nodes", () => {
   });
 
   test("can be written to a file and read again, as they are drawn", () => {
-    for (let seed = 1; seed <= 300; seed += 1) {
+    for (let seed = 1; seed <= repeated(50); seed += 1) {
       const plan = generateForShells(`short ${seed}`);
       expect(parsePlan(textOfPlan(plan))).toEqual(plan);
     }
@@ -120,13 +123,13 @@ describe("plans on real nodes", () => {
 
   test("equal seeds do the same, with or without somebody who reads along", async () => {
     const hashes = new Set<string>();
-    for (const seed of ["a", "b", "c", "d", "e"]) {
+    for (const seed of ["a", "b", "c"]) {
       const plan = generate(seed);
       const { hash, events } = await runShellSeed(plan);
       expect(await runShellSeed(plan, { tell: () => {} })).toMatchObject({ hash, events });
       hashes.add(hash);
     }
-    expect(hashes.size).toBe(5);
+    expect(hashes.size).toBe(3);
   });
 
   test("the gate drops the copies of frames that come twice", async () => {

@@ -1,4 +1,4 @@
-/** So many times over runs what only repeats with other seeds: `MARATHON=10 npx vitest run test/unit/cluster`. */
+/** Multiplies the seeds and runs of randomised tests: `MARATHON=10 npx vitest run --project unit`. */
 const TIMES = Number(process.env["MARATHON"] ?? 1);
 
 export function repeated(count: number): number {

@@ -105,6 +105,10 @@ const OPTION_RULES: OptionRules = {
   expected: ([option = "", key]) =>
     option === "limits" && key !== undefined ? EXPECTED_LIMIT : EXPECTED[option],
   isSecret: ([option]) => option === "tokens",
+  pathText: (path) =>
+    path[0] === "limits" && !Object.hasOwn(DEFAULT_LIMITS, path[1] ?? "")
+      ? "limits"
+      : path.join(".") || "options",
 };
 
 export function isLoopback(host: string): boolean {

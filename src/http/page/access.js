@@ -1,35 +1,35 @@
 import { element, setParts, setText } from "./dom.js";
+import { userText } from "./format.js";
 import { nodeName } from "./safe-text.js";
-import { said } from "./words.js";
 
 /**
  * @typedef {import("./model.js").NameRow} NameRow
  */
 
-const KEPT_AS = "rollcall.token";
+const TOKEN_STORAGE_KEY = "rollcall.token";
 
 /** Manages the access token that the user entered, kept while this tab is open, and the eviction dialog that needs it. */
 export class Access {
   /** @type {string | undefined} */
-  #token = remembered();
+  #token = loadToken();
   #mayEvict = true;
   #onChange;
   /** @type {{ row: NameRow, scope: string } | undefined} */
-  #asked;
+  #pendingEviction;
 
   /** @param {() => void} onChange */
   constructor(onChange) {
     this.#onChange = onChange;
     const input = /** @type {HTMLInputElement} */ (element("token"));
-    element("token-open").addEventListener("click", () => this.ask());
+    element("token-open").addEventListener("click", () => this.promptForToken());
     element("token-form").addEventListener("submit", (event) => {
       event.preventDefault();
-      this.#use(input.value.trim());
+      this.#setToken(input.value.trim());
       input.value = "";
       dialog("token-dialog").close();
     });
     element("token-forget").addEventListener("click", () => {
-      this.#use("");
+      this.#setToken("");
       dialog("token-dialog").close();
     });
     element("token-cancel").addEventListener("click", () => dialog("token-dialog").close());
@@ -50,9 +50,9 @@ export class Access {
     return this.#token !== undefined && this.#mayEvict;
   }
 
-  /** @param {string} [why] */
-  ask(why = "") {
-    setText(element("token-why"), why);
+  /** @param {string} [reason] */
+  promptForToken(reason = "") {
+    setText(element("token-why"), reason);
     element("token-forget").hidden = this.#token === undefined;
     if (!dialog("token-dialog").open) dialog("token-dialog").showModal();
   }
@@ -64,18 +64,24 @@ export class Access {
    * @param {string} scope
    */
   confirmEvict(row, scope) {
-    this.#asked = { row, scope };
-    setParts(element("evict-words"), ["Evict ", said(row.name), " from ", said(nodeName(row.node)), "?"]);
+    this.#pendingEviction = { row, scope };
+    setParts(element("evict-words"), [
+      "Evict ",
+      userText(row.name),
+      " from ",
+      userText(nodeName(row.node)),
+      "?",
+    ]);
     dialog("evict-dialog").showModal();
   }
 
   /** @param {string} token */
-  #use(token) {
+  #setToken(token) {
     this.#token = token === "" ? undefined : token;
     this.#mayEvict = true;
     try {
-      if (token === "") sessionStorage.removeItem(KEPT_AS);
-      else sessionStorage.setItem(KEPT_AS, token);
+      if (token === "") sessionStorage.removeItem(TOKEN_STORAGE_KEY);
+      else sessionStorage.setItem(TOKEN_STORAGE_KEY, token);
     } catch {
       // Storage is unavailable, as in a private window. The token then lasts until the page is reloaded.
     }
@@ -83,9 +89,9 @@ export class Access {
   }
 
   async #evict() {
-    const asked = this.#asked;
-    if (asked === undefined) return;
-    const { row, scope } = asked;
+    const eviction = this.#pendingEviction;
+    if (eviction === undefined) return;
+    const { row, scope } = eviction;
     const url = `v1/names/${encodeURIComponent(row.name)}?scope=${encodeURIComponent(scope)}`;
     try {
       const response = await fetch(url, {
@@ -93,7 +99,7 @@ export class Access {
         headers: { authorization: `Bearer ${this.#token}` },
       });
       if (response.ok) {
-        setParts(element("said"), [said(row.name), " was evicted."]);
+        setParts(element("said"), [userText(row.name), " was evicted."]);
         return;
       }
       const problem = await response.json().catch(() => ({}));
@@ -102,12 +108,12 @@ export class Access {
         this.#onChange();
       }
       setParts(element("said"), [
-        said(row.name),
+        userText(row.name),
         " was not evicted: ",
-        said(problem.detail ?? response.statusText),
+        userText(problem.detail ?? response.statusText),
       ]);
     } catch (error) {
-      setParts(element("said"), [said(row.name), ` was not evicted: ${error}`]);
+      setParts(element("said"), [userText(row.name), ` was not evicted: ${error}`]);
     }
   }
 }
@@ -117,9 +123,9 @@ function dialog(id) {
   return /** @type {HTMLDialogElement} */ (element(id));
 }
 
-function remembered() {
+function loadToken() {
   try {
-    return sessionStorage.getItem(KEPT_AS) ?? undefined;
+    return sessionStorage.getItem(TOKEN_STORAGE_KEY) ?? undefined;
   } catch {
     // Storage is unavailable, so there is no saved token.
     return undefined;

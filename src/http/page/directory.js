@@ -1,6 +1,6 @@
-import { arrange, element, made, setText } from "./dom.js";
-import { nodeName, shortened, visible } from "./safe-text.js";
-import { counted } from "./words.js";
+import { createElement, element, reconcile, setText } from "./dom.js";
+import { pluralize } from "./format.js";
+import { escapeInvisible, nodeName, truncate } from "./safe-text.js";
 
 /**
  * @typedef {import("./model.js").Model} Model
@@ -8,37 +8,37 @@ import { counted } from "./words.js";
  * @typedef {import("./model.js").StrictRow} StrictRow
  * @typedef {import("./model.js").MemberRow} MemberRow
  *
- * @typedef {{ kind: "AP", row: NameRow } | { kind: "CP", row: StrictRow }} Held
+ * @typedef {{ kind: "AP", row: NameRow } | { kind: "CP", row: StrictRow }} NameItem
  * @typedef {{ group: string, members: Map<string, MemberRow> }} Group
- * @typedef {{ text: string, kind: string, canEvict: boolean, evict: (row: NameRow) => void }} Wanted
+ * @typedef {{ text: string, kind: string, canEvict: boolean, evict: (row: NameRow) => void }} DirectoryOptions
  */
 
 /** Maximum rows displayed. Users can find the others by searching. */
-const MOST_NAMES = 200;
-const MOST_GROUPS = 60;
-const MOST_NODES = 6;
+const MAX_NAMES = 200;
+const MAX_GROUPS = 60;
+const MAX_NODES = 6;
 const NAME_CHARS = 120;
 const META_CHARS = 64;
 const META_OPEN_CHARS = 20_000;
 
 /**
- * Returns the first `most` matching items in sort order, and the total number of matches.
+ * Returns the first `limit` matching items in sort order, and the total number of matches.
  *
  * @template T
  * @param {Iterable<T>} items
- * @param {(item: T) => boolean} isWanted
- * @param {(one: T, other: T) => boolean} isBefore
- * @param {number} most
+ * @param {(item: T) => boolean} matches
+ * @param {(a: T, b: T) => boolean} isBefore
+ * @param {number} limit
  * @returns {{ first: T[], count: number }}
  */
-export function firstOf(items, isWanted, isBefore, most) {
+export function topMatches(items, matches, isBefore, limit) {
   /** @type {T[]} */
   const first = [];
   let count = 0;
   for (const item of items) {
-    if (!isWanted(item)) continue;
+    if (!matches(item)) continue;
     count += 1;
-    const last = first[most - 1];
+    const last = first[limit - 1];
     if (last !== undefined && !isBefore(item, last)) continue;
     let low = 0;
     let high = first.length;
@@ -49,51 +49,54 @@ export function firstOf(items, isWanted, isBefore, most) {
       else low = middle + 1;
     }
     first.splice(low, 0, item);
-    if (first.length > most) first.pop();
+    if (first.length > limit) first.pop();
   }
   return { first, count };
 }
 
 /**
  * @param {Model} model
- * @param {Wanted} wanted
+ * @param {DirectoryOptions} options
  */
-export function drawDirectory(model, wanted) {
-  drawNames(model, wanted);
-  drawGroups(model, wanted);
+export function drawDirectory(model, options) {
+  drawNames(model, options);
+  drawGroups(model, options);
 }
 
 /**
  * @param {Model} model
- * @param {Wanted} wanted
+ * @param {DirectoryOptions} options
  */
 function drawNames(model, { canEvict, evict, kind, text }) {
   const needle = text.toLowerCase();
-  const isWanted = (/** @type {Held} */ { row }) =>
-    needle === "" || holds(row.name, needle) || holds(row.pid, needle);
-  const { count, first } = firstOf(
-    held(model, kind),
-    isWanted,
+  const matches = (/** @type {NameItem} */ { row }) =>
+    needle === "" || containsText(row.name, needle) || containsText(row.pid, needle);
+  const { count, first } = topMatches(
+    nameItems(model, kind),
+    matches,
     (a, b) => a.row.name < b.row.name || (a.row.name === b.row.name && a.kind < b.kind),
-    MOST_NAMES,
+    MAX_NAMES,
   );
   element("names").classList.toggle("evicting", canEvict);
-  arrange(
+  reconcile(
     element("name-rows"),
     first,
     (item) => `${item.kind} ${item.row.name}`,
-    (item) => makeName(item, evict),
-    (/** @type {HTMLTableRowElement} */ row, item) => updateName(row, item, canEvict),
+    (item) => createNameRow(item, evict),
+    (/** @type {HTMLTableRowElement} */ row, item) => updateNameRow(row, item, canEvict),
   );
-  setText(element("names-note"), noteOf(count, first.length, model.names.size + model.strict.size, "name"));
+  setText(
+    element("names-note"),
+    formatCountNote(count, first.length, model.names.size + model.strict.size, "name"),
+  );
 }
 
 /**
  * @param {Model} model
  * @param {string} kind
- * @returns {Generator<Held>}
+ * @returns {Generator<NameItem>}
  */
-function* held(model, kind) {
+function* nameItems(model, kind) {
   if (kind !== "CP") for (const row of model.names.values()) yield { kind: "AP", row };
   if (kind !== "AP") for (const row of model.strict.values()) yield { kind: "CP", row };
 }
@@ -102,85 +105,91 @@ function* held(model, kind) {
  * @param {string} text
  * @param {string} needle in lower case
  */
-function holds(text, needle) {
+function containsText(text, needle) {
   return text.toLowerCase().includes(needle);
 }
 
 /**
  * @param {number} count
  * @param {number} shown
- * @param {number} all
- * @param {string} what
+ * @param {number} total
+ * @param {string} noun
  */
-function noteOf(count, shown, all, what) {
-  if (all === 0) return `There are no ${what}s.`;
-  if (count === 0) return `None of ${counted(all, what)} matches.`;
+function formatCountNote(count, shown, total, noun) {
+  if (total === 0) return `There are no ${noun}s.`;
+  if (count === 0) return `None of ${pluralize(total, noun)} matches.`;
   if (count > shown)
-    return `Showing the first ${shown} of ${counted(count, what)}${count < all ? ` that match (${all.toLocaleString("en")} in total)` : ""}. Search to find others.`;
-  return count < all ? `${counted(count, what)} of ${all.toLocaleString("en")}` : counted(count, what);
+    return `Showing the first ${shown} of ${pluralize(count, noun)}${count < total ? ` that match (${total.toLocaleString("en")} in total)` : ""}. Search to find others.`;
+  return count < total
+    ? `${pluralize(count, noun)} of ${total.toLocaleString("en")}`
+    : pluralize(count, noun);
 }
 
 /** The data last rendered in each table row, to detect changes. @type {WeakMap<Element, NameRow>} */
-const shownRows = new WeakMap();
+const renderedRows = new WeakMap();
 
 /**
- * @param {Held} item
+ * @param {NameItem} item
  * @param {(row: NameRow) => void} evict
  */
-function makeName({ kind, row }, evict) {
-  const line = made("tr");
-  const name = made("td", "name");
-  const bdi = made("bdi", "", shortened(visible(row.name), NAME_CHARS));
-  bdi.title = shortened(visible(row.name), 600);
+function createNameRow({ kind, row }, evict) {
+  const rowElement = createElement("tr");
+  const name = createElement("td", "name");
+  const bdi = createElement("bdi", "", truncate(escapeInvisible(row.name), NAME_CHARS));
+  bdi.title = truncate(escapeInvisible(row.name), 600);
   name.append(bdi);
-  const sort = made("td", "kind");
-  sort.append(made("span", `badge ${kind.toLowerCase()}`, kind), made("small", "token"));
-  const holder = made("td", "holder");
-  holder.append(made("bdi"), made("small"));
-  const act = made("td", "act");
+  const kindCell = createElement("td", "kind");
+  kindCell.append(
+    createElement("span", `badge ${kind.toLowerCase()}`, kind),
+    createElement("small", "token"),
+  );
+  const holder = createElement("td", "holder");
+  holder.append(createElement("bdi"), createElement("small"));
+  const actions = createElement("td", "act");
   if (kind === "AP") {
-    const button = made("button", "evict", "Evict");
+    const button = createElement("button", "evict", "Evict");
     button.type = "button";
-    button.addEventListener("click", () => evict(shownRows.get(line) ?? row));
-    button.setAttribute("aria-label", `Evict ${shortened(visible(row.name), NAME_CHARS)}`);
-    act.append(button);
+    button.addEventListener("click", () => evict(renderedRows.get(rowElement) ?? row));
+    button.setAttribute("aria-label", `Evict ${truncate(escapeInvisible(row.name), NAME_CHARS)}`);
+    actions.append(button);
   }
-  line.append(name, sort, holder, made("td", "meta"), act);
-  return line;
+  rowElement.append(name, kindCell, holder, createElement("td", "meta"), actions);
+  return rowElement;
 }
 
 /**
- * @param {HTMLTableRowElement} line
- * @param {Held} item
+ * @param {HTMLTableRowElement} rowElement
+ * @param {NameItem} item
  * @param {boolean} canEvict
  */
-function updateName(line, { kind, row }, canEvict) {
-  const [, sort, holder, meta, act] = line.children;
-  if (act instanceof HTMLElement) act.hidden = !canEvict;
-  const before = shownRows.get(line);
-  if (before === row) return;
-  shownRows.set(line, row);
-  const token = sort?.children[1];
-  if (token !== undefined) setText(token, kind === "CP" ? `token ${visible(row.token)}` : "");
+function updateNameRow(rowElement, { kind, row }, canEvict) {
+  const [, kindCell, holder, meta, actions] = rowElement.children;
+  if (actions instanceof HTMLElement) actions.hidden = !canEvict;
+  const previous = renderedRows.get(rowElement);
+  if (previous === row) return;
+  renderedRows.set(rowElement, row);
+  const token = kindCell?.children[1];
+  if (token !== undefined) setText(token, kind === "CP" ? `token ${escapeInvisible(row.token)}` : "");
   const [node, pid] = holder?.children ?? [];
-  if (node !== undefined) setText(node, shortened(visible(nodeName(row.node)), 40));
-  if (pid !== undefined) setText(pid, visible(row.pid.slice(row.pid.lastIndexOf("/"))));
-  if (holder instanceof HTMLElement) holder.title = visible(row.pid);
-  if (meta !== undefined && !(before !== undefined && same(before.meta, row.meta))) setMeta(meta, row.meta);
-  if (before !== undefined) {
-    line.classList.remove("changed");
+  if (node !== undefined) setText(node, truncate(escapeInvisible(nodeName(row.node)), 40));
+  if (pid !== undefined) setText(pid, escapeInvisible(row.pid.slice(row.pid.lastIndexOf("/"))));
+  if (holder instanceof HTMLElement) holder.title = escapeInvisible(row.pid);
+  if (meta !== undefined && !(previous !== undefined && isJsonEqual(previous.meta, row.meta)))
+    setMeta(meta, row.meta);
+  if (previous !== undefined) {
+    rowElement.classList.remove("changed");
     // Force a reflow without the class, so that the animation restarts.
-    void line.offsetWidth;
-    line.classList.add("changed");
+    void rowElement.offsetWidth;
+    rowElement.classList.add("changed");
   }
 }
 
 /**
- * @param {unknown} one
- * @param {unknown} other
+ * @param {unknown} a
+ * @param {unknown} b
  */
-function same(one, other) {
-  return one === other || JSON.stringify(one) === JSON.stringify(other);
+function isJsonEqual(a, b) {
+  return a === b || JSON.stringify(a) === JSON.stringify(b);
 }
 
 /**
@@ -193,23 +202,26 @@ function setMeta(cell, meta) {
     return;
   }
   const text = JSON.stringify(meta);
-  const short = shortened(visible(text.slice(0, 2 * META_CHARS)), META_CHARS);
+  const short = truncate(escapeInvisible(text.slice(0, 2 * META_CHARS)), META_CHARS);
   if (text.length <= META_CHARS) {
-    cell.replaceChildren(made("code", "", short));
+    cell.replaceChildren(createElement("code", "", short));
     return;
   }
-  const details = made("details");
-  const summary = made("summary");
-  summary.append(made("code", "", short), made("small", "", ` ${counted(text.length, "character")}`));
+  const details = createElement("details");
+  const summary = createElement("summary");
+  summary.append(
+    createElement("code", "", short),
+    createElement("small", "", ` ${pluralize(text.length, "character")}`),
+  );
   details.append(summary);
   // Render the full metadata lazily, because most rows are never expanded.
   details.addEventListener("toggle", () => {
     if (!details.open || details.children.length > 1) return;
     details.append(
-      made(
+      createElement(
         "pre",
         "",
-        shortened(visible(JSON.stringify(meta, null, 2)).replaceAll("\\u{a}", "\n"), META_OPEN_CHARS),
+        truncate(escapeInvisible(JSON.stringify(meta, null, 2)).replaceAll("\\u{a}", "\n"), META_OPEN_CHARS),
       ),
     );
   });
@@ -218,53 +230,53 @@ function setMeta(cell, meta) {
 
 /**
  * @param {Model} model
- * @param {Wanted} wanted
+ * @param {DirectoryOptions} options
  */
 function drawGroups(model, { text }) {
   const needle = text.toLowerCase();
   /** @type {Group[]} */
   const groups = Array.from(model.groups, ([group, members]) => ({ group, members }));
-  const { count, first } = firstOf(
+  const { count, first } = topMatches(
     groups,
-    ({ group }) => needle === "" || holds(group, needle),
+    ({ group }) => needle === "" || containsText(group, needle),
     (a, b) => a.members.size > b.members.size || (a.members.size === b.members.size && a.group < b.group),
-    MOST_GROUPS,
+    MAX_GROUPS,
   );
   const largest = Math.max(1, first[0]?.members.size ?? 1);
-  arrange(
+  reconcile(
     element("group-rows"),
     first,
     ({ group }) => group,
     ({ group }) => {
-      const line = made("li");
-      const name = made("bdi", "", shortened(visible(group), NAME_CHARS));
-      name.title = shortened(visible(group), 600);
-      const bar = made("span", "bar");
+      const rowElement = createElement("li");
+      const name = createElement("bdi", "", truncate(escapeInvisible(group), NAME_CHARS));
+      name.title = truncate(escapeInvisible(group), 600);
+      const bar = createElement("span", "bar");
       bar.setAttribute("aria-hidden", "true");
-      bar.append(made("span"));
-      line.append(name, made("b"), bar, made("small"));
-      return line;
+      bar.append(createElement("span"));
+      rowElement.append(name, createElement("b"), bar, createElement("small"));
+      return rowElement;
     },
-    (/** @type {HTMLElement} */ line, { members }) => {
-      const [, size, bar, nodes] = line.children;
+    (/** @type {HTMLElement} */ rowElement, { members }) => {
+      const [, size, bar, nodes] = rowElement.children;
       if (size !== undefined) setText(size, members.size.toLocaleString("en"));
       const fill = bar?.firstElementChild;
       if (fill instanceof HTMLElement) fill.style.transform = `scaleX(${members.size / largest})`;
-      if (nodes !== undefined) setText(nodes, byNode(members));
+      if (nodes !== undefined) setText(nodes, formatNodeCounts(members));
     },
   );
-  setText(element("groups-note"), noteOf(count, first.length, groups.length, "group"));
+  setText(element("groups-note"), formatCountNote(count, first.length, groups.length, "group"));
 }
 
 /** @param {Map<string, MemberRow>} members */
-function byNode(members) {
+function formatNodeCounts(members) {
   /** @type {Map<string, number>} */
   const counts = new Map();
   for (const { node } of members.values()) counts.set(node, (counts.get(node) ?? 0) + 1);
-  const sorted = [...counts].sort(([a, some], [b, others]) => others - some || (a < b ? -1 : 1));
+  const sorted = [...counts].sort(([a, countA], [b, countB]) => countB - countA || (a < b ? -1 : 1));
   const shown = sorted
-    .slice(0, MOST_NODES)
-    .map(([node, count]) => `${shortened(visible(nodeName(node)), 24)} ${count}`);
+    .slice(0, MAX_NODES)
+    .map(([node, count]) => `${truncate(escapeInvisible(nodeName(node)), 24)} ${count}`);
   const rest = sorted.length - shown.length;
-  return [...shown, ...(rest > 0 ? [counted(rest, "more node")] : [])].join(" · ");
+  return [...shown, ...(rest > 0 ? [pluralize(rest, "more node")] : [])].join(" · ");
 }

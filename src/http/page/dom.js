@@ -1,8 +1,8 @@
 /**
- * @typedef {import("./words.js").Part} Part
+ * @typedef {import("./format.js").Part} Part
  */
 
-const SVG = "http://www.w3.org/2000/svg";
+const SVG_NAMESPACE = "http://www.w3.org/2000/svg";
 
 /**
  * Returns the element with this id, and throws if it is missing.
@@ -18,49 +18,49 @@ export function element(id) {
 
 /**
  * @template {keyof HTMLElementTagNameMap} T
- * @param {T} id
+ * @param {T} tag
  * @param {string} [className]
  * @param {string} [text]
  * @returns {HTMLElementTagNameMap[T]}
  */
-export function made(id, className = "", text = "") {
-  const made = document.createElement(id);
-  if (className !== "") made.className = className;
-  if (text !== "") made.textContent = text;
-  return made;
+export function createElement(tag, className = "", text = "") {
+  const created = document.createElement(tag);
+  if (className !== "") created.className = className;
+  if (text !== "") created.textContent = text;
+  return created;
 }
 
 /**
  * @param {string} tag
  * @param {Readonly<Record<string, string | number>>} [attributes]
  */
-export function drawn(tag, attributes = {}) {
-  const made = document.createElementNS(SVG, tag);
-  for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, String(value));
-  return made;
+export function createSvgElement(tag, attributes = {}) {
+  const created = document.createElementNS(SVG_NAMESPACE, tag);
+  for (const [name, value] of Object.entries(attributes)) created.setAttribute(name, String(value));
+  return created;
 }
 
 /**
  * Sets the text only if it differs, to avoid needless layout and repeated screen reader announcements.
  *
- * @param {Element} of
+ * @param {Element} target
  * @param {string} text
  */
-export function setText(of, text) {
-  if (of.textContent !== text) of.textContent = text;
+export function setText(target, text) {
+  if (target.textContent !== text) target.textContent = text;
 }
 
 /**
  * Renders a sentence. User-supplied names go in `<bdi>` elements, so that their text direction does not affect the rest.
  *
- * @param {Element} of
+ * @param {Element} target
  * @param {readonly Part[]} parts
  */
-export function setParts(of, parts) {
-  const text = parts.map((part) => (typeof part === "string" ? part : part.said)).join("");
-  if (of.textContent === text) return;
-  of.replaceChildren(
-    ...parts.map((part) => (typeof part === "string" ? part : made("bdi", "said", part.said))),
+export function setParts(target, parts) {
+  const text = parts.map((part) => (typeof part === "string" ? part : part.userText)).join("");
+  if (target.textContent === text) return;
+  target.replaceChildren(
+    ...parts.map((part) => (typeof part === "string" ? part : createElement("bdi", "said", part.userText))),
   );
 }
 
@@ -71,29 +71,29 @@ export function setParts(of, parts) {
  * @param {Element} parent
  * @param {readonly T[]} items
  * @param {(item: T) => string} keyOf
- * @param {(item: T) => Element} make
+ * @param {(item: T) => Element} create
  * @param {(element: any, item: T) => void} update
  */
-export function arrange(parent, items, keyOf, make, update) {
-  const kept = keptBy.get(parent) ?? new Map();
-  keptBy.set(parent, kept);
+export function reconcile(parent, items, keyOf, create, update) {
+  const children = childrenByParent.get(parent) ?? new Map();
+  childrenByParent.set(parent, children);
   const keys = new Set(items.map(keyOf));
-  for (const [key, element] of kept) {
+  for (const [key, element] of children) {
     if (keys.has(key)) continue;
     element.remove();
-    kept.delete(key);
+    children.delete(key);
   }
-  let place = parent.firstElementChild;
+  let cursor = parent.firstElementChild;
   for (const item of items) {
     const key = keyOf(item);
-    const element = kept.get(key) ?? make(item);
-    kept.set(key, element);
-    if (place !== null && element === place) place = place.nextElementSibling;
-    else parent.insertBefore(element, place);
+    const element = children.get(key) ?? create(item);
+    children.set(key, element);
+    if (cursor !== null && element === cursor) cursor = cursor.nextElementSibling;
+    else parent.insertBefore(element, cursor);
     // Update after insertion, so that the element can be measured.
     update(element, item);
   }
 }
 
 /** @type {WeakMap<Element, Map<string, Element>>} */
-const keptBy = new WeakMap();
+const childrenByParent = new WeakMap();

@@ -6,7 +6,7 @@ import { SseParser } from "./sse.js";
  * @typedef {{ kind: "connecting" } | { kind: "live" } | { kind: "waiting", ms: number, why: string }
  *   | { kind: "refused", status: number, why: string } | { kind: "paused" }} Status
  *
- * @typedef {object} LiveOptions
+ * @typedef {object} LiveStreamOptions
  * @property {string} url
  * @property {typeof fetch} fetch
  * @property {(ms: number, run: () => void) => () => void} after
@@ -17,14 +17,14 @@ import { SseParser } from "./sse.js";
  */
 
 /** Timeout for a silent stream. The server pings every 15 s, and a connection to a dead server does not close by itself. */
-const SILENCE_MS = 40_000;
+const IDLE_TIMEOUT_MS = 40_000;
 const FIRST_RETRY_MS = 1_000;
-const MOST_RETRY_MS = 15_000;
+const MAX_RETRY_MS = 15_000;
 /** HTTP statuses that are permanent rejections, and are not retried. */
-const NO = new Set([400, 401, 403, 404]);
+const PERMANENT_STATUSES = new Set([400, 401, 403, 404]);
 
 /** Consumes a stream of server-sent events. If the stream breaks, reconnects with backoff and resumes from the last event. */
-export class Live {
+export class LiveStream {
   #options;
   #lastEventId = "";
   #failures = 0;
@@ -33,24 +33,24 @@ export class Live {
   #abort;
   #cancel = () => {};
 
-  /** @param {LiveOptions} options */
+  /** @param {LiveStreamOptions} options */
   constructor(options) {
     this.#options = options;
   }
 
   /** Connects immediately, cancelling any current connection or retry timer. */
   start() {
-    this.#end();
+    this.#disconnect();
     void this.#run();
   }
 
   /** Disconnects until `start` is called, which resumes from the last event. */
   pause() {
-    this.#end();
+    this.#disconnect();
     this.#options.onStatus({ kind: "paused" });
   }
 
-  #end() {
+  #disconnect() {
     this.#cancel();
     this.#abort?.abort();
     this.#abort = undefined;
@@ -62,9 +62,9 @@ export class Live {
     this.#options.onStatus({ kind: "connecting" });
     let why = "the stream ended";
     try {
-      const refusal = await this.#follow(abort);
-      if (refusal !== undefined) {
-        if (!abort.signal.aborted) this.#options.onStatus(refusal);
+      const rejection = await this.#readStream(abort);
+      if (rejection !== undefined) {
+        if (!abort.signal.aborted) this.#options.onStatus(rejection);
         return;
       }
     } catch (error) {
@@ -80,16 +80,16 @@ export class Live {
    * @param {AbortController} abort
    * @returns {Promise<Status | undefined>} the rejection, if retrying would not help
    */
-  async #follow(abort) {
+  async #readStream(abort) {
     const { onEvents, onStatus, token, url } = this.#options;
-    const given = token();
+    const accessToken = token();
     const headers = new Headers({ accept: "text/event-stream" });
-    if (given !== undefined) headers.set("authorization", `Bearer ${given}`);
+    if (accessToken !== undefined) headers.set("authorization", `Bearer ${accessToken}`);
     if (this.#lastEventId !== "") headers.set("last-event-id", this.#lastEventId);
-    const silence = this.#listen(abort);
+    const idleTimer = this.#startIdleTimer(abort);
     try {
       const response = await this.#options.fetch(url, { headers, cache: "no-store", signal: abort.signal });
-      if (NO.has(response.status)) {
+      if (PERMANENT_STATUSES.has(response.status)) {
         const problem = await response.json().catch(() => ({}));
         return {
           kind: "refused",
@@ -106,7 +106,7 @@ export class Live {
       for (;;) {
         const { done, value } = await reader.read();
         if (done || abort.signal.aborted) return undefined;
-        silence.begin();
+        idleTimer.reset();
         const events = parser.push(decoder.decode(value, { stream: true }));
         this.#retryMs = parser.retryMs ?? this.#retryMs;
         if (events.length === 0) continue;
@@ -116,32 +116,34 @@ export class Live {
         this.#lastEventId = events.at(-1)?.id || this.#lastEventId;
       }
     } finally {
-      silence.end();
+      idleTimer.stop();
     }
   }
 
   /**
-   * Aborts the connection if no data arrives for `SILENCE_MS`.
+   * Aborts the connection if no data arrives for `IDLE_TIMEOUT_MS`.
    *
    * @param {AbortController} abort
    */
-  #listen(abort) {
+  #startIdleTimer(abort) {
     let cancel = () => {};
-    const begin = () => {
+    const reset = () => {
       cancel();
-      cancel = this.#options.after(SILENCE_MS, () => abort.abort(new Error("the server stopped answering")));
+      cancel = this.#options.after(IDLE_TIMEOUT_MS, () =>
+        abort.abort(new Error("the server stopped answering")),
+      );
     };
-    begin();
-    return { begin, end: () => cancel() };
+    reset();
+    return { reset, stop: () => cancel() };
   }
 
   /** @param {string} why */
   #waitAndRetry(why) {
     const { after, onStatus, random } = this.#options;
-    const longest = Math.min(MOST_RETRY_MS, this.#retryMs * 2 ** this.#failures);
+    const backoffMs = Math.min(MAX_RETRY_MS, this.#retryMs * 2 ** this.#failures);
     this.#failures += 1;
     // Add jitter, so that pages do not all reconnect at once when a node comes back.
-    const ms = Math.round(longest * (0.5 + random() / 2));
+    const ms = Math.round(backoffMs * (0.5 + random() / 2));
     onStatus({ kind: "waiting", ms, why });
     this.#cancel = after(ms, () => void this.#run());
   }

@@ -1,14 +1,14 @@
 import { Access } from "./access.js";
+import { drawClashes, drawRates, drawTimeline } from "./activity.js";
+import { drawDiagram } from "./diagram.js";
 import { drawDirectory } from "./directory.js";
-import { arrange, element, made, setParts, setText } from "./dom.js";
-import { drawClashes, drawRates, drawTimeline } from "./happenings.js";
-import { Live } from "./live.js";
+import { createElement, element, reconcile, setParts, setText } from "./dom.js";
+import { formatDuration, pluralize } from "./format.js";
+import { summarizeHealth } from "./health.js";
+import { LiveStream } from "./live.js";
 import { Model } from "./model.js";
-import { drawPicture } from "./picture.js";
-import { showRunning } from "./running.js";
-import { shortened, visible } from "./safe-text.js";
-import { situation } from "./situation.js";
-import { counted, lasting } from "./words.js";
+import { refreshRunning } from "./running.js";
+import { escapeInvisible, truncate } from "./safe-text.js";
 
 /* Events update the model immediately. The page is redrawn at most once per frame, and the long lists less often. */
 
@@ -25,26 +25,26 @@ const model = new Model();
 /** @type {import("./live.js").Status} */
 let status = { kind: "connecting" };
 let statusAtMs = Date.now();
-let heardAtMs = Date.now();
-let isDue = false;
-let isListDue = true;
-let isListTimed = false;
-let listedAtMs = 0;
+let lastEventAtMs = Date.now();
+let isDrawScheduled = false;
+let areListsDirty = true;
+let isListTimerSet = false;
+let listsDrawnAtMs = 0;
 
 const search = /** @type {HTMLInputElement} */ (element("search"));
 const nameKind = /** @type {HTMLSelectElement} */ (element("name-kind"));
 const eventKind = /** @type {HTMLSelectElement} */ (element("event-kind"));
-const hold = /** @type {HTMLButtonElement} */ (element("hold"));
-let isHeld = false;
+const pauseButton = /** @type {HTMLButtonElement} */ (element("hold"));
+let isTimelinePaused = false;
 
 const access = new Access(() => {
   live.start();
-  showLists();
+  invalidateLists();
 });
 
-const live = new Live({
+const live = new LiveStream({
   url: `v1/watch/all?scope=${encodeURIComponent(scope)}`,
-  fetch: (...given) => fetch(...given),
+  fetch: (...args) => fetch(...args),
   after: (ms, run) => {
     const timer = setTimeout(run, ms);
     return () => clearTimeout(timer);
@@ -52,52 +52,53 @@ const live = new Live({
   random: Math.random,
   token: () => access.token,
   onEvents(events) {
-    heardAtMs = Date.now();
-    for (const { data, event } of events) model.take(event, data, heardAtMs);
-    showLists();
+    lastEventAtMs = Date.now();
+    for (const { data, event } of events) model.applyEvent(event, data, lastEventAtMs);
+    invalidateLists();
   },
-  onStatus(now) {
-    if (now.kind === "refused" && now.status === 401) access.ask(`The service says: ${now.why}`);
-    status = now;
+  onStatus(newStatus) {
+    if (newStatus.kind === "refused" && newStatus.status === 401)
+      access.promptForToken(`The service says: ${newStatus.why}`);
+    status = newStatus;
     statusAtMs = Date.now();
-    void lookWhatRuns();
-    show();
+    void pollRunning();
+    scheduleDraw();
   },
 });
 
-function show() {
-  if (isDue) return;
-  isDue = true;
+function scheduleDraw() {
+  if (isDrawScheduled) return;
+  isDrawScheduled = true;
   requestAnimationFrame(draw);
 }
 
-function showLists() {
-  isListDue = true;
-  show();
+function invalidateLists() {
+  areListsDirty = true;
+  scheduleDraw();
 }
 
 function draw() {
-  isDue = false;
+  isDrawScheduled = false;
   const nowMs = Date.now();
   const nodeMs = nowMs + model.skewMs;
   drawStatus(nowMs);
-  drawHead();
-  drawSituation(nodeMs);
-  drawPicture(model, nodeMs);
+  drawHeader();
+  drawHealth(nodeMs);
+  drawDiagram(model, nodeMs);
   drawClashes(model);
   drawRates(model.timeline.rates(nodeMs));
   setText(element("name-count"), model.names.size.toLocaleString("en"));
   setText(element("strict-count"), model.strict.size.toLocaleString("en"));
   setText(element("group-count"), model.groups.size.toLocaleString("en"));
-  setText(element("member-count"), counted(model.members, "membership"));
-  if (!isListDue) return;
-  if (nowMs - listedAtMs < LISTS_EVERY_MS) {
-    if (!isListTimed) setTimeout(showTimed, LISTS_EVERY_MS - (nowMs - listedAtMs));
-    isListTimed = true;
+  setText(element("member-count"), pluralize(model.members, "membership"));
+  if (!areListsDirty) return;
+  if (nowMs - listsDrawnAtMs < LISTS_EVERY_MS) {
+    if (!isListTimerSet) setTimeout(onListTimer, LISTS_EVERY_MS - (nowMs - listsDrawnAtMs));
+    isListTimerSet = true;
     return;
   }
-  isListDue = false;
-  listedAtMs = nowMs;
+  areListsDirty = false;
+  listsDrawnAtMs = nowMs;
   const text = search.value.trim();
   drawDirectory(model, {
     text,
@@ -105,30 +106,30 @@ function draw() {
     canEvict: access.canEvict,
     evict: (row) => access.confirmEvict(row, scope),
   });
-  if (!isHeld) drawTimeline(model, { text, kind: eventKind.value });
+  if (!isTimelinePaused) drawTimeline(model, { text, kind: eventKind.value });
 }
 
-function showTimed() {
-  isListTimed = false;
-  show();
+function onListTimer() {
+  isListTimerSet = false;
+  scheduleDraw();
 }
 
-function drawHead() {
+function drawHeader() {
   const { hello } = model;
   if (hello === undefined) return;
-  setText(element("cluster"), shortened(visible(hello.cluster), 40));
-  setText(element("self"), shortened(visible(hello.name), 40));
+  setText(element("cluster"), truncate(escapeInvisible(hello.cluster), 40));
+  setText(element("self"), truncate(escapeInvisible(hello.name), 40));
   setText(element("version"), hello.version);
   const scopes = /** @type {HTMLSelectElement} */ (element("scope"));
   element("scope-field").hidden = hello.scopes.length < 2;
-  arrange(
+  reconcile(
     scopes,
     hello.scopes,
-    (one) => one,
-    (one) => {
-      const option = made("option", "", shortened(visible(one), 40));
-      option.value = one;
-      option.selected = one === scope;
+    (name) => name,
+    (name) => {
+      const option = createElement("option", "", truncate(escapeInvisible(name), 40));
+      option.value = name;
+      option.selected = name === scope;
       return option;
     },
     () => {},
@@ -139,19 +140,19 @@ function drawHead() {
 function drawStatus(nowMs) {
   const pill = element("status");
   pill.dataset["state"] = status.kind;
-  setText(element("status-text"), statusWords(nowMs));
+  setText(element("status-text"), statusText(nowMs));
   const isStale = status.kind !== "live" && model.hello !== undefined;
   document.body.classList.toggle("stale", isStale);
   element("stale").hidden = !isStale;
   if (isStale)
     setText(
       element("stale"),
-      `The server of this page does not answer. The data shown is ${lasting(nowMs - heardAtMs)} old.`,
+      `The server of this page does not answer. The data shown is ${formatDuration(nowMs - lastEventAtMs)} old.`,
     );
 }
 
 /** @param {number} nowMs */
-function statusWords(nowMs) {
+function statusText(nowMs) {
   if (status.kind === "live") return nowMs - model.resyncedAtMs < RESYNCED_MS ? "Live, resynced" : "Live";
   if (status.kind === "connecting") return model.hello === undefined ? "Connecting" : "Reconnecting";
   if (status.kind === "waiting") {
@@ -159,47 +160,47 @@ function statusWords(nowMs) {
     return seconds > 0 ? `Reconnecting in ${seconds} s` : "Reconnecting";
   }
   if (status.kind === "paused") return "Paused";
-  return status.status === 401 ? "Token needed" : `Refused: ${shortened(visible(status.why), 60)}`;
+  return status.status === 401 ? "Token needed" : `Refused: ${truncate(escapeInvisible(status.why), 60)}`;
 }
 
 /** @param {number} nodeMs */
-function drawSituation(nodeMs) {
-  const { details, headline, spoken, tone } = situation(model, nodeMs);
+function drawHealth(nodeMs) {
+  const { details, headline, announcement, tone } = summarizeHealth(model, nodeMs);
   element("stage").dataset["tone"] = tone;
   setText(element("headline"), headline);
   setParts(element("details"), details);
-  setText(element("spoken"), spoken);
+  setText(element("spoken"), announcement);
   document.title = tone === "bad" || tone === "warn" ? `⚠ ${headline} · Rollcall` : "Rollcall";
 }
 
-async function lookWhatRuns() {
+async function pollRunning() {
   if (document.hidden || status.kind !== "live") return;
-  model.objects = (await showRunning(access.token)) ?? model.objects;
-  show();
+  model.objects = (await refreshRunning(access.token)) ?? model.objects;
+  scheduleDraw();
 }
 
-async function lookWhetherReady() {
+async function pollReadiness() {
   if (document.hidden) return;
   const pill = element("ready");
   try {
     const response = await fetch("readyz", { cache: "no-store" });
     const { checks, ready } = await response.json();
     pill.dataset["state"] = ready ? "ready" : "unready";
-    const bad = checks.filter((/** @type {{ ok: boolean }} */ { ok }) => !ok).length;
-    setText(element("ready-text"), ready ? "Ready" : `Not ready: ${counted(bad, "check")} failed`);
-    arrange(
+    const failed = checks.filter((/** @type {{ ok: boolean }} */ { ok }) => !ok).length;
+    setText(element("ready-text"), ready ? "Ready" : `Not ready: ${pluralize(failed, "check")} failed`);
+    reconcile(
       element("checks"),
       checks,
       ({ name }) => name,
       () => {
-        const line = made("li");
-        line.append(made("b"), made("span"));
-        return line;
+        const item = createElement("li");
+        item.append(createElement("b"), createElement("span"));
+        return item;
       },
-      (line, { detail, name, ok }) => {
-        line.dataset["ok"] = String(ok);
-        setText(line.children[0], `${ok ? "✓" : "✕"} ${name}`);
-        setText(line.children[1], visible(detail));
+      (item, { detail, name, ok }) => {
+        item.dataset["ok"] = String(ok);
+        setText(item.children[0], `${ok ? "✓" : "✕"} ${name}`);
+        setText(item.children[1], escapeInvisible(detail));
       },
     );
   } catch {
@@ -210,33 +211,33 @@ async function lookWhetherReady() {
 
 for (const input of [search, nameKind, eventKind])
   input.addEventListener("input", () => {
-    listedAtMs = 0;
-    showLists();
+    listsDrawnAtMs = 0;
+    invalidateLists();
   });
-hold.addEventListener("click", () => {
-  isHeld = !isHeld;
-  hold.setAttribute("aria-pressed", String(isHeld));
-  setText(hold, isHeld ? "Continue" : "Hold");
-  showLists();
+pauseButton.addEventListener("click", () => {
+  isTimelinePaused = !isTimelinePaused;
+  pauseButton.setAttribute("aria-pressed", String(isTimelinePaused));
+  setText(pauseButton, isTimelinePaused ? "Continue" : "Hold");
+  invalidateLists();
 });
 element("scope").addEventListener("change", (event) => {
   const chosen = /** @type {HTMLSelectElement} */ (event.target).value;
   location.search = new URLSearchParams({ scope: chosen }).toString();
 });
 
-let hiding = setTimeout(() => {}, 0);
+let hiddenTimer = setTimeout(() => {}, 0);
 document.addEventListener("visibilitychange", () => {
-  clearTimeout(hiding);
-  if (document.hidden) hiding = setTimeout(() => live.pause(), HIDDEN_MS);
+  clearTimeout(hiddenTimer);
+  if (document.hidden) hiddenTimer = setTimeout(() => live.pause(), HIDDEN_MS);
   else {
     if (status.kind === "paused") live.start();
-    void lookWhetherReady();
-    show();
+    void pollReadiness();
+    scheduleDraw();
   }
 });
-addEventListener("resize", show);
-setInterval(show, TICK_MS);
-setInterval(() => void lookWhetherReady(), READY_EVERY_MS);
-setInterval(() => void lookWhatRuns(), RUNNING_EVERY_MS);
-void lookWhetherReady();
+addEventListener("resize", scheduleDraw);
+setInterval(scheduleDraw, TICK_MS);
+setInterval(() => void pollReadiness(), READY_EVERY_MS);
+setInterval(() => void pollRunning(), RUNNING_EVERY_MS);
+void pollReadiness();
 live.start();

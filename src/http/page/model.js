@@ -17,7 +17,7 @@ import { Timeline } from "./timeline.js";
  *   timeline: string }} Hello
  */
 
-const NOTHING = Object.freeze({ names: 0, strict: 0, members: 0 });
+const NO_HOLDINGS = Object.freeze({ names: 0, strict: 0, members: 0 });
 
 export class Model {
   /** @type {Hello | undefined} */
@@ -54,7 +54,7 @@ export class Model {
    * @returns {Readonly<Holdings>}
    */
   holdings(id) {
-    return this.#holdings.get(id) ?? NOTHING;
+    return this.#holdings.get(id) ?? NO_HOLDINGS;
   }
 
   /**
@@ -62,19 +62,20 @@ export class Model {
    * @param {string} text JSON
    * @param {number} nowMs
    */
-  take(event, text, nowMs) {
-    const told = JSON.parse(text);
+  applyEvent(event, text, nowMs) {
+    const payload = JSON.parse(text);
     this.revision += 1;
-    if (event === "hello") this.#greet(told, nowMs);
-    else if (event === "state" || event === "resync") this.#restate(event, told.table, told.data, nowMs);
-    else this.#change(told.table, event, told.data);
+    if (event === "hello") this.#applyHello(payload, nowMs);
+    else if (event === "state" || event === "resync")
+      this.#applySnapshot(event, payload.table, payload.data, nowMs);
+    else this.#applyChange(payload.table, event, payload.data);
   }
 
   /**
    * @param {Hello} hello
    * @param {number} nowMs
    */
-  #greet(hello, nowMs) {
+  #applyHello(hello, nowMs) {
     // Discard partial snapshots. The server sends them again.
     this.#pending.clear();
     this.skewMs = Date.parse(hello.at) - nowMs;
@@ -89,7 +90,7 @@ export class Model {
    * @param {{ items: unknown[], last: boolean }} data
    * @param {number} nowMs
    */
-  #restate(event, table, { items, last }, nowMs) {
+  #applySnapshot(event, table, { items, last }, nowMs) {
     const pending = this.#pending.get(table) ?? [];
     for (const item of items) pending.push(item);
     this.#pending.set(table, pending);
@@ -97,7 +98,7 @@ export class Model {
     this.#pending.delete(table);
     if (event === "resync" && table !== "events") this.resyncedAtMs = nowMs;
     this.#clear(table);
-    for (const item of pending) this.#change(table, "", item);
+    for (const item of pending) this.#applyChange(table, "", item);
   }
 
   /** @param {string} table */
@@ -124,7 +125,7 @@ export class Model {
    * @param {string} event empty for a snapshot row
    * @param {any} row
    */
-  #change(table, event, row) {
+  #applyChange(table, event, row) {
     if (table === "nodes") {
       if (event === "down") this.nodes.delete(row.id);
       else this.nodes.set(row.id, row);
@@ -144,13 +145,13 @@ export class Model {
    */
   #changeName(event, row) {
     if (event === "clash") return;
-    const before = this.names.get(row.name);
+    const previous = this.names.get(row.name);
     if (event === "unregistered") {
       this.names.delete(row.name);
-      if (before !== undefined) this.#count(before.node, "names", -1);
+      if (previous !== undefined) this.#count(previous.node, "names", -1);
       return;
     }
-    if (before !== undefined) this.#count(before.node, "names", -1);
+    if (previous !== undefined) this.#count(previous.node, "names", -1);
     this.names.set(row.name, row);
     this.#count(row.node, "names", 1);
   }
@@ -160,10 +161,10 @@ export class Model {
    * @param {StrictRow} row
    */
   #changeStrict(event, row) {
-    const before = this.strict.get(row.name);
+    const previous = this.strict.get(row.name);
     // Ignore a late event about the end of a previous holder's lease.
-    if (event === "unregistered" && before?.token !== row.token) return;
-    if (before !== undefined) this.#count(before.node, "strict", -1);
+    if (event === "unregistered" && previous?.token !== row.token) return;
+    if (previous !== undefined) this.#count(previous.node, "strict", -1);
     if (event === "unregistered") this.strict.delete(row.name);
     else {
       this.strict.set(row.name, row);
@@ -177,24 +178,24 @@ export class Model {
    */
   #changeGroup(event, row) {
     const members = this.groups.get(row.group) ?? new Map();
-    const was = members.has(row.pid);
+    const wasMember = members.has(row.pid);
     if (event === "left") members.delete(row.pid);
     else members.set(row.pid, row);
     if (members.size === 0) this.groups.delete(row.group);
     else this.groups.set(row.group, members);
-    const change = Number(members.has(row.pid)) - Number(was);
+    const change = Number(members.has(row.pid)) - Number(wasMember);
     this.members += change;
     this.#count(row.node, "members", change);
   }
 
   /**
    * @param {string} node
-   * @param {keyof Holdings} what
+   * @param {keyof Holdings} field
    * @param {number} change
    */
-  #count(node, what, change) {
-    const holdings = this.#holdings.get(node) ?? { ...NOTHING };
-    holdings[what] += change;
+  #count(node, field, change) {
+    const holdings = this.#holdings.get(node) ?? { ...NO_HOLDINGS };
+    holdings[field] += change;
     // Drop empty entries, so that departed nodes do not accumulate.
     if (holdings.names + holdings.strict + holdings.members === 0) this.#holdings.delete(node);
     else this.#holdings.set(node, holdings);

@@ -1,11 +1,11 @@
-import { arrange, element, made, setParts, setText } from "./dom.js";
+import { createElement, element, reconcile, setParts, setText } from "./dom.js";
+import { formatList, pluralize, userText } from "./format.js";
 import { nodeName } from "./safe-text.js";
-import { counted, listed, said } from "./words.js";
 
 /* Displays the cluster's objects and singletons. They are polled, because the service has to query other nodes for them. */
 
 /**
- * @typedef {import("./words.js").Part} Part
+ * @typedef {import("./format.js").Part} Part
  * @typedef {{ node: string, deployment: number, ready: boolean, shards: number, active: number | null,
  *   awaited: { shards: number, forMs: number }, failing: { key: string | string[], times: number, reason: string }[] }} HostRow
  * @typedef {{ type: string, strict: boolean, stored: boolean, free: number, hosts: HostRow[], missedBy: string[] }} TypeRow
@@ -13,13 +13,13 @@ import { counted, listed, said } from "./words.js";
  *   failures: { node: string, reason: string }[] }} SingletonRow
  */
 
-const MOST = 100;
+const MAX_ROWS = 100;
 
 /**
  * @param {string | undefined} token
  * @returns {Promise<ReadonlyMap<string, number> | undefined>} object counts by node, or undefined on failure. Never rejects
  */
-export async function showRunning(token) {
+export async function refreshRunning(token) {
   /** @type {RequestInit} */
   const options = {
     cache: "no-store",
@@ -33,8 +33,8 @@ export async function showRunning(token) {
         return (await response.json()).items;
       }),
     );
-    drawRows("object", types, (/** @type {TypeRow} */ { type }) => type, wordsOfType);
-    drawRows("singleton", singletons, (/** @type {SingletonRow} */ { name }) => name, wordsOfSingleton);
+    drawRows("object", types, (/** @type {TypeRow} */ { type }) => type, describeType);
+    drawRows("singleton", singletons, (/** @type {SingletonRow} */ { name }) => name, describeSingleton);
     return countObjects(types);
   } catch {
     // The page already shows elsewhere that the service is unreachable or needs a token.
@@ -53,66 +53,73 @@ function countObjects(types) {
 
 /**
  * @template {{ strict: boolean }} T
- * @param {string} what
+ * @param {string} kind
  * @param {T[]} rows
  * @param {(row: T) => string} nameOf
- * @param {(row: T) => { words: Part[], faults: Part[] }} wordsOf
+ * @param {(row: T) => { summary: Part[], errors: Part[] }} describe
  */
-function drawRows(what, rows, nameOf, wordsOf) {
-  element(`${what}-card`).hidden = rows.length === 0;
-  arrange(
-    element(`${what}-rows`),
-    rows.slice(0, MOST),
+function drawRows(kind, rows, nameOf, describe) {
+  element(`${kind}-card`).hidden = rows.length === 0;
+  reconcile(
+    element(`${kind}-rows`),
+    rows.slice(0, MAX_ROWS),
     nameOf,
     (row) => {
-      const line = made("li");
-      const name = made("b");
-      setParts(name, [said(nameOf(row))]);
-      line.append(name, made("span"), made("small"), made("small", "fault"));
-      return line;
+      const item = createElement("li");
+      const name = createElement("b");
+      setParts(name, [userText(nameOf(row))]);
+      item.append(name, createElement("span"), createElement("small"), createElement("small", "fault"));
+      return item;
     },
-    (/** @type {HTMLElement} */ line, row) => {
-      const [, badge, where, fault] = line.children;
-      const { faults, words } = wordsOf(row);
+    (/** @type {HTMLElement} */ item, row) => {
+      const [, badge, where, fault] = item.children;
+      const { errors, summary } = describe(row);
       if (badge !== undefined) {
         badge.className = `badge ${row.strict ? "cp" : "ap"}`;
         setText(badge, row.strict ? "CP" : "AP");
       }
-      if (where !== undefined) setParts(where, words);
-      if (fault !== undefined) setParts(fault, faults);
+      if (where !== undefined) setParts(where, summary);
+      if (fault !== undefined) setParts(fault, errors);
     },
   );
-  const rest = rows.length - MOST;
-  setText(element(`${what}-note`), rest > 0 ? `${counted(rest, "more", "more")}` : "");
+  const rest = rows.length - MAX_ROWS;
+  setText(element(`${kind}-note`), rest > 0 ? `${pluralize(rest, "more", "more")}` : "");
 }
 
 /** @param {TypeRow} type */
-function wordsOfType({ hosts, missedBy, stored }) {
-  const words = hosts.flatMap(({ active, node, ready, shards }) => [
-    said(nodeName(node)),
-    active === null ? " does not answer" : ` ${counted(active, "object")}, ${counted(shards, "shard")}`,
+function describeType({ hosts, missedBy, stored }) {
+  const summary = hosts.flatMap(({ active, node, ready, shards }) => [
+    userText(nodeName(node)),
+    active === null ? " does not answer" : ` ${pluralize(active, "object")}, ${pluralize(shards, "shard")}`,
     ready ? " · " : ", takes no more · ",
   ]);
   /** @type {Part[]} */
-  const faults = hosts.flatMap(({ failing }) =>
+  const errors = hosts.flatMap(({ failing }) =>
     failing
       .slice(0, 1)
       .flatMap(({ key, reason, times }) => [
-        said(typeof key === "string" ? key : JSON.stringify(key)),
-        ` could not start (${counted(times, "time")}): `,
-        said(reason),
+        userText(typeof key === "string" ? key : JSON.stringify(key)),
+        ` could not start (${pluralize(times, "time")}): `,
+        userText(reason),
         ". ",
       ]),
   );
-  if (hosts.length === 0) faults.push("No node hosts it. Called by ", ...listed(missedBy.map(nodeName)), ".");
-  return { words: hosts.length === 0 ? [] : [...words, stored ? "with a store" : "in memory"], faults };
+  if (hosts.length === 0)
+    errors.push("No node hosts it. Called by ", ...formatList(missedBy.map(nodeName)), ".");
+  return { summary: hosts.length === 0 ? [] : [...summary, stored ? "with a store" : "in memory"], errors };
 }
 
 /** @param {SingletonRow} singleton */
-function wordsOfSingleton({ failures, running, standingBy }) {
+function describeSingleton({ failures, running, standingBy }) {
   /** @type {Part[]} */
-  const words = running.length === 0 ? ["runs nowhere"] : ["runs on ", ...listed(running.map(nodeName))];
-  if (standingBy.length > 0) words.push(" · standing by: ", ...listed(standingBy.map(nodeName)));
-  const faults = failures.flatMap(({ node, reason }) => [said(nodeName(node)), ": ", said(reason), ". "]);
-  return { words, faults };
+  const summary =
+    running.length === 0 ? ["runs nowhere"] : ["runs on ", ...formatList(running.map(nodeName))];
+  if (standingBy.length > 0) summary.push(" · standing by: ", ...formatList(standingBy.map(nodeName)));
+  const errors = failures.flatMap(({ node, reason }) => [
+    userText(nodeName(node)),
+    ": ",
+    userText(reason),
+    ". ",
+  ]);
+  return { summary, errors };
 }

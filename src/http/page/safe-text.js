@@ -4,10 +4,10 @@
  */
 
 /** Control, invisible, bidirectional and line-breaking characters, and every space except the ordinary one. */
-const UNSEEN =
+const INVISIBLE =
   /[\p{Cc}\p{Cf}\p{Cs}\p{Co}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000\u2800]/gu;
 /** Characters that are a legitimate part of an emoji if they follow a pictograph. */
-const OF_EMOJI = /^[\ufe0f\u200d]$/;
+const EMOJI_JOINER = /^[\ufe0f\u200d]$/;
 const EMOJI_BEFORE = /(?:\p{Extended_Pictographic}|\p{Emoji_Modifier}|\ufe0f)$/u;
 
 /**
@@ -16,9 +16,9 @@ const EMOJI_BEFORE = /(?:\p{Extended_Pictographic}|\p{Emoji_Modifier}|\ufe0f)$/u
  * @param {string} text
  * @returns {string}
  */
-export function visible(text) {
-  return text.replace(UNSEEN, (character, /** @type {number} */ offset) => {
-    if (OF_EMOJI.test(character) && EMOJI_BEFORE.test(text.slice(Math.max(0, offset - 2), offset)))
+export function escapeInvisible(text) {
+  return text.replace(INVISIBLE, (character, /** @type {number} */ offset) => {
+    if (EMOJI_JOINER.test(character) && EMOJI_BEFORE.test(text.slice(Math.max(0, offset - 2), offset)))
       return character;
     return `\\u{${character.codePointAt(0)?.toString(16)}}`;
   });
@@ -28,13 +28,13 @@ export function visible(text) {
  * Truncates the text in the middle. The end is kept, because similar names often differ there.
  *
  * @param {string} text
- * @param {number} most
+ * @param {number} maxLength
  * @returns {string}
  */
-export function shortened(text, most) {
-  if (text.length <= most) return text;
-  const tail = Math.floor(most / 3);
-  return `${text.slice(0, most - tail - 1).toWellFormed()}…${text.slice(-tail).toWellFormed()}`;
+export function truncate(text, maxLength) {
+  if (text.length <= maxLength) return text;
+  const tail = Math.floor(maxLength / 3);
+  return `${text.slice(0, maxLength - tail - 1).toWellFormed()}…${text.slice(-tail).toWellFormed()}`;
 }
 
 /**

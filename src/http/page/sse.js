@@ -6,7 +6,7 @@
  */
 
 /** Maximum size of one event. The service never sends anything larger. */
-const MOST_CHARS = 64 * 1024 * 1024;
+const MAX_EVENT_CHARS = 64 * 1024 * 1024;
 
 /**
  * Parses server-sent events as the HTML standard specifies. `EventSource` is not used, because it cannot send an `Authorization`
@@ -51,11 +51,11 @@ export class SseParser {
       this.#partChars = 0;
       from = ends.lastIndex;
       this.#endedInReturn = end[0] === "\r" && from === rest.length;
-      this.#take(line, events);
+      this.#parseLine(line, events);
     }
     if (from < rest.length) this.#parts.push(rest.slice(from));
     this.#partChars += rest.length - from;
-    if (this.#partChars + this.#dataChars > MOST_CHARS) throw new Error("an event is too long");
+    if (this.#partChars + this.#dataChars > MAX_EVENT_CHARS) throw new Error("an event is too long");
     return events;
   }
 
@@ -63,7 +63,7 @@ export class SseParser {
    * @param {string} line
    * @param {SseEvent[]} events
    */
-  #take(line, events) {
+  #parseLine(line, events) {
     if (line === "") {
       if (this.#data.length > 0)
         events.push({ event: this.#event || "message", data: this.#data.join("\n"), id: this.#id });

@@ -1,16 +1,16 @@
+import { describeEnd, describeNodeDown, describeVerdict, formatList, pluralize, userText } from "./format.js";
 import { nodeName } from "./safe-text.js";
-import { counted, downWords, endWords, listed, said, verdictWords } from "./words.js";
 
 /**
- * @typedef {import("./words.js").Part} Part
- * @typedef {import("./words.js").Tone} Tone
+ * @typedef {import("./format.js").Part} Part
+ * @typedef {import("./format.js").Tone} Tone
  * @typedef {import("./model.js").Reason} Reason
  * @typedef {"nodes" | "names" | "strict-names" | "groups"} Table
  *
  * A timeline event from the server.
  * @typedef {{ number: number, at: string, table: Table, event: string, scope?: string, reason?: Reason, name: string, node: string,
  *   pid: string, group: string, token: string, id: string, contenders: { pid: string, node: string }[],
- *   verdict: import("./words.js").Verdict }} Story
+ *   verdict: import("./format.js").Verdict }} TimelineEvent
  *
  * A displayed entry: one event, or several consecutive events of the same kind.
  * @typedef {object} Entry
@@ -20,26 +20,26 @@ import { counted, downWords, endWords, listed, said, verdictWords } from "./word
  * @property {Table | "clashes"} kind
  * @property {number} count
  * @property {Part[]} parts
- * @property {string} fold the merge key: later events with the same key are merged into this entry
+ * @property {string} mergeKey the merge key: later events with the same key are merged into this entry
  * @property {string[]} names the names or groups of the merged events
  *
- * @typedef {{ atMs: number, story: Story, isOutcome: boolean }} ClashEntry
- * @typedef {{ gained: number, lost: number, other: number }} Second
+ * @typedef {{ atMs: number, timelineEvent: TimelineEvent, isOutcome: boolean }} ClashEntry
+ * @typedef {{ gained: number, lost: number, other: number }} EventCounts
  */
 
 /** Maximum entries and clashes that are kept for display. */
-const MOST_ENTRIES = 400;
-const MOST_CLASHES = 20;
+const MAX_ENTRIES = 400;
+const MAX_CLASHES = 20;
 /** The outcome and the verdict of a clash count as the same clash if they arrive within this time. */
 const SAME_CLASH_MS = 10_000;
-const MOST_NAMES = 200;
-/** A name that is released and acquired again within `MOVE_MS` is shown as one move. Up to `MOST_ENDED` names are tracked. */
+const MAX_NAMES = 200;
+/** A name that is released and acquired again within `MOVE_MS` is shown as one move. Up to `MAX_ENDED` names are tracked. */
 const MOVE_MS = 60_000;
-const MOST_ENDED = 10_000;
+const MAX_ENDED = 10_000;
 /** Exit reasons that count as failures. */
 const FAILURES = new Set(["nodeDown", "error", "killed", "leaseLost"]);
-const FOLD_MS = 2_000;
-const FOLD_ENTRIES = 12;
+const MERGE_WINDOW_MS = 2_000;
+const MERGE_LOOKBACK = 12;
 /** How many seconds of history the rate chart shows. */
 export const SECONDS = 120;
 
@@ -55,7 +55,7 @@ export class Timeline {
   #lastKey = 0;
   /** @type {Map<string, { node: string, pid: string, atMs: number, reason: Reason | undefined }>} */
   #ended = new Map();
-  /** Event counts by second. @type {Map<number, Second>} */
+  /** Event counts by second. @type {Map<number, EventCounts>} */
   #seconds = new Map();
 
   /** Resets duplicate detection, because the server's event numbers start over. */
@@ -63,66 +63,70 @@ export class Timeline {
     this.#lastNumber = 0;
   }
 
-  /** @param {Story} story */
-  add(story) {
+  /** @param {TimelineEvent} timelineEvent */
+  add(timelineEvent) {
     // After a reconnect, the server may resend recent events.
-    if (story.number <= this.#lastNumber) return;
-    if (this.#lastNumber > 0 && story.number > this.#lastNumber + 1) {
-      const missed = story.number - this.#lastNumber - 1;
+    if (timelineEvent.number <= this.#lastNumber) return;
+    if (this.#lastNumber > 0 && timelineEvent.number > this.#lastNumber + 1) {
+      const missed = timelineEvent.number - this.#lastNumber - 1;
       this.missed += missed;
-      this.#tally(Date.parse(story.at), "other", missed);
+      this.#tally(Date.parse(timelineEvent.at), "other", missed);
     }
-    this.#lastNumber = story.number;
-    const atMs = Date.parse(story.at);
-    const made = this.#entryOf(story, atMs);
-    this.#tally(atMs, weightOf(made.tone));
-    this.#noteClash(story, atMs);
-    const alike = this.#alike(made.fold, atMs);
-    if (alike !== undefined) {
-      alike.count += 1;
-      if (alike.names.length < MOST_NAMES) alike.names.push(...made.names);
-      alike.parts = foldedWords(alike, story);
+    this.#lastNumber = timelineEvent.number;
+    const atMs = Date.parse(timelineEvent.at);
+    const entry = this.#entryOf(timelineEvent, atMs);
+    this.#tally(atMs, counterFor(entry.tone));
+    this.#recordClash(timelineEvent, atMs);
+    const similar = this.#findMergeTarget(entry.mergeKey, atMs);
+    if (similar !== undefined) {
+      similar.count += 1;
+      if (similar.names.length < MAX_NAMES) similar.names.push(...entry.names);
+      similar.parts = describeMerged(similar, timelineEvent);
       return;
     }
     this.#lastKey += 1;
-    this.entries.unshift({ ...made, key: this.#lastKey, atMs, count: 1 });
-    this.entries.length = Math.min(this.entries.length, MOST_ENTRIES);
+    this.entries.unshift({ ...entry, key: this.#lastKey, atMs, count: 1 });
+    this.entries.length = Math.min(this.entries.length, MAX_ENTRIES);
   }
 
   /**
    * Records a clash. A node that gets a whole table may see only the outcome: the loser's exit reason, which names the winner.
    *
-   * @param {Story} story
+   * @param {TimelineEvent} timelineEvent
    * @param {number} atMs
    */
-  #noteClash(story, atMs) {
-    const { event, name, node, pid, reason } = story;
+  #recordClash(timelineEvent, atMs) {
+    const { event, name, node, pid, reason } = timelineEvent;
     const isOutcome = event === "unregistered" && reason?.kind === "nameClash";
     if (event !== "clash" && !isOutcome) return;
-    const place = this.clashes.findIndex(
-      (each) => each.story.name === name && atMs - each.atMs < SAME_CLASH_MS,
+    const index = this.clashes.findIndex(
+      (each) => each.timelineEvent.name === name && atMs - each.atMs < SAME_CLASH_MS,
     );
     // A verdict supersedes an outcome. Of two outcomes the later wins, because the earlier may have been provisional.
-    if (isOutcome && this.clashes[place]?.isOutcome === false) return;
-    if (this.clashes[place]?.isOutcome === true) this.clashes.splice(place, 1);
+    if (isOutcome && this.clashes[index]?.isOutcome === false) return;
+    if (this.clashes[index]?.isOutcome === true) this.clashes.splice(index, 1);
     const { winner } = reason ?? {};
     const won = winner === undefined ? [] : [{ pid: winner, node: winner.slice(0, winner.lastIndexOf("/")) }];
     const outcome = { contenders: [...won, { pid, node }], verdict: { keep: winner ?? "none" } };
-    this.clashes.unshift({ atMs, story: isOutcome ? { ...story, ...outcome } : story, isOutcome });
-    this.clashes.length = Math.min(this.clashes.length, MOST_CLASHES);
+    this.clashes.unshift({
+      atMs,
+      timelineEvent: isOutcome ? { ...timelineEvent, ...outcome } : timelineEvent,
+      isOutcome,
+    });
+    this.clashes.length = Math.min(this.clashes.length, MAX_CLASHES);
   }
 
   /**
    * Finds a recent entry to merge with. It need not be the last: a lost node's names and memberships are removed interleaved.
    *
-   * @param {string} fold
+   * @param {string} mergeKey
    * @param {number} atMs
    */
-  #alike(fold, atMs) {
-    if (fold === "") return undefined;
-    for (const entry of this.entries.slice(0, FOLD_ENTRIES)) {
-      if (atMs - entry.atMs > FOLD_MS) return undefined;
-      if (entry.fold === fold) return entry;
+  #findMergeTarget(mergeKey, atMs) {
+    if (mergeKey === "") return undefined;
+    for (const entry of this.entries.slice(0, MERGE_LOOKBACK)) {
+      if (atMs - entry.atMs > MERGE_WINDOW_MS) return undefined;
+      if (entry.mergeKey === mergeKey) return entry;
     }
     return undefined;
   }
@@ -131,7 +135,7 @@ export class Timeline {
    * Returns the event counts for each recent second, oldest first.
    *
    * @param {number} nowMs the current time by the node's clock
-   * @returns {Second[]}
+   * @returns {EventCounts[]}
    */
   rates(nowMs) {
     const now = Math.floor(nowMs / 1_000);
@@ -143,7 +147,7 @@ export class Timeline {
 
   /**
    * @param {number} atMs
-   * @param {keyof Second} what
+   * @param {keyof EventCounts} what
    * @param {number} [count]
    */
   #tally(atMs, what, count = 1) {
@@ -156,65 +160,79 @@ export class Timeline {
   }
 
   /**
-   * @param {Story} story
+   * @param {TimelineEvent} timelineEvent
    * @param {number} atMs
    * @returns {Omit<Entry, "key" | "atMs" | "count">}
    */
-  #entryOf(story, atMs) {
-    const { event, reason, scope, table } = story;
-    const { parts, tone } = this.#words(story, atMs);
+  #entryOf(timelineEvent, atMs) {
+    const { event, reason, scope, table } = timelineEvent;
+    const { parts, tone } = this.#describe(timelineEvent, atMs);
     const isNamed = table !== "nodes" && event !== "clash" && tone !== "moved";
-    const about = reason?.kind === "nodeDown" ? (reason.node ?? "") : story.node;
+    const subject = reason?.kind === "nodeDown" ? (reason.node ?? "") : timelineEvent.node;
     return {
       tone,
-      parts: scope === undefined || scope === "default" ? parts : [...parts, " (scope ", said(scope), ")"],
+      parts:
+        scope === undefined || scope === "default" ? parts : [...parts, " (scope ", userText(scope), ")"],
       kind: event === "clash" ? "clashes" : table,
-      fold: isNamed ? [table, event, about, reason?.kind, scope].join(" ") : "",
-      names: isNamed ? [table === "groups" ? story.group : story.name] : [],
+      mergeKey: isNamed ? [table, event, subject, reason?.kind, scope].join(" ") : "",
+      names: isNamed ? [table === "groups" ? timelineEvent.group : timelineEvent.name] : [],
     };
   }
 
   /**
-   * @param {Story} story
+   * @param {TimelineEvent} timelineEvent
    * @param {number} atMs
    * @returns {{ tone: Tone, parts: Part[] }}
    */
-  #words(story, atMs) {
-    const { event, reason, table } = story;
-    if (table === "nodes") return nodeWords(story);
-    if (table === "groups") return groupWords(story);
+  #describe(timelineEvent, atMs) {
+    const { event, reason, table } = timelineEvent;
+    if (table === "nodes") return describeNodeEvent(timelineEvent);
+    if (table === "groups") return describeGroupEvent(timelineEvent);
     if (event === "clash")
-      return { tone: "clash", parts: ["Clash over ", said(story.name), ": ", ...verdictWords(story)] };
-    if (event === "registered" || event === "granted") return this.#begun(story, atMs);
-    if (event === "updated") return { tone: "calm", parts: [said(story.name), " has new metadata"] };
-    this.#noteEnd(story, atMs);
+      return {
+        tone: "clash",
+        parts: ["Clash over ", userText(timelineEvent.name), ": ", ...describeVerdict(timelineEvent)],
+      };
+    if (event === "registered" || event === "granted") return this.#describeRegistration(timelineEvent, atMs);
+    if (event === "updated")
+      return { tone: "calm", parts: [userText(timelineEvent.name), " has new metadata"] };
+    this.#recordEnd(timelineEvent, atMs);
     if (reason?.kind === "nameClash")
       return {
         tone: "clash",
-        parts: [said(story.name), " is taken from ", said(nodeName(story.node)), " in a clash"],
+        parts: [
+          userText(timelineEvent.name),
+          " is taken from ",
+          userText(nodeName(timelineEvent.node)),
+          " in a clash",
+        ],
       };
     if (event === "ended")
       return {
         tone: "calm",
         parts: [
           "Lease of ",
-          said(story.name),
-          ` ended: token ${story.token} of `,
-          said(nodeName(story.node)),
+          userText(timelineEvent.name),
+          ` ended: token ${timelineEvent.token} of `,
+          userText(nodeName(timelineEvent.node)),
         ],
       };
     return {
       tone: toneOf(reason),
-      parts: [said(story.name), ` (AP) is free: `, ...(reason === undefined ? ["ended"] : endWords(reason))],
+      parts: [
+        userText(timelineEvent.name),
+        ` (AP) is free: `,
+        ...(reason === undefined ? ["ended"] : describeEnd(reason)),
+      ],
     };
   }
 
   /**
-   * @param {Story} story
+   * @param {TimelineEvent} timelineEvent
    * @param {number} atMs
    * @returns {{ tone: Tone, parts: Part[] }}
    */
-  #begun({ event, name, node, pid, table, token }, atMs) {
+  #describeRegistration({ event, name, node, pid, table, token }, atMs) {
     const key = `${table} ${name}`;
     const before = this.#ended.get(key);
     this.#ended.delete(key);
@@ -224,63 +242,63 @@ export class Timeline {
       return {
         tone: "good",
         parts: [
-          said(name),
+          userText(name),
           isStrict ? " (CP) granted to " : " (AP) registered by ",
-          said(nodeName(node)),
+          userText(nodeName(node)),
           what,
         ],
       };
     if (before.pid === pid)
-      return { tone: "good", parts: [said(name), " is with ", said(nodeName(node)), " again", what] };
+      return { tone: "good", parts: [userText(name), " is with ", userText(nodeName(node)), " again", what] };
     const ms = atMs - before.atMs;
     const after = ms < 50 ? "" : `, after ${(ms / 1_000).toFixed(1)} s`;
     const verb = FAILURES.has(before.reason?.kind ?? "") ? "failed over" : "moved";
     /** @type {Part[]} */
-    const from = before.node === node ? [] : [" from ", said(nodeName(before.node))];
-    const parts = [said(name), ` ${verb}`, ...from, " to ", said(nodeName(node)), what, after];
+    const from = before.node === node ? [] : [" from ", userText(nodeName(before.node))];
+    const parts = [userText(name), ` ${verb}`, ...from, " to ", userText(nodeName(node)), what, after];
     // Do not highlight a move after a clash, because the verdict's entry has more detail.
     return { tone: before.reason?.kind === "nameClash" ? "calm" : "moved", parts };
   }
 
   /**
-   * @param {Story} story
+   * @param {TimelineEvent} timelineEvent
    * @param {number} atMs
    */
-  #noteEnd({ name, node, pid, reason, table }, atMs) {
+  #recordEnd({ name, node, pid, reason, table }, atMs) {
     const key = `${table} ${name}`;
     this.#ended.delete(key);
     this.#ended.set(key, { node, pid, atMs, reason });
     for (const oldest of this.#ended.keys()) {
-      if (this.#ended.size <= MOST_ENDED) return;
+      if (this.#ended.size <= MAX_ENDED) return;
       this.#ended.delete(oldest);
     }
   }
 }
 
 /**
- * @param {Story} story
+ * @param {TimelineEvent} timelineEvent
  * @returns {{ tone: Tone, parts: Part[] }}
  */
-function nodeWords({ event, name, reason }) {
-  if (event === "up") return { tone: "good", parts: ["Node ", said(name), " is up"] };
+function describeNodeEvent({ event, name, reason }) {
+  if (event === "up") return { tone: "good", parts: ["Node ", userText(name), " is up"] };
   if (event === "suspect")
-    return { tone: "warn", parts: ["Node ", said(name), " does not answer, and may be down"] };
-  const isGoodbye = reason?.cause === "left" || reason?.cause === "replaced";
-  const words = reason === undefined ? "went down" : downWords(reason);
-  return { tone: isGoodbye ? "calm" : "bad", parts: ["Node ", said(name), ` is down: it ${words}`] };
+    return { tone: "warn", parts: ["Node ", userText(name), " does not answer, and may be down"] };
+  const isGraceful = reason?.cause === "left" || reason?.cause === "replaced";
+  const cause = reason === undefined ? "went down" : describeNodeDown(reason);
+  return { tone: isGraceful ? "calm" : "bad", parts: ["Node ", userText(name), ` is down: it ${cause}`] };
 }
 
 /**
- * @param {Story} story
+ * @param {TimelineEvent} timelineEvent
  * @returns {{ tone: Tone, parts: Part[] }}
  */
-function groupWords({ event, group, node, reason }) {
-  const who = said(nodeName(node));
-  if (event === "joined") return { tone: "good", parts: [who, " joined group ", said(group)] };
+function describeGroupEvent({ event, group, node, reason }) {
+  const nodeLabel = userText(nodeName(node));
+  if (event === "joined") return { tone: "good", parts: [nodeLabel, " joined group ", userText(group)] };
   if (event === "updated")
-    return { tone: "calm", parts: ["A member of ", said(group), " on ", who, " has new metadata"] };
-  const why = reason === undefined || reason.kind === "released" ? [] : [" (", ...endWords(reason), ")"];
-  return { tone: toneOf(reason), parts: [who, " left group ", said(group), ...why] };
+    return { tone: "calm", parts: ["A member of ", userText(group), " on ", nodeLabel, " has new metadata"] };
+  const why = reason === undefined || reason.kind === "released" ? [] : [" (", ...describeEnd(reason), ")"];
+  return { tone: toneOf(reason), parts: [nodeLabel, " left group ", userText(group), ...why] };
 }
 
 /** @param {Reason | undefined} reason */
@@ -292,15 +310,15 @@ function toneOf(reason) {
 
 /**
  * @param {Tone} tone
- * @returns {keyof Second}
+ * @returns {keyof EventCounts}
  */
-function weightOf(tone) {
+function counterFor(tone) {
   if (tone === "good" || tone === "moved") return "gained";
   return tone === "bad" ? "lost" : "other";
 }
 
-/** @type {Readonly<Record<string, readonly [one: string, many: string, verb: string]>>} */
-const FOLDED = {
+/** @type {Readonly<Record<string, readonly [singular: string, plural: string, verb: string]>>} */
+const MERGED_LABELS = {
   "names registered": ["name", "names", "registered by"],
   "names updated": ["name", "names", "updated on"],
   "names unregistered": ["name", "names", "unregistered on"],
@@ -313,21 +331,21 @@ const FOLDED = {
 
 /**
  * @param {Entry} entry
- * @param {Story} story the last of the merged events
+ * @param {TimelineEvent} timelineEvent the last of the merged events
  * @returns {Part[]}
  */
-function foldedWords(entry, story) {
-  const { event, node, reason, scope, table } = story;
-  const [one, many, verb] = FOLDED[`${table} ${event}`] ?? ["event", "events", "of"];
-  const who = said(nodeName(node));
-  const what = counted(entry.count, one, many);
+function describeMerged(entry, timelineEvent) {
+  const { event, node, reason, scope, table } = timelineEvent;
+  const [singular, plural, verb] = MERGED_LABELS[`${table} ${event}`] ?? ["event", "events", "of"];
+  const nodeLabel = userText(nodeName(node));
+  const what = pluralize(entry.count, singular, plural);
   const distinct = [...new Set(entry.names)];
-  const which = [
+  const examples = [
     ": ",
-    ...listed(distinct.slice(0, 3), 3),
+    ...formatList(distinct.slice(0, 3), 3),
     entry.count > 3 && distinct.length > 3 ? " …" : "",
   ];
-  const where = scope === undefined || scope === "default" ? [] : [" (scope ", said(scope), ")"];
-  if (reason?.kind === "nodeDown") return [`${what} of `, who, " removed", ...which, ...where];
-  return [`${what} ${verb} `, who, ...which, ...where];
+  const scopeSuffix = scope === undefined || scope === "default" ? [] : [" (scope ", userText(scope), ")"];
+  if (reason?.kind === "nodeDown") return [`${what} of `, nodeLabel, " removed", ...examples, ...scopeSuffix];
+  return [`${what} ${verb} `, nodeLabel, ...examples, ...scopeSuffix];
 }

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { Live, type Status } from "../../../../src/http/page/live.js";
+import { LiveStream, type Status } from "../../../../src/http/page/live.js";
 import { eventually } from "../../../support/eventually.ts";
 
 /** One request of the page, and what it is answered. */
@@ -48,7 +48,7 @@ describe("a stream that is followed", () => {
   let told: string[];
   let token: string | undefined;
   let takes: () => void;
-  let live: Live;
+  let live: LiveStream;
 
   beforeEach(() => {
     asked = [];
@@ -57,7 +57,7 @@ describe("a stream that is followed", () => {
     told = [];
     token = undefined;
     takes = () => {};
-    live = new Live({
+    live = new LiveStream({
       url: "v1/watch/all",
       fetch: (_url, init) =>
         new Promise((answer, fail) => {

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { firstOf } from "../../../../src/http/page/directory.js";
+import { topMatches } from "../../../../src/http/page/directory.js";
+import { toPlainText } from "../../../../src/http/page/format.js";
+import { missingNodes, summarizeHealth } from "../../../../src/http/page/health.js";
 import { Model } from "../../../../src/http/page/model.js";
-import { missing, situation } from "../../../../src/http/page/situation.js";
-import { plain } from "../../../../src/http/page/words.js";
 import { nodeOf, pidOf, START_MS, Stories, silent } from "./stories.ts";
 
 const HELLO = {
@@ -21,13 +21,13 @@ describe("what the page knows", () => {
 
   beforeEach(() => {
     model = new Model();
-    model.take("hello", JSON.stringify(HELLO), START_MS - 5_000);
+    model.applyEvent("hello", JSON.stringify(HELLO), START_MS - 5_000);
   });
 
-  const take = (table: string, event: string, data: unknown) =>
-    model.take(event, JSON.stringify({ table, data }), START_MS);
+  const applyEvent = (table: string, event: string, data: unknown) =>
+    model.applyEvent(event, JSON.stringify({ table, data }), START_MS);
   const state = (table: string, items: readonly unknown[], event = "state", last = true) =>
-    take(table, event, { items, last });
+    applyEvent(table, event, { items, last });
   const name = (name: string, city: string) => ({ name, pid: pidOf(city), node: nodeOf(city), meta: null });
   const member = (group: string, city: string, serial = 1) => ({
     group,
@@ -47,8 +47,8 @@ describe("what the page knows", () => {
     ...more,
   });
   const now = (afterMs: number) => {
-    const { details, headline, tone } = situation(model, START_MS + afterMs);
-    return { tone, headline, details: plain(details) };
+    const { details, headline, tone } = summarizeHealth(model, START_MS + afterMs);
+    return { tone, headline, details: toPlainText(details) };
   };
 
   test("the model of the page reads the clock of the node off its own", () => {
@@ -66,7 +66,7 @@ describe("what the page knows", () => {
 
   test("the model of the page forgets what was half told when it is told anew", () => {
     state("names", [name("a", "oslo")], "state", false);
-    model.take("hello", JSON.stringify(HELLO), START_MS);
+    model.applyEvent("hello", JSON.stringify(HELLO), START_MS);
     state("names", [name("b", "oslo")]);
     expect([...model.names.keys()]).toEqual(["b"]);
   });
@@ -80,45 +80,45 @@ describe("what the page knows", () => {
   });
 
   test("the model of the page counts what each node holds, through every change", () => {
-    take("names", "registered", name("a", "oslo"));
-    take("names", "registered", name("a", "lima"));
-    take("names", "updated", name("a", "lima"));
-    take("groups", "joined", member("g", "lima", 1));
-    take("groups", "joined", member("g", "lima", 2));
-    take("groups", "updated", member("g", "lima", 2));
-    take("strict-names", "registered", { ...name("s", "lima"), token: "1" });
+    applyEvent("names", "registered", name("a", "oslo"));
+    applyEvent("names", "registered", name("a", "lima"));
+    applyEvent("names", "updated", name("a", "lima"));
+    applyEvent("groups", "joined", member("g", "lima", 1));
+    applyEvent("groups", "joined", member("g", "lima", 2));
+    applyEvent("groups", "updated", member("g", "lima", 2));
+    applyEvent("strict-names", "registered", { ...name("s", "lima"), token: "1" });
     expect(model.holdings(nodeOf("lima"))).toEqual({ names: 1, strict: 1, members: 2 });
     expect(model.holdings(nodeOf("oslo"))).toEqual({ names: 0, strict: 0, members: 0 });
-    take("names", "unregistered", name("a", "lima"));
-    take("groups", "left", member("g", "lima", 1));
-    take("groups", "left", member("g", "lima", 1));
-    take("groups", "left", member("g", "lima", 2));
-    take("strict-names", "unregistered", { ...name("s", "lima"), token: "1" });
+    applyEvent("names", "unregistered", name("a", "lima"));
+    applyEvent("groups", "left", member("g", "lima", 1));
+    applyEvent("groups", "left", member("g", "lima", 1));
+    applyEvent("groups", "left", member("g", "lima", 2));
+    applyEvent("strict-names", "unregistered", { ...name("s", "lima"), token: "1" });
     expect(model.holdings(nodeOf("lima"))).toEqual({ names: 0, strict: 0, members: 0 });
     expect([model.members, model.groups.size]).toEqual([0, 0]);
   });
 
   test("the model of the page keeps a lease that was granted anew when the end of the former is told late", () => {
-    take("strict-names", "registered", { ...name("s", "lima"), token: "1" });
-    take("strict-names", "registered", { ...name("s", "oslo"), token: "2" });
-    take("strict-names", "unregistered", { ...name("s", "lima"), token: "1" });
+    applyEvent("strict-names", "registered", { ...name("s", "lima"), token: "1" });
+    applyEvent("strict-names", "registered", { ...name("s", "oslo"), token: "2" });
+    applyEvent("strict-names", "unregistered", { ...name("s", "lima"), token: "1" });
     expect(model.strict.get("s")?.token).toBe("2");
     expect(model.holdings(nodeOf("lima")).strict).toBe(0);
   });
 
   test("the model of the page takes the timeline of another service from its beginning, and of the same from where it was", () => {
-    const story = new Stories().registered("a", "oslo");
-    take("events", "registered", story);
-    model.take("hello", JSON.stringify(HELLO), START_MS);
-    take("events", "registered", story);
+    const timelineEvent = new Stories().registered("a", "oslo");
+    applyEvent("events", "registered", timelineEvent);
+    model.applyEvent("hello", JSON.stringify(HELLO), START_MS);
+    applyEvent("events", "registered", timelineEvent);
     expect(model.timeline.entries[0]?.count).toBe(1);
-    model.take("hello", JSON.stringify({ ...HELLO, timeline: "two" }), START_MS);
-    take("events", "registered", story);
+    model.applyEvent("hello", JSON.stringify({ ...HELLO, timeline: "two" }), START_MS);
+    applyEvent("events", "registered", timelineEvent);
     expect(model.timeline.entries[0]?.count).toBe(2);
   });
 
   test("the model of the page waits for the first word", () => {
-    expect(situation(new Model(), START_MS).tone).toBe("unknown");
+    expect(summarizeHealth(new Model(), START_MS).tone).toBe("unknown");
   });
 
   test("the model of the page says who is heard", () => {
@@ -126,7 +126,7 @@ describe("what the page knows", () => {
     expect(now(0)).toMatchObject({ tone: "alone", headline: "This node is alone" });
     state("nodes", [node("oslo"), node("lima")]);
     expect(now(0)).toMatchObject({ tone: "good", headline: "Both nodes are reachable" });
-    take("nodes", "suspect", node("lima", "suspect"));
+    applyEvent("nodes", "suspect", node("lima", "suspect"));
     expect(now(0)).toEqual({
       tone: "warn",
       headline: "1 of 2 nodes is reachable",
@@ -147,12 +147,12 @@ describe("what the page knows", () => {
         "delhi lost its connection 12 s ago. perth stopped answering 12 s ago. 4 names and 6 memberships removed.",
     });
     const backAt = new Date(START_MS + 20_000).toISOString();
-    take("nodes", "up", node("perth"));
-    take("nodes", "up", node("delhi"));
-    for (const city of ["perth", "delhi"]) take("lost-nodes", "lost", lost(city, { backAt }));
+    applyEvent("nodes", "up", node("perth"));
+    applyEvent("nodes", "up", node("delhi"));
+    for (const city of ["perth", "delhi"]) applyEvent("lost-nodes", "lost", lost(city, { backAt }));
     const contenders = ["delhi", "cairo"].map((city) => ({ pid: pidOf(city), node: nodeOf(city) }));
     const verdict = { keep: pidOf("delhi"), losers: "exit" };
-    take("events", "clash", new Stories().tell("names", "clash", { name: "a", contenders, verdict }));
+    applyEvent("events", "clash", new Stories().tell("names", "clash", { name: "a", contenders, verdict }));
     expect(now(25_000)).toEqual({
       tone: "healed",
       headline: "All 5 nodes are reachable again",
@@ -165,11 +165,11 @@ describe("what the page knows", () => {
     state("nodes", [node("oslo"), node("lima")]);
     state("lost-nodes", [lost("perth", { reason: { ...silent("perth"), cause: "left" } })]);
     expect(now(1_000).tone).toBe("good");
-    expect(missing(model, START_MS + 29_000)).toHaveLength(1);
-    expect(missing(model, START_MS + 31_000)).toEqual([]);
+    expect(missingNodes(model, START_MS + 29_000)).toHaveLength(1);
+    expect(missingNodes(model, START_MS + 31_000)).toEqual([]);
     const backAt = new Date(START_MS).toISOString();
     state("lost-nodes", [lost("perth", { backAt })]);
-    expect(missing(model, START_MS)).toEqual([]);
+    expect(missingNodes(model, START_MS)).toEqual([]);
     state("lost-nodes", [lost("lima", { reason: { ...silent("lima"), cause: "replaced" }, backAt })]);
     expect(now(1_000).headline).toBe("Both nodes are reachable");
     state("lost-nodes", [lost("perth")]);
@@ -182,7 +182,7 @@ describe("the first of many", () => {
   test("the first of many are those that would stand first if all were sorted, and all are counted", () => {
     const numbers = Array.from({ length: 10_000 }, (_, index) => (index * 7_919) % 10_007);
     const isEven = (number: number) => number % 2 === 0;
-    const { count, first } = firstOf(numbers, isEven, (one, other) => one < other, 50);
+    const { count, first } = topMatches(numbers, isEven, (one, other) => one < other, 50);
     const sorted = numbers.filter(isEven).sort((a, b) => a - b);
     expect(count).toBe(sorted.length);
     expect(first).toEqual(sorted.slice(0, 50));

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { nodeName, shortened, visible } from "../../../../src/http/page/safe-text.js";
+import { escapeInvisible, nodeName, truncate } from "../../../../src/http/page/safe-text.js";
 
 describe("text from outside", () => {
   test.each([
@@ -16,12 +16,12 @@ describe("text from outside", () => {
     ["Zürich 東京 عمان", "Zürich 東京 عمان"],
     ["❤️ 👩‍💻 👍🏽", "❤️ 👩‍💻 👍🏽"],
   ])("%j is shown as it is, or what cannot be seen of it by number", (text, shown) => {
-    expect(visible(text)).toBe(shown);
+    expect(escapeInvisible(text)).toBe(shown);
   });
 
   test("text from outside has a beginning and an end where there is no room for all of it", () => {
-    expect(shortened("0123456789", 10)).toBe("0123456789");
-    expect(shortened("0123456789ab", 10)).toBe("012345…9ab");
+    expect(truncate("0123456789", 10)).toBe("0123456789");
+    expect(truncate("0123456789ab", 10)).toBe("012345…9ab");
   });
 
   test("text from outside stays well-formed wherever it is cut", () => {
@@ -30,7 +30,7 @@ describe("text from outside", () => {
         fc.string({ unit: "binary", maxLength: 60 }),
         fc.integer({ min: 5, max: 40 }),
         (text, most) => {
-          const short = shortened(text, most);
+          const short = truncate(text, most);
           expect(short.length).toBeLessThanOrEqual(Math.max(most, 5));
           expect(short.isWellFormed()).toBe(true);
         },

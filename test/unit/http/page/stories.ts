@@ -1,4 +1,4 @@
-import type { Story } from "../../../../src/http/page/timeline.js";
+import type { TimelineEvent } from "../../../../src/http/page/timeline.js";
 
 export const START_MS = Date.parse("2026-01-01T12:00:00.000Z");
 
@@ -19,7 +19,7 @@ export class Stories {
     this.#number += count;
   }
 
-  tell(table: string, event: string, told: object): Story {
+  tell(table: string, event: string, told: object): TimelineEvent {
     this.#number += 1;
     return {
       number: this.#number,
@@ -27,14 +27,14 @@ export class Stories {
       table,
       event,
       ...told,
-    } as unknown as Story;
+    } as unknown as TimelineEvent;
   }
 
-  registered(name: string, city: string, serial?: number): Story {
+  registered(name: string, city: string, serial?: number): TimelineEvent {
     return this.tell("names", "registered", { name, node: nodeOf(city), pid: pidOf(city, serial) });
   }
 
-  unregistered(name: string, city: string, reason: object, serial?: number): Story {
+  unregistered(name: string, city: string, reason: object, serial?: number): TimelineEvent {
     return this.tell("names", "unregistered", { name, node: nodeOf(city), pid: pidOf(city, serial), reason });
   }
 }

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
+import { describeVerdict, toPlainText } from "../../../../src/http/page/format.js";
 import { SECONDS, Timeline } from "../../../../src/http/page/timeline.js";
-import { plain, verdictWords } from "../../../../src/http/page/words.js";
 import { nodeOf, pidOf, START_MS, Stories, silent } from "./stories.ts";
 
 describe("the timeline", () => {
@@ -12,7 +12,7 @@ describe("the timeline", () => {
     timeline = new Timeline();
   });
 
-  const words = () => timeline.entries.map(({ parts }) => plain(parts));
+  const words = () => timeline.entries.map(({ parts }) => toPlainText(parts));
   const tones = () => timeline.entries.map(({ tone }) => tone);
 
   test("the timeline tells the latest first, each in its tone", () => {
@@ -103,7 +103,10 @@ describe("the timeline", () => {
   });
 
   test("the timeline knows of a clash by its outcome alone, and once when it is told both", () => {
-    const clashes = () => timeline.clashes.map(({ story }) => `${story.name}: ${plain(verdictWords(story))}`);
+    const clashes = () =>
+      timeline.clashes.map(
+        ({ timelineEvent }) => `${timelineEvent.name}: ${toPlainText(describeVerdict(timelineEvent))}`,
+      );
     const lost = { kind: "nameClash", name: "billing", winner: pidOf("delhi") };
     timeline.add(stories.unregistered("billing", "cairo", lost));
     timeline.add(stories.unregistered("mail", "lima", { kind: "nameClash", name: "mail" }));
@@ -158,9 +161,9 @@ describe("the timeline", () => {
   });
 
   test("the timeline takes nothing twice", () => {
-    const story = stories.registered("a", "oslo");
-    timeline.add(story);
-    timeline.add(story);
+    const timelineEvent = stories.registered("a", "oslo");
+    timeline.add(timelineEvent);
+    timeline.add(timelineEvent);
     expect(timeline.entries.map(({ count }) => count)).toEqual([1]);
   });
 

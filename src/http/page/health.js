@@ -1,15 +1,15 @@
-import { counted, downWords, lasting, listed, said } from "./words.js";
+import { describeNodeDown, formatDuration, formatList, pluralize, userText } from "./format.js";
 
 /**
  * @typedef {import("./model.js").Model} Model
  * @typedef {import("./model.js").LostRow} LostRow
- * @typedef {import("./words.js").Part} Part
+ * @typedef {import("./format.js").Part} Part
  *
- * @typedef {object} Situation
+ * @typedef {object} HealthSummary
  * @property {"unknown" | "alone" | "good" | "healed" | "warn" | "bad"} tone
  * @property {string} headline
  * @property {Part[]} details includes durations, which change every second
- * @property {string} spoken a summary for screen readers, without durations, so that it changes only on events
+ * @property {string} announcement a summary for screen readers, without durations, so that it changes only on events
  */
 
 /** How long a down node stays visible if it does not come back: long enough for an on-call operator to see it. */
@@ -25,7 +25,7 @@ const HEALED_MS = 120_000;
  * @param {number} nowMs the current time by the node's clock
  * @returns {LostRow[]}
  */
-export function missing(model, nowMs) {
+export function missingNodes(model, nowMs) {
   return lostByName(model).filter(({ at, backAt, id, reason }) => {
     if (backAt !== undefined || model.nodes.has(id)) return false;
     return nowMs - Date.parse(at) < (reason.cause === "left" ? LEFT_MS : LOST_MS);
@@ -42,80 +42,81 @@ function lostByName(model) {
  *
  * @param {Model} model
  * @param {number} nowMs the current time by the node's clock
- * @returns {Situation}
+ * @returns {HealthSummary}
  */
-export function situation(model, nowMs) {
+export function summarizeHealth(model, nowMs) {
   const nodes = [...model.nodes.values()];
   if (model.hello === undefined || nodes.length === 0)
-    return { tone: "unknown", headline: "Waiting for the node", details: [], spoken: "" };
-  const lost = missing(model, nowMs).filter(({ reason }) => reason.cause !== "left");
+    return { tone: "unknown", headline: "Waiting for the node", details: [], announcement: "" };
+  const lost = missingNodes(model, nowMs).filter(({ reason }) => reason.cause !== "left");
   const suspects = nodes.filter(({ state }) => state === "suspect");
-  if (lost.length > 0) return broken(lost, nodes.length - suspects.length, nodes.length + lost.length, nowMs);
+  if (lost.length > 0)
+    return degradedSummary(lost, nodes.length - suspects.length, nodes.length + lost.length, nowMs);
   if (suspects.length > 0) {
-    const headline = `${nodes.length - suspects.length} of ${counted(nodes.length, "node")} ${suspects.length + 1 === nodes.length ? "is" : "are"} reachable`;
+    const headline = `${nodes.length - suspects.length} of ${pluralize(nodes.length, "node")} ${suspects.length + 1 === nodes.length ? "is" : "are"} reachable`;
     /** @type {Part[]} */
     const details = [
-      ...listed(suspects.map(({ name }) => name)),
+      ...formatList(suspects.map(({ name }) => name)),
       suspects.length === 1 ? " does not answer, and may be down." : " do not answer, and may be down.",
     ];
-    return { tone: "warn", headline, details, spoken: headline };
+    return { tone: "warn", headline, details, announcement: headline };
   }
-  return well(model, nodes.length, nowMs);
+  return healthySummary(model, nodes.length, nowMs);
 }
 
 /**
  * @param {LostRow[]} lost
- * @param {number} heard
+ * @param {number} reachable
  * @param {number} total
  * @param {number} nowMs
- * @returns {Situation}
+ * @returns {HealthSummary}
  */
-function broken(lost, heard, total, nowMs) {
-  const headline = `${heard} of ${total} nodes ${heard === 1 ? "is" : "are"} reachable`;
+function degradedSummary(lost, reachable, total, nowMs) {
+  const headline = `${reachable} of ${total} nodes ${reachable === 1 ? "is" : "are"} reachable`;
   /** @type {Map<string, LostRow[]>} */
   const byCause = new Map();
   for (const row of lost) {
-    const words = downWords(row.reason);
-    byCause.set(words, [...(byCause.get(words) ?? []), row]);
+    const cause = describeNodeDown(row.reason);
+    byCause.set(cause, [...(byCause.get(cause) ?? []), row]);
   }
   /** @type {Part[]} */
   const details = [];
-  for (const [words, rows] of byCause) {
+  for (const [cause, rows] of byCause) {
     const sinceMs = nowMs - Math.min(...rows.map(({ at }) => Date.parse(at)));
-    details.push(...listed(rows.map(({ name }) => name)), ` ${words} ${lasting(sinceMs)} ago. `);
+    details.push(...formatList(rows.map(({ name }) => name)), ` ${cause} ${formatDuration(sinceMs)} ago. `);
   }
-  const purged = `${counted(sum(lost, "names"), "name")} and ${counted(sum(lost, "members"), "membership")} removed.`;
+  const purged = `${pluralize(sum(lost, "names"), "name")} and ${pluralize(sum(lost, "members"), "membership")} removed.`;
   details.push(purged);
-  return { tone: "bad", headline, details, spoken: `${headline}. ${purged}` };
+  return { tone: "bad", headline, details, announcement: `${headline}. ${purged}` };
 }
 
 /**
  * @param {Model} model
  * @param {number} total
  * @param {number} nowMs
- * @returns {Situation}
+ * @returns {HealthSummary}
  */
-function well(model, total, nowMs) {
-  const back = lostByName(model).filter(
+function healthySummary(model, total, nowMs) {
+  const recovered = lostByName(model).filter(
     ({ backAt, reason }) =>
       backAt !== undefined && nowMs - Date.parse(backAt) < HEALED_MS && reason.cause !== "replaced",
   );
-  if (back.length > 0) {
+  if (recovered.length > 0) {
     const headline =
       total === 2 ? "Both nodes are reachable again" : `All ${total} nodes are reachable again`;
-    const awayMs = Math.max(...back.map(({ at, backAt = at }) => Date.parse(backAt) - Date.parse(at)));
-    const since = Math.min(...back.map(({ at }) => Date.parse(at)));
+    const awayMs = Math.max(...recovered.map(({ at, backAt = at }) => Date.parse(backAt) - Date.parse(at)));
+    const since = Math.min(...recovered.map(({ at }) => Date.parse(at)));
     const clashes = model.timeline.clashes.filter(({ atMs }) => atMs >= since).length;
     const verdicts =
       clashes === 0
         ? "No name was held twice."
-        : `${counted(clashes, "name clash", "name clashes")} settled.`;
-    const names = [...new Set(back.map(({ name }) => name))];
+        : `${pluralize(clashes, "name clash", "name clashes")} settled.`;
+    const names = [...new Set(recovered.map(({ name }) => name))];
     const details = [
-      ...listed(names),
-      ` ${names.length === 1 ? "was" : "were"} away for ${lasting(awayMs)}. ${verdicts}`,
+      ...formatList(names),
+      ` ${names.length === 1 ? "was" : "were"} away for ${formatDuration(awayMs)}. ${verdicts}`,
     ];
-    return { tone: "healed", headline, details, spoken: `${headline}. ${verdicts}` };
+    return { tone: "healed", headline, details, announcement: `${headline}. ${verdicts}` };
   }
   if (total === 1)
     return {
@@ -123,19 +124,19 @@ function well(model, total, nowMs) {
       headline: "This node is alone",
       details: [
         "To end that, start another node in cluster ",
-        said(model.hello?.cluster),
+        userText(model.hello?.cluster),
         ". Nodes on several machines need the same NATS_URL.",
       ],
-      spoken: "This node is alone",
+      announcement: "This node is alone",
     };
   const headline = total === 2 ? "Both nodes are reachable" : `All ${total} nodes are reachable`;
-  return { tone: "good", headline, details: [], spoken: headline };
+  return { tone: "good", headline, details: [], announcement: headline };
 }
 
 /**
  * @param {LostRow[]} rows
- * @param {"names" | "members"} what
+ * @param {"names" | "members"} field
  */
-function sum(rows, what) {
-  return rows.reduce((total, row) => total + row[what], 0);
+function sum(rows, field) {
+  return rows.reduce((total, row) => total + row[field], 0);
 }

@@ -1,56 +1,58 @@
-import { arrange, element, made, setParts, setText } from "./dom.js";
-import { counted, plain, said, verdictWords } from "./words.js";
+import { createElement, element, reconcile, setParts, setText } from "./dom.js";
+import { describeVerdict, pluralize, toPlainText, userText } from "./format.js";
 
 /**
  * @typedef {import("./model.js").Model} Model
  * @typedef {import("./timeline.js").Entry} Entry
- * @typedef {import("./timeline.js").Second} Second
+ * @typedef {import("./timeline.js").EventCounts} EventCounts
  */
 
-const MOST_SHOWN = 120;
+const MAX_VISIBLE_ENTRIES = 120;
 
-/** @type {Readonly<Record<import("./words.js").Tone, string>>} */
-const SIGNS = { good: "+", bad: "✕", warn: "?", calm: "·", clash: "≠", moved: "→" };
+/** @type {Readonly<Record<import("./format.js").Tone, string>>} */
+const TONE_ICONS = { good: "+", bad: "✕", warn: "?", calm: "·", clash: "≠", moved: "→" };
 
 /**
  * @param {Model} model
- * @param {{ text: string, kind: string }} wanted
+ * @param {{ text: string, kind: string }} filter
  */
 export function drawTimeline(model, { kind, text }) {
   const needle = text.toLowerCase();
   const { entries, missed } = model.timeline;
-  const isKind = (/** @type {Entry} */ entry) =>
+  const matchesKind = (/** @type {Entry} */ entry) =>
     kind === "" || entry.kind === kind || (kind === "moves" && entry.tone === "moved");
-  const isLike = (/** @type {Entry} */ { names, parts }) =>
+  const matchesText = (/** @type {Entry} */ { names, parts }) =>
     needle === "" ||
-    plain(parts).toLowerCase().includes(needle) ||
+    toPlainText(parts).toLowerCase().includes(needle) ||
     names.some((name) => name.toLowerCase().includes(needle));
-  const shown = entries.filter((entry) => isKind(entry) && isLike(entry)).slice(0, MOST_SHOWN);
-  arrange(
+  const shown = entries
+    .filter((entry) => matchesKind(entry) && matchesText(entry))
+    .slice(0, MAX_VISIBLE_ENTRIES);
+  reconcile(
     element("timeline"),
     shown,
     ({ key }) => String(key),
     (entry) => {
-      const line = made("li", entry.tone);
-      const sign = made("span", "sign", SIGNS[entry.tone]);
+      const item = createElement("li", entry.tone);
+      const sign = createElement("span", "sign", TONE_ICONS[entry.tone]);
       sign.setAttribute("aria-hidden", "true");
-      const time = made("time", "", clockOf(entry.atMs));
+      const time = createElement("time", "", formatTime(entry.atMs));
       time.dateTime = new Date(entry.atMs).toISOString();
-      line.append(sign, made("p"), time);
-      return line;
+      item.append(sign, createElement("p"), time);
+      return item;
     },
-    (line, { parts }) => setParts(line.children[1], parts),
+    (item, { parts }) => setParts(item.children[1], parts),
   );
   const note =
     shown.length === 0 ? (entries.length === 0 ? "Nothing has happened yet." : "No matching events.") : "";
   setText(
     element("timeline-note"),
-    missed > 0 ? `${note} ${counted(missed, "event")} skipped, because too many came at once.` : note,
+    missed > 0 ? `${note} ${pluralize(missed, "event")} skipped, because too many came at once.` : note,
   );
 }
 
 /** @param {number} atMs */
-function clockOf(atMs) {
+function formatTime(atMs) {
   return new Date(atMs).toLocaleTimeString("en-GB");
 }
 
@@ -58,18 +60,18 @@ function clockOf(atMs) {
 export function drawClashes(model) {
   const { clashes } = model.timeline;
   element("clashes").hidden = clashes.length === 0;
-  arrange(
+  reconcile(
     element("clash-rows"),
     clashes.slice(0, 6),
-    ({ atMs, story }) => `${atMs} ${story.number}`,
-    ({ atMs, story }) => {
-      const line = made("li");
-      const name = made("strong");
-      setParts(name, [said(story.name)]);
-      const words = made("span");
-      setParts(words, verdictWords(story));
-      line.append(name, words, made("time", "", clockOf(atMs)));
-      return line;
+    ({ atMs, timelineEvent }) => `${atMs} ${timelineEvent.number}`,
+    ({ atMs, timelineEvent }) => {
+      const item = createElement("li");
+      const name = createElement("strong");
+      setParts(name, [userText(timelineEvent.name)]);
+      const verdict = createElement("span");
+      setParts(verdict, describeVerdict(timelineEvent));
+      item.append(name, verdict, createElement("time", "", formatTime(atMs)));
+      return item;
     },
     () => {},
   );
@@ -79,7 +81,7 @@ export function drawClashes(model) {
 /**
  * Draws a stacked bar for the events of each second, with losses in red on top.
  *
- * @param {readonly Second[]} seconds
+ * @param {readonly EventCounts[]} seconds
  */
 export function drawRates(seconds) {
   const canvas = /** @type {HTMLCanvasElement} */ (element("spark"));
@@ -93,7 +95,7 @@ export function drawRates(seconds) {
   const context = canvas.getContext("2d");
   if (context === null) return;
   const style = getComputedStyle(canvas);
-  const most = Math.max(5, ...seconds.map(({ gained, lost, other }) => gained + lost + other));
+  const max = Math.max(5, ...seconds.map(({ gained, lost, other }) => gained + lost + other));
   context.clearRect(0, 0, width, height);
   context.fillStyle = style.getPropertyValue("--line");
   context.fillRect(0, height - ratio, width, ratio);
@@ -107,7 +109,7 @@ export function drawRates(seconds) {
     ])) {
       if (count === 0) continue;
       // Use a minimum height, so that small counts stay visible next to large ones.
-      const size = Math.max(2 * ratio, (count / most) * height);
+      const size = Math.max(2 * ratio, (count / max) * height);
       context.fillStyle = style.getPropertyValue(color);
       context.fillRect(index * step, top - size, Math.max(1, step - ratio), size);
       top -= size;
@@ -118,6 +120,6 @@ export function drawRates(seconds) {
   setText(element("rate"), recent >= 10 ? Math.round(recent).toLocaleString("en") : recent.toFixed(1));
   setText(
     element("peak"),
-    `peak ${most === 5 ? Math.max(0, ...seconds.map((s) => s.gained + s.lost + s.other)) : most.toLocaleString("en")}`,
+    `peak ${max === 5 ? Math.max(0, ...seconds.map((s) => s.gained + s.lost + s.other)) : max.toLocaleString("en")}`,
   );
 }

@@ -1,4 +1,4 @@
-import { nodeName, shortened, visible } from "./safe-text.js";
+import { escapeInvisible, nodeName, truncate } from "./safe-text.js";
 
 /*
  * Formats events as sentences. Each part of a sentence is either plain text or a user-supplied name, which is rendered
@@ -7,7 +7,7 @@ import { nodeName, shortened, visible } from "./safe-text.js";
 
 /**
  * @typedef {import("./model.js").Reason} Reason
- * @typedef {string | { said: string }} Part
+ * @typedef {string | { userText: string }} Part
  * @typedef {"good" | "bad" | "warn" | "calm" | "clash" | "moved"} Tone
  */
 
@@ -17,26 +17,26 @@ const NAME_CHARS = 60;
  * @param {unknown} text untrusted
  * @returns {Part}
  */
-export function said(text) {
-  return { said: shortened(visible(String(text)), NAME_CHARS) };
+export function userText(text) {
+  return { userText: truncate(escapeInvisible(String(text)), NAME_CHARS) };
 }
 
 /** @param {readonly Part[]} parts */
-export function plain(parts) {
-  return parts.map((part) => (typeof part === "string" ? part : part.said)).join("");
+export function toPlainText(parts) {
+  return parts.map((part) => (typeof part === "string" ? part : part.userText)).join("");
 }
 
 /**
  * @param {number} count
- * @param {string} one
- * @param {string} [many]
+ * @param {string} singular
+ * @param {string} [plural]
  */
-export function counted(count, one, many = `${one}s`) {
-  return `${count.toLocaleString("en")} ${count === 1 ? one : many}`;
+export function pluralize(count, singular, plural = `${singular}s`) {
+  return `${count.toLocaleString("en")} ${count === 1 ? singular : plural}`;
 }
 
 /** @param {number} ms */
-export function lasting(ms) {
+export function formatDuration(ms) {
   if (ms < 950) return `${(Math.max(0, ms) / 1_000).toFixed(1)} s`;
   const seconds = Math.round(ms / 1_000);
   if (seconds < 120) return `${seconds} s`;
@@ -48,14 +48,14 @@ export function lasting(ms) {
  * Formats names as a list in a sentence, such as "a, b and 3 more".
  *
  * @param {readonly string[]} names untrusted
- * @param {number} [most]
+ * @param {number} [limit]
  * @returns {Part[]}
  */
-export function listed(names, most = 4) {
-  const shown = names.length > most ? names.slice(0, most - 1) : names;
+export function formatList(names, limit = 4) {
+  const shown = names.length > limit ? names.slice(0, limit - 1) : names;
   const rest = names.length - shown.length;
   /** @type {Part[]} */
-  const items = shown.map(said);
+  const items = shown.map(userText);
   if (rest > 0) items.push(`${rest.toLocaleString("en")} more`);
   return items.flatMap((item, index) => {
     if (index === 0) return [item];
@@ -64,7 +64,7 @@ export function listed(names, most = 4) {
 }
 
 /** @type {Readonly<Record<string, string>>} */
-const CAUSES = {
+const DOWN_CAUSES = {
   left: "left the cluster",
   disconnected: "lost its connection",
   silent: "stopped answering",
@@ -76,12 +76,12 @@ const CAUSES = {
  *
  * @param {Reason} reason
  */
-export function downWords({ cause = "" }) {
-  return CAUSES[cause] ?? "went down";
+export function describeNodeDown({ cause = "" }) {
+  return DOWN_CAUSES[cause] ?? "went down";
 }
 
 /** @type {Readonly<Record<string, string>>} */
-const ENDS = {
+const END_REASONS = {
   normal: "its process ended",
   killed: "its process was killed",
   error: "its process failed",
@@ -98,19 +98,19 @@ const ENDS = {
  * @param {Reason} reason
  * @returns {Part[]}
  */
-export function endWords(reason) {
+export function describeEnd(reason) {
   if (reason.kind === "nodeDown")
-    return ["removed: ", said(nodeName(reason.node ?? "")), ` ${downWords(reason)}`];
-  if (reason.kind === "takenOver") return ["taken over by ", said(nodeName(reason.by ?? ""))];
-  return [ENDS[reason.kind] ?? "ended"];
+    return ["removed: ", userText(nodeName(reason.node ?? "")), ` ${describeNodeDown(reason)}`];
+  if (reason.kind === "takenOver") return ["taken over by ", userText(nodeName(reason.by ?? ""))];
+  return [END_REASONS[reason.kind] ?? "ended"];
 }
 
 /**
  * @typedef {{ keep: string, losers?: "exit" | "notify", notify?: boolean }} Verdict
- * @typedef {{ name: string, contenders: readonly { pid: string, node: string }[], verdict: Verdict }} ClashTold
+ * @typedef {{ name: string, contenders: readonly { pid: string, node: string }[], verdict: Verdict }} Clash
  */
 
-const FATES = {
+const LOSER_OUTCOMES = {
   exit: " loses it, and its process ends",
   notify: " loses it, and its process keeps running",
   lost: " loses it",
@@ -119,12 +119,12 @@ const FATES = {
 /**
  * Describes a clash's verdict: which node keeps the name, and what happens to the losers.
  *
- * @param {ClashTold} told
+ * @param {Clash} clash
  * @returns {Part[]}
  */
-export function verdictWords({ contenders, verdict }) {
+export function describeVerdict({ contenders, verdict }) {
   const losers = contenders.filter(({ pid }) => pid !== verdict.keep).map(({ node }) => nodeName(node));
-  if (verdict.keep === "none") return ["no process keeps it. It was held by ", ...listed(losers)];
-  const fate = FATES[verdict.losers ?? "lost"];
-  return [said(nodeName(verdict.keep)), " keeps it, ", ...listed(losers), fate];
+  if (verdict.keep === "none") return ["no process keeps it. It was held by ", ...formatList(losers)];
+  const outcome = LOSER_OUTCOMES[verdict.losers ?? "lost"];
+  return [userText(nodeName(verdict.keep)), " keeps it, ", ...formatList(losers), outcome];
 }

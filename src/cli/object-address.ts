@@ -31,6 +31,8 @@ function keyOf(text: string): Key {
     // Not JSON, although it starts like an array. Use it as a plain string.
   }
   if (text.includes("[") && looksLikeJson(text))
-    process.stderr.write("rollcall: The key is not a JSON array of strings and is used as one text.\n");
+    process.stderr.write(
+      "rollcall: The key is not a JSON array of strings and is used as a single string.\n",
+    );
   return text;
 }

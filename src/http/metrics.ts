@@ -222,7 +222,7 @@ function addObjects({ node }: ServiceParts, gauge: AddMetric, counter: AddMetric
   );
   counter(
     "object_calls_sent_on",
-    "Calls of this node that were sent on, because the object had moved",
+    "Calls from this node that were redirected, because the object had moved",
     () => node.stats().objects.sentOn,
   );
   counter(

@@ -31,12 +31,12 @@ const pid = z.string().openapi({ example: "web-1@0mwqi6o6xhqrpxhn5/3" });
 const node = z.string().openapi({ example: "web-1@0mwqi6o6xhqrpxhn5" });
 const token = z.string().regex(/^\d+$/).openapi({
   description:
-    "The fencing token, which only increases for one name. A decimal number as text, because it may be too large for a JSON number",
+    "The fencing token, which only increases for one name. A decimal string, because it may be too large for a JSON number",
   example: "42",
 });
 const sessionId = z.string().openapi({
   example: "yyS0jH0kQd6GkVb3GZxY1w.web-1.0mwqi6o6xhqrpxhn5.3",
-  description: "Keep it secret. Whoever knows it can use the session",
+  description: "Keep it secret. Anyone who knows it can use the session",
 });
 
 export const openSession = z.strictObject({
@@ -78,7 +78,7 @@ export const register = z.strictObject({
   takeOver: z
     .boolean()
     .optional()
-    .openapi({ description: "Take the name from whoever holds it. Default: false" }),
+    .openapi({ description: "Take the name from its current holder. Default: false" }),
 });
 
 export const registerStrict = z.strictObject({
@@ -87,13 +87,13 @@ export const registerStrict = z.strictObject({
   wait: z
     .boolean()
     .optional()
-    .openapi({ description: "Wait in line while another process holds it. Default: false" }),
+    .openapi({ description: "Queue for the name while another process holds it. Default: false" }),
 });
 
 export const join = z.strictObject({ meta: anyJson.optional() });
 
 export const keySchema = z.union([z.string(), z.array(z.string()).readonly()]).openapi({
-  description: "The key of an object: a text, or several that are kept apart",
+  description: "The key of an object: a string, or an array of strings",
   example: "home",
 });
 const object = z
@@ -163,7 +163,7 @@ export const objectTypeView = z
     strict: z.boolean(),
     stored: z.boolean().openapi({ description: "Whether states are kept in a store" }),
     free: z.number().openapi({
-      description: "How many of the 1,024 shards no node owns, because nobody has called their objects",
+      description: "How many of the 1,024 shards no node owns, because their objects have not been called",
       example: 1_012,
     }),
     hosts: z
@@ -172,9 +172,10 @@ export const objectTypeView = z
           node,
           deployment: z.number().openapi({ example: 0 }),
           ready: z.boolean().openapi({
-            description: "false while it leaves, or while strict objects cannot reach their lease servers",
+            description:
+              "false while the node is leaving, or while strict objects cannot reach their lease servers",
           }),
-          shards: z.number().openapi({ description: "Those that it owns", example: 12 }),
+          shards: z.number().openapi({ description: "The number of shards that the node owns", example: 12 }),
           active: z
             .number()
             .nullable()
@@ -186,11 +187,11 @@ export const objectTypeView = z
           failing: z
             .array(z.object({ key: keySchema, times: z.number(), reason: z.string() }))
             .readonly()
-            .openapi({ description: "Objects that could not be started lately" }),
+            .openapi({ description: "Objects that recently failed to start" }),
         }),
       )
       .readonly()
-      .openapi({ description: "Empty: its objects are called, and no node hosts it" }),
+      .openapi({ description: "Empty if objects of this type are called but no node hosts it" }),
     missedBy: nodes.openapi({ description: "Nodes that have called its objects though no node hosts it" }),
   })
   .openapi("ObjectType");
@@ -203,7 +204,7 @@ export const singletonView = z
     failures: z
       .array(z.object({ node, reason: z.string() }))
       .readonly()
-      .openapi({ description: "Why it could not start or stop on a node, until it can" }),
+      .openapi({ description: "Why it failed to start or stop on a node. Cleared once it succeeds" }),
   })
   .openapi("Singleton");
 const reason = z.looseObject({ kind: z.string() }).openapi({ example: { kind: "normal" } });
@@ -244,7 +245,7 @@ export const eventsPage = z
       example: [{ id: 1, kind: "message", message: { text: "hello" } }],
     }),
     next: z.number().openapi({
-      description: "Pass it as `after` next time. The server then forgets the events up to there",
+      description: "Pass it as `after` next time. The server then discards the events up to that id",
       example: 1,
     }),
   })
@@ -262,7 +263,7 @@ export const problemView = z
     }),
     outcome: z.enum(["none", "unsaved", "unknown"]).optional().openapi({
       description:
-        "Of a call to an object. none: it has not begun. unsaved: the state is as before. unknown: the state may have changed",
+        "The outcome of a call to an object. none: it has not begun. unsaved: the state is as before. unknown: the state may have changed",
     }),
   })
   .openapi("Problem");
@@ -272,7 +273,7 @@ const count = (max: number) => z.coerce.number().int().min(1).max(max);
 export const scopeQuery = z.object({ scope: scopeSchema.default("default") });
 export const pageQuery = scopeQuery.extend({
   prefix: z.string().default("").openapi({ example: "room:" }),
-  after: z.string().optional().openapi({ description: "`next` of the page before" }),
+  after: z.string().optional().openapi({ description: "`next` of the previous page" }),
   limit: count(PAGE_SIZE.max)
     .default(PAGE_SIZE.byDefault)
     .openapi({ ...INTEGER, example: PAGE_SIZE.byDefault }),

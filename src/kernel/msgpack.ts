@@ -66,7 +66,7 @@ function unpackKeepingBom(bytes: Uint8Array): unknown {
 
 /** Converts a map key to a string in the same way as msgpackr. */
 function asKey(key: unknown): string {
-  if (typeof key === "object" && key !== null) throw new MalformedError("a key that is no text");
+  if (typeof key === "object" && key !== null) throw new MalformedError("a key that is not a string");
   return key === "__proto__" ? "__proto_" : String(key);
 }
 
@@ -134,11 +134,11 @@ export function readLength(bytes: Uint8Array, head: number, size: number): numbe
 }
 
 export function truncatedError(): MalformedError {
-  return new MalformedError("a value cut short");
+  return new MalformedError("a truncated value");
 }
 
 function unsupportedType(token: number): MalformedError {
-  return new MalformedError(`a value of a type that is not used here, 0x${token.toString(16)}`);
+  return new MalformedError(`a value of an unsupported type, 0x${token.toString(16)}`);
 }
 
 /** The token (fixext 1) that encodes undefined, with extension type 0. */

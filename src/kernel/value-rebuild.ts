@@ -34,7 +34,7 @@ export function rebuild(nodes: unknown, freezes = true): DecodedValue {
   } catch (error) {
     if (error instanceof MalformedError) throw error;
     // The RegExp or typed array constructor rejected its arguments.
-    throw new MalformedError("a part of a value that cannot be", { cause: error });
+    throw new MalformedError("an invalid part of a value", { cause: error });
   }
 }
 
@@ -110,7 +110,7 @@ class GraphDecoder {
   #primitive(part: unknown, depth: number): unknown {
     const value = this.#part(part, depth);
     if (value === null || value === undefined || typeof value === "object")
-      throw new MalformedError("a box around nothing");
+      throw new MalformedError("a boxed primitive without a value");
     return value;
   }
 
@@ -130,13 +130,13 @@ class GraphDecoder {
     const length: unknown = node[1];
     const items = (node.length - 2) / 2;
     if (!isIndex(length) || !Number.isInteger(items) || items > length)
-      throw new MalformedError("a wrong length of an array");
+      throw new MalformedError("an invalid array length");
     this.#holes += length - items;
     if (this.#holes > MAX_HOLES) throw new MalformedError(`arrays of more than ${MAX_HOLES} holes`);
     for (let at = 2; at < node.length; at += 2) {
       const index: unknown = node[at];
       if (!isIndex(index) || index >= length || index < array.length)
-        throw new MalformedError("a wrong index of an array");
+        throw new MalformedError("an invalid array index");
       array[index] = this.#part(node[at + 1], depth);
     }
     array.length = length;
@@ -219,7 +219,7 @@ function decodeLeaf(node: readonly unknown[]): unknown {
     case NODE.MINUS_ZERO:
       return -0;
   }
-  throw new MalformedError("a node of an unknown kind, or without what it needs");
+  throw new MalformedError("a node of an unknown kind, or with missing fields");
 }
 
 function copyOf(bytes: Uint8Array): ArrayBuffer {
@@ -232,7 +232,7 @@ function fromHex(hex: string): bigint {
 
 function keyOf(key: unknown): string {
   if (typeof key === "string") return key;
-  throw new MalformedError("a key that is not text");
+  throw new MalformedError("a key that is not a string");
 }
 
 function isIndex(value: unknown): value is number {

@@ -16,7 +16,7 @@ const GRAPH_PREFIX = 0xc1;
 const UNDEFINED_BYTES = pack(undefined);
 
 /** Replaces a cached mutable value after it was returned to a reader, so that no other reader gets the same object. */
-const CONSUMED: unique symbol = Symbol("given away");
+const CONSUMED: unique symbol = Symbol("consumed");
 
 /** Size allowance for an object's key, the name and id of a call, and the chain of its callers. */
 const ENVELOPE_BYTES = 4_096;

@@ -147,7 +147,7 @@ class EmbeddedLink implements LeaseLinks {
       mark: LOG_START,
     });
     if (connection.publish(SUBJECT, entry) || !connection.connected) return;
-    const message = `a request of ${entry.length} bytes is more than the embedded bus takes`;
+    const message = `a request of ${entry.length} bytes is too large for the embedded bus`;
     this.#options.clock.after(0, () => this.#onReply(connection.epoch, id, { kind: "failed", message }));
   }
 

@@ -53,7 +53,7 @@ export const wholeNumber = (min: number, max: number) =>
 export const commaList = z.string().transform((text) => text.split(",").map((part) => part.trim()));
 
 const EXPECTED_VALUES = {
-  ROLLCALL_CLUSTER: `a non-empty text of at most ${MAX_NAME_BYTES} bytes (valid Unicode)`,
+  ROLLCALL_CLUSTER: `a non-empty string of at most ${MAX_NAME_BYTES} bytes (valid Unicode)`,
   ROLLCALL_SECRET: `one or more secrets of at least ${MIN_SECRET_CHARS} characters, separated by commas, with the current one first`,
   ROLLCALL_BUS_PORT: "a TCP port from 1 to 65535",
   NATS_URL: "servers such as nats://127.0.0.1:4222, separated by commas",

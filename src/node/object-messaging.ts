@@ -16,7 +16,7 @@ const MESSAGE_KEYS = keysOf<ObjectMessage>({ call: true, args: true, id: true })
 /** The maximum length of a type name. Same as in `objectNamed`. */
 const MAX_TYPE_BYTES = 200;
 
-const SEND_FAILED_WARNING = "A message to an object failed. Nobody waits for its answer.";
+const SEND_FAILED_WARNING = "A one-way message to an object failed.";
 
 /** True if the value has the shape of an object address. It does not validate the address. */
 export function isObjectAddress(to: unknown): to is ObjectAddress {

@@ -420,7 +420,7 @@ class Candidate<T> implements Singleton {
       } catch (error) {
         this.#core.logger.warn(
           { singleton: this.#name, error },
-          "What a singleton handed on did not arrive.",
+          "The handover state of a singleton did not arrive.",
         );
       }
     }

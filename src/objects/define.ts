@@ -39,7 +39,7 @@ export function defineObject<S, C extends Calls<S>, R extends Reads<S>>(
   for (const kind of ["calls", "reads"] as const) checkMethods(definition, kind);
   const { idleMs = 1, version = 1 } = definition;
   if (!(Number.isInteger(version) && version >= 1))
-    throw new InvalidArgumentError("definition.version", version, "a whole number from 1 on");
+    throw new InvalidArgumentError("definition.version", version, "a whole number of at least 1");
   if (!(idleMs > 0)) throw new InvalidArgumentError("definition.idleMs", idleMs, "milliseconds above 0");
   return { name, definition };
 }
@@ -67,9 +67,9 @@ function checkMethods(
     if (typeof method !== "function")
       throw new InvalidArgumentError(path, method, "a function whose first parameter is the object");
     // `await node.object(…)` would invoke a method named `then`.
-    if (key === "then") throw new InvalidArgumentError(path, method, 'called something else than "then"');
+    if (key === "then") throw new InvalidArgumentError(path, method, 'named something other than "then"');
     if (kind === "reads" && Object.hasOwn(definition.calls, key))
-      throw new InvalidArgumentError(path, method, "called differently: there is a call of that name");
+      throw new InvalidArgumentError(path, method, "named differently, because a call has the same name");
   }
 }
 

@@ -109,5 +109,5 @@ export function readRequest(message: unknown): HostRequest {
     if (kind === HANDOVER && typeof key === "number" && Array.isArray(method))
       return message as unknown as HostRequest;
   }
-  throw new MalformedError("not a question to the host of an object type");
+  throw new MalformedError("not a request to the host of an object type");
 }

@@ -37,7 +37,7 @@ export type ReplicationMessage<Op> =
 function written<Op>(operation: Field<Op>): Field<SequencedOp<Op>> {
   return {
     read(wire) {
-      if (!Array.isArray(wire)) throw new MalformedError("an entry that is no tuple");
+      if (!Array.isArray(wire)) throw new MalformedError("an entry that is not a tuple");
       return { sequence: nat.read(wire[0]), operation: operation.read(wire[1]) };
     },
     write: (entry) => [entry.sequence, operation.write(entry.operation)],

@@ -36,7 +36,7 @@ const failureCause: Field<FailureCause> = {
   read(wire) {
     const held = CAUSES[nat.read(wire)];
     if (held !== undefined) return held;
-    throw new MalformedError(`${quote(wire)} instead of the number of a cause`);
+    throw new MalformedError(`${quote(wire)} instead of a cause code`);
   },
   write: (held) => CAUSES.indexOf(held),
 };

@@ -36,7 +36,7 @@ const cause: Field<NodeDownCause> = {
   read(wire) {
     const held = CAUSES[nat.read(wire)];
     if (held !== undefined) return held;
-    throw new MalformedError(`${quote(wire)} instead of the number of a cause`);
+    throw new MalformedError(`${quote(wire)} instead of a cause code`);
   },
   write: (held) => CAUSES.indexOf(held),
 };
@@ -46,7 +46,7 @@ export function truncatedText(maxUnits: number): Field<string> {
   return {
     read(wire) {
       if (typeof wire === "string" && wire.length <= maxUnits) return wire;
-      throw new MalformedError(`${quote(wire)} instead of a text of at most ${maxUnits} UTF-16 code units`);
+      throw new MalformedError(`${quote(wire)} instead of a string of at most ${maxUnits} UTF-16 code units`);
     },
     write: (held) => held.slice(0, maxUnits).toWellFormed(),
   };
@@ -130,6 +130,6 @@ function describe(thrown: unknown): string {
   try {
     return quote(thrown);
   } catch {
-    return "something that cannot be shown";
+    return "a value that cannot be printed";
   }
 }

@@ -60,7 +60,7 @@ export const float: Field<number> = {
 export const text: Field<string> = {
   read(value) {
     if (isText(value)) return value;
-    throw unexpected(value, `a text of 1 to ${MAX_NAME_BYTES} bytes`);
+    throw unexpected(value, `a string of 1 to ${MAX_NAME_BYTES} bytes`);
   },
   write: identity,
 };
@@ -112,7 +112,7 @@ export function list<T>(inner: Field<T>, max: number): Field<readonly T[]> {
     read(value) {
       if (!Array.isArray(value)) throw new MalformedError(`${quote(value)} instead of a list`);
       if (value.length > max)
-        throw new MalformedError(`a list of ${value.length}, where ${max} are the most`);
+        throw new MalformedError(`a list of ${value.length} items, but the maximum is ${max}`);
       const items: T[] = [];
       for (let index = 0; index < value.length; index += 1) items.push(inner.read(value[index]));
       return items;
@@ -279,7 +279,7 @@ function writeVariant(byKind: ReadonlyMap<string, Layout>, record: Tagged): unkn
 function codeOf(value: unknown): number {
   const code: unknown = Array.isArray(value) ? value[0] : undefined;
   if (typeof code === "number") return code;
-  throw new MalformedError(`${quote(value)} instead of a tuple with a code in front`);
+  throw new MalformedError(`${quote(value)} instead of a tuple that starts with a code`);
 }
 
 function indexVariants(variants: Variants): {

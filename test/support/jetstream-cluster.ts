@@ -12,7 +12,7 @@ const ASK_MS = 1_000;
 /** Between two looks: each is a connection of its own. */
 const LOOK_EVERY_MS = 50;
 
-/** A cluster of three real nats-servers that keeps the log of leases three times, and workers on a server of their own. */
+/** A cluster of three real nats-servers that keeps the lease log three times, and workers on a server of their own. */
 export class JetstreamCluster<N extends number> implements LeaseStage {
   readonly servers: readonly NatsServer[];
   readonly cluster: WorkerCluster<N>;

@@ -235,7 +235,7 @@ describe("hostile frames", () => {
     ["bytes longer than the frame", [0xc5, 0x00, 0x02, 0x00]],
     ["a number cut short", [0xcb, 0x00]],
   ])("%s is refused before it is decoded", (_what, body) => {
-    expect(() => readTuples(Uint8Array.from(body))).toThrow(/^malformed: a value cut short$/);
+    expect(() => readTuples(Uint8Array.from(body))).toThrow(/^malformed: a truncated value$/);
   });
 
   test.each([
@@ -251,9 +251,7 @@ describe("hostile frames", () => {
     ["a longer extension", [0xc9, 0x00, 0x00, 0x00, 0x01, 0x74, 0x01]],
     ["the byte that is never used", [0xc1]],
   ])("%s is refused before it is decoded", (_what, body) => {
-    expect(() => readTuples(Uint8Array.from(body))).toThrow(
-      /^malformed: a value of a type that is not used here/,
-    );
+    expect(() => readTuples(Uint8Array.from(body))).toThrow(/^malformed: a value of an unsupported type/);
   });
 
   test("nesting deeper than the stack is refused, and the next frame is read", () => {

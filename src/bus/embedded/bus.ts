@@ -120,7 +120,7 @@ async function findBroker(host: Host, port: number, takeover: Takeover): Promise
     const connection = isThere ? await connectOnce(host, port, takeover) : undefined;
     if (connection !== undefined) return connection;
   }
-  throw portInUseError(port, "Whatever listens there closes every connection at once.");
+  throw portInUseError(port, "The program on that port closes every connection at once.");
 }
 
 /** @returns undefined if the broker has stopped since it was found */
@@ -168,7 +168,7 @@ async function isBrokerThere(port: number, options: BusConnectOptions): Promise<
     case "silent":
       throw portInUseError(
         port,
-        `Whatever listens there did not answer within ${GREETING_TIMEOUT_MS} ms. It may be another program, or a node that hangs.`,
+        `The program on that port did not answer within ${GREETING_TIMEOUT_MS} ms. It may be another program, or a node that hangs.`,
       );
     case "turnedAway":
       throw new BusClosedError(

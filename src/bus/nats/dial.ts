@@ -89,7 +89,7 @@ function reserveIfNoEcho(client: NatsClient): () => void {
       "natsBus.connection",
       "(used by another node)",
       "a connection of its own for each node, or one without noEcho",
-      "natsBus.connection has noEcho and is already used by another node, so the two could not hear each other. Use a connection for each node, or one without noEcho.",
+      "natsBus.connection has noEcho and is already used by another node, so the two could not receive each other's messages. Use a connection for each node, or one without noEcho.",
     );
   }
   Reflect.set(client, IN_USE, true);

@@ -35,7 +35,7 @@ function show(output: Output, types: readonly ObjectTypeView[]): void {
         escapeText(type),
         nameOfNode(node),
         active === null ? "no answer" : String(active),
-        String(shards) + (ready ? "" : " (takes no more)"),
+        String(shards) + (ready ? "" : " (not accepting objects)"),
         String(deployment),
         strict ? "strict" : "available",
         stored ? "store" : "memory",

@@ -20,7 +20,7 @@ export const addPrograms: AddCommand = (program, done) => {
   program
     .command("demo")
     .description("show what Rollcall does, with five real nodes")
-    .argument("[arguments...]", "`--once`: exit at the end of the story")
+    .argument("[arguments...]", "`--once`: exit when the demo ends")
     .allowUnknownOption()
     .passThroughOptions()
     .helpOption(false)

@@ -73,7 +73,7 @@ export async function checkCluster(
     );
   } catch (error) {
     findings.push(
-      fail("cluster", `A node cannot join: ${messageOf(error)}`, "See what the doctor says about the bus."),
+      fail("cluster", `A node cannot join: ${messageOf(error)}`, "See the findings about the bus."),
     );
   } finally {
     cancel();
@@ -173,7 +173,7 @@ function checkDroppedFrames(
     stampsRefused === 0
       ? skipped(
           "clocks",
-          "The clocks of other nodes are noticed only if they are more than 60 s ahead. None is.",
+          "No other node's clock is more than 60 s ahead. Smaller differences are not detected.",
         )
       : fail(
           "clocks",

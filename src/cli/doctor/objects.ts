@@ -25,7 +25,7 @@ export function checkObjects(types: readonly ObjectTypeView[], ttlMs: number): r
     if (!hosts.some(({ ready }) => ready))
       return fail(
         "objects",
-        `No node can take objects of type ${type}.`,
+        `No node accepts objects of type ${type}.`,
         strict
           ? "Its nodes are leaving, or reach no majority of the lease servers."
           : "Its nodes are leaving. Start others.",
@@ -38,7 +38,7 @@ export function checkObjects(types: readonly ObjectTypeView[], ttlMs: number): r
             fail(
               "objects",
               `Calls to type ${type} have waited ${Math.round(awaited.forMs / 1_000)} s for ${nameOfNode(node)} to own their objects (${awaited.shards} shards).`,
-              "See the log of this node. If the node that had them hangs, end it.",
+              "See the log of this node. If the previous owner hangs, stop it.",
             ),
           ]),
       ...failing
@@ -47,7 +47,7 @@ export function checkObjects(types: readonly ObjectTypeView[], ttlMs: number): r
           fail(
             "objects",
             `The object ${JSON.stringify(key)} of type ${type} could not start ${times} times in a row: ${reason}`,
-            "Correct its state, or the code that loads it. It is tried again with its next call.",
+            "Correct its state, or the code that loads it. The next call retries the start.",
           ),
         ),
     ]);

@@ -123,7 +123,7 @@ function healthySummary(model, total, nowMs) {
       tone: "alone",
       headline: "This node is alone",
       details: [
-        "To end that, start another node in cluster ",
+        "Start another node in cluster ",
         userText(model.hello?.cluster),
         ". Nodes on several machines need the same NATS_URL.",
       ],

@@ -91,7 +91,7 @@ function describeType({ hosts, missedBy, stored }) {
   const summary = hosts.flatMap(({ active, node, ready, shards }) => [
     userText(nodeName(node)),
     active === null ? " does not answer" : ` ${pluralize(active, "object")}, ${pluralize(shards, "shard")}`,
-    ready ? " · " : ", takes no more · ",
+    ready ? " · " : ", not accepting objects · ",
   ]);
   /** @type {Part[]} */
   const errors = hosts.flatMap(({ failing }) =>

@@ -30,7 +30,7 @@ const events = rawEndpoint({
   tag: "sessions",
   summary: "The events of a session: messages, calls, and what it lost",
   description:
-    "With `Accept: text/event-stream`, this is a stream. It keeps the session alive, and ends after `streamMs`. Resume it with `Last-Event-ID`. Otherwise, this is a long poll for the events after `after`. The server forgets the events up to there. A session has one stream at a time: a new one ends the last with the event `replaced`. Resuming from that event is answered with 204, and browsers then stop. Ids are consecutive. If one is missing, its event was dropped before it was read.",
+    "With `Accept: text/event-stream`, this is a stream. It keeps the session alive, and ends after `streamMs`. Resume it with `Last-Event-ID`. Otherwise, this is a long poll for the events after `after`. The server discards the events up to that id. A session has one stream at a time: a new one ends the last with the event `replaced`. Resuming from that event is answered with 204, and browsers then stop. Ids are consecutive. If one is missing, its event was dropped before it was read.",
   request: { params: z.object({ session: z.string() }), query: schemas.eventsQuery },
   status: 200,
   returns:
@@ -44,7 +44,7 @@ const watch = rawEndpoint({
   tag: "watching",
   summary: "A table and every change of it, as server-sent events",
   description:
-    "First come `state` events with the rows (`items`). The last one has `last: true`. Then each change follows under its own event name. Resume with `Last-Event-ID`. If that change is no longer kept, or the reader is too slow, all rows come again in `resync` events. `events` is a numbered timeline of all tables, without rows. `lost-nodes` are nodes that went down lately, with what was removed with each.",
+    "First come `state` events with the rows (`items`). The last one has `last: true`. Then each change follows under its own event name. Resume with `Last-Event-ID`. If that change is no longer kept, or the reader is too slow, all rows come again in `resync` events. `events` is a numbered timeline of all tables, without rows. `lost-nodes` are nodes that went down recently, with what was removed with each.",
   request: { params: z.object({ kind: z.enum(WATCH_KINDS) }), query: schemas.watchQuery },
   status: 200,
   returns: "A stream",

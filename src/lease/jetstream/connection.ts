@@ -218,7 +218,7 @@ export class JetstreamConnection {
     const delivery = readDelivery(message.reply ?? "");
     if (delivery === undefined) return;
     if (delivery.delivered !== this.#lastDelivered + 1) {
-      this.fail("a part of the log was lost on its way");
+      this.fail("a part of the log was lost in transit");
       return;
     }
     this.#lastDelivered = delivery.delivered;
@@ -253,7 +253,7 @@ export class JetstreamConnection {
     else if (stalled !== undefined && stalled !== "") this.#client.publish(stalled);
     const last = message.headers?.get("Nats-Last-Consumer");
     if (last !== undefined && last !== "" && Number(last) !== this.#lastDelivered) {
-      this.fail("the end of the log was lost on its way");
+      this.fail("the end of the log was lost in transit");
     }
   }
 

@@ -154,7 +154,7 @@ export class JetstreamLink {
     this.#session = session;
     const { dialTimeoutMs } = this.#settings.jetstream.nats;
     session.cancelDeadline = this.#dependencies.clock.after(CATCH_UP_TIMEOUT_MS + 2 * dialTimeoutMs, () => {
-      this.#onFailed(session, "reading the log of leases took too long");
+      this.#onFailed(session, "reading the lease log took too long");
     });
     try {
       await this.#connect(session);
@@ -239,7 +239,7 @@ export class JetstreamLink {
   #onLogLost(): void {
     if (this.#reader !== undefined) this.#losses.markLost(this.#reader);
     this.#warnings.warn(
-      "A part of the log of leases was lost. No strict names can be registered until ttlMs has passed.",
+      "A part of the lease log was lost. No strict names can be registered until ttlMs has passed.",
     );
     this.#discardReader();
   }
@@ -264,7 +264,7 @@ export class JetstreamLink {
       }
       if (message.writtenMs !== known.writtenMs) {
         this.#onLogLost();
-        session.connection?.fail("the log of leases has been replaced");
+        session.connection?.fail("the lease log has been replaced");
         return;
       }
     }
@@ -319,7 +319,7 @@ export class JetstreamLink {
     if (note === undefined) return;
     if (reader.isForked) {
       this.#warnings.warn(
-        "The servers have different copies of the log of leases. No strict names can be registered until ttlMs has passed.",
+        "The servers have different copies of the lease log. No strict names can be registered until ttlMs has passed.",
       );
     }
     this.#publish(session, 0, note);
@@ -335,7 +335,7 @@ export class JetstreamLink {
         return;
       }
       this.#warnings.warn(
-        "The beginning of the log of leases is missing. Somebody must have deleted it. No strict names can be registered until ttlMs has passed.",
+        "The beginning of the lease log is missing. It was probably deleted. No strict names can be registered until ttlMs has passed.",
       );
     }
     session.isOpen = true;
@@ -360,7 +360,7 @@ export class JetstreamLink {
       this.#dialing = this.#dial();
     });
     if (session.isOpen) this.#handlers.onDisconnected();
-    else this.#warnings.warn(`Cannot use the log of leases, and will keep trying: ${reason}`);
+    else this.#warnings.warn(`Cannot use the lease log, and will keep trying: ${reason}`);
   }
 
   #onRefused(session: ConnectionState, id: number, refusal: JetstreamFailure): void {
@@ -427,11 +427,11 @@ export class JetstreamLink {
 /** The reply while this copy of the log is not trusted. */
 const COPIES_DIFFER: LeaseReply = {
   kind: "failed",
-  message: "the servers have different copies of the log of leases",
+  message: "the servers have different copies of the lease log",
 };
 
 /** The reply for a late entry, which may exist in only one copy of the log. The caller retries the request. */
-const TOO_LATE: LeaseReply = { kind: "failed", message: "the log of leases did not answer in time" };
+const TOO_LATE: LeaseReply = { kind: "failed", message: "the lease log did not answer in time" };
 
 /** Number of expiry checks per `ttlMs`. Sessions expire about one check interval late. */
 const CHECKS_PER_TTL = 50;

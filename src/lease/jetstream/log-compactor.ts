@@ -30,7 +30,7 @@ export class LogCompactor {
     const { author, warnings: complaints, connection } = this.#options;
     const parts = encodeSnapshot(reader.snapshot(), author);
     if (parts === undefined)
-      complaints.warn("There are too many leases for a snapshot. The log of leases keeps growing.");
+      complaints.warn("There are too many leases for a snapshot. The lease log keeps growing.");
     for (const part of parts ?? []) connection.publish("part", part);
   }
 
@@ -49,7 +49,7 @@ export class LogCompactor {
       const refusal = refusalOf(error);
       if (isTrusted())
         complaints.warn(
-          `Cannot delete old entries of the log of leases: ${refusal.description}. ${remedyFor(refusal, plan)}.`,
+          `Cannot delete old entries of the lease log: ${refusal.description}. ${remedyFor(refusal, plan)}.`,
         );
       return 0;
     }

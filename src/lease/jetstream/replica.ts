@@ -46,7 +46,7 @@ interface EntryPosition extends LogPosition {
 }
 
 /** The reply to a request from another epoch. */
-const WRONG_EPOCH_REPLY: LeaseReply = { kind: "failed", message: "the log of leases was lost meanwhile" };
+const WRONG_EPOCH_REPLY: LeaseReply = { kind: "failed", message: "the lease log was lost in the meantime" };
 
 /**
  * Applies the rules of `LeaseStore` to a log. Every node has a replica and feeds it the same entries in the same order, so all

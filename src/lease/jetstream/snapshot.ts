@@ -80,9 +80,7 @@ export class SnapshotAssembler {
     const parts = this.#partial.get(key) ?? { count: integer(count), parts: [] };
     this.#partial.delete(key);
     if (integer(index) !== parts.parts.length || parts.count !== integer(count)) {
-      throw new MalformedError(
-        `part ${integer(index)} of a snapshot of which ${parts.parts.length} are there`,
-      );
+      throw new MalformedError(`part ${integer(index)} of a snapshot, after ${parts.parts.length} parts`);
     }
     if (parts.count > MAX_SNAPSHOT_PARTS) throw new MalformedError(`a snapshot of ${parts.count} parts`);
     parts.parts.push(bytes(part));

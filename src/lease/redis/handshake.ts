@@ -58,7 +58,7 @@ export async function handshake(
   if (scriptError !== undefined) return refusedFor(scriptError);
   if (infoProbe.answer !== 1) {
     return refused(
-      "Scripts on this server cannot use INFO, so nodes would not notice a restart or failover. This is known of Redis Enterprise and Redis Cloud",
+      "Scripts on this server cannot use INFO, so nodes would not notice a restart or failover. This is a known limitation of Redis Enterprise and Redis Cloud",
       "Use your own Redis or Valkey servers",
     );
   }

@@ -100,7 +100,7 @@ function checkServers(input: unknown): readonly RedisAddress[] {
     throw new InvalidArgumentError(
       path,
       shown,
-      "a list without repetitions",
+      "a list without duplicates",
       `${path} contains ${duplicate} twice.`,
     );
   if (addresses.length % 2 === 0 || addresses.length > MAX_SERVERS)

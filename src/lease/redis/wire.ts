@@ -166,7 +166,7 @@ function readVote(item: unknown): ReadResult {
 }
 
 function vote([session, claim, token, value]: readonly unknown[]): Vote {
-  if (!(value instanceof Uint8Array)) throw new MalformedError("a vote whose value is no bytes");
+  if (!(value instanceof Uint8Array)) throw new MalformedError("a vote whose value is not bytes");
   // Copy the value, because the client returns a view into a larger socket buffer.
   return {
     session: text(session) as SessionId,
@@ -183,18 +183,18 @@ function readPosition(ticket: unknown, ahead: unknown): QueuePosition {
 
 function list(value: unknown): readonly unknown[] {
   if (Array.isArray(value)) return value;
-  throw new MalformedError(`an answer of the lease script that is ${typeof value} where it has a list`);
+  throw new MalformedError(`an answer of the lease script that is ${typeof value} instead of a list`);
 }
 
 function text(value: unknown): string {
   if (typeof value === "string") return value;
   if (value instanceof Uint8Array) return (Buffer.isBuffer(value) ? value : Buffer.from(value)).toString();
-  throw new MalformedError(`an answer of the lease script that is ${typeof value} where it has a text`);
+  throw new MalformedError(`an answer of the lease script that is ${typeof value} instead of a string`);
 }
 
 /** Parses an integer. Tokens arrive as strings, because the client's parser can be off by one for 16-digit numbers. */
 function readInteger(value: unknown): number {
   const number = typeof value === "number" ? value : Number(text(value));
   if (Number.isSafeInteger(number)) return number;
-  throw new MalformedError(`an answer of the lease script that is ${number} where it has a whole number`);
+  throw new MalformedError(`an answer of the lease script that is ${number} instead of a whole number`);
 }

@@ -168,7 +168,7 @@ export class LeaseDriver {
     if (this.#closed || this.#cancelWarning !== undefined || this.noQuorum("") === undefined) return;
     this.#cancelWarning = this.#options.clock.after(QUORUM_WARNING_MS, () => {
       this.#cancelWarning = undefined;
-      const error = this.noQuorum("Asking for a strict name");
+      const error = this.noQuorum("The request for a strict name");
       if (error !== undefined) this.#options.onDelayed(error.message);
     });
   }

@@ -19,7 +19,7 @@ export function encodeHolder(pid: Pid, meta: Value): Uint8Array {
  */
 export function readHolder(vote: Pick<Vote, "session" | "token" | "value">): StrictHolder {
   const [decoded] = votes.decodeAll(vote.value);
-  if (decoded === undefined) throw new MalformedError("a vote that tells of no holder");
+  if (decoded === undefined) throw new MalformedError("a vote without a valid holder");
   if (nodeOfPid(decoded.pid) !== ownerOf(vote.session)) {
     throw new MalformedError(`a vote of ${ownerOf(vote.session)} for ${decoded.pid}`);
   }

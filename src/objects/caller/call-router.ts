@@ -116,7 +116,7 @@ export class CallRouter {
     );
     if (call.request[0] === CALL && !hasPlace) {
       call.fail(
-        new LimitExceededError("mailbox", mailbox, "Too many calls wait for the owner of the object"),
+        new LimitExceededError("mailbox", mailbox, "Too many calls are waiting for the owner of the object"),
       );
       return;
     }

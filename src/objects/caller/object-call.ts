@@ -271,9 +271,9 @@ export class ObjectCall implements RoutedCall {
 }
 
 const LIMIT_MESSAGES: Readonly<Record<string, string>> = {
-  mailbox: "Too many calls wait for the object or its owner",
+  mailbox: "Too many calls are waiting for the object or its owner",
   objectBytes: "Objects take too much memory on their node, and none can be evicted",
-  mailboxBytes: "The calls that wait for the object take too much memory",
+  mailboxBytes: "The calls waiting for the object take too much memory",
   maxObjects: "Too many objects are active on their node",
 };
 

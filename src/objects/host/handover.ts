@@ -23,10 +23,11 @@ const OVERLOAD_LIMITS: ReadonlySet<string> = new Set([
   "pendingBytes",
 ]);
 
-const LOST = "Objects in memory may not have reached the next node. If not, they begin anew.";
+const LOST =
+  "Objects in memory may not have reached the next node. If not, they restart from their initial state.";
 
 const NO_ROOM =
-  "States of objects without a store were handed to this node, but exceed its limits.objectBytes. These objects begin anew.";
+  "States of objects without a store were handed to this node, but exceed its limits.objectBytes. These objects restart from their initial state.";
 
 interface HandoverOptions {
   readonly cluster: Cluster;

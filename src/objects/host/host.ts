@@ -230,7 +230,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   }
 
   onSearchFailed(error: unknown): void {
-    this.#warn("The alarms of objects could not be read from their store. It is tried again.", error);
+    this.#warn("The alarms of objects could not be read from their store. The read will be retried.", error);
   }
 
   tokenOf(shard: number): bigint | undefined {

@@ -291,4 +291,4 @@ export class Ownership {
 }
 
 const NOT_TAKEN =
-  "This node could not take over a part of an object type. It tries again with the next call.";
+  "This node could not take over a shard of an object type. It tries again with the next call.";

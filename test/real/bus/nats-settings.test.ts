@@ -62,7 +62,7 @@ function startWithLeases(options: NatsBusOptions, warnings: string[] = []) {
   });
 }
 
-/** "connected" once the log of leases is open, or the warning that says why it is not. */
+/** "connected" once the lease log is open, or the warning that says why it is not. */
 async function tryLeases(options: NatsBusOptions): Promise<string> {
   const warnings: string[] = [];
   await using node = await startWithLeases(options, warnings);

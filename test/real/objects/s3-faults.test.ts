@@ -60,7 +60,7 @@ test("a save whose answer was lost, and that a later owner has read, is not said
     }
   };
   const saving = store.save(ID, turn, 1, recordOf("saved"));
-  await expect(saving).rejects.toThrow("did not say whether it saved the object");
+  await expect(saving).rejects.toThrow("did not confirm the save");
   expect(readByOther).toBe("saved");
   expect(await store.save(ID, turn, 1, recordOf("saved"))).toBe("superseded");
 });

@@ -31,7 +31,7 @@ test("the doctor says when a type has no host, shards have no owner, or an objec
   expect(judged({ hosts: [], missedBy: [WEB] })).toEqual([
     'warn: No node hosts objects of type "list". They were called by web-1.',
   ]);
-  expect(judged({}, { ready: false })).toEqual(['fail: No node can take objects of type "list".']);
+  expect(judged({}, { ready: false })).toEqual(['fail: No node accepts objects of type "list".']);
   const awaited = { shards: 2, forMs: 12_000 };
   expect(judged({}, { awaited })).toEqual([
     'fail: Calls to type "list" have waited 12 s for web-1 to own their objects (2 shards).',

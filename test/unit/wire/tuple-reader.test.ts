@@ -23,7 +23,7 @@ test("a tuple that is cut anywhere is refused, though the rest stands behind it 
 
 test("lists that together claim more items than there are bytes are refused before all are allocated", () => {
   const headers = Buffer.alloc(65_538, Uint8Array.of(0xdc, 0xff, 0xff));
-  expect(() => readTuples(headers)).toThrow("cut short");
+  expect(() => readTuples(headers)).toThrow("truncated");
 });
 
 test("any bytes are read, or refused as malformed", () => {

@@ -135,7 +135,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
   }
 
   onSaveFailed(error: unknown): void {
-    this.warn("An object could not be saved. It is tried again.", error);
+    this.warn("An object could not be saved. The save will be retried.", error);
   }
 
   get pid(): Pid {

@@ -9,7 +9,7 @@ import type { Snapshot } from "./snapshot.ts";
 /** Estimated memory of a waiting call without its result, and of a waiting effect without its state. */
 const WAITING_BYTES = { call: 1_024, effect: 256 } as const;
 
-const EFFECT_FAILED = "What an object does after a save (self.after) threw an error.";
+const EFFECT_FAILED = "A self.after() callback of an object threw an error.";
 /** An arrow function without parameters. Unlike other functions of length 0, it has no way to see an argument. */
 const IGNORES_ARGUMENTS = /^(?:async\s*)?\(\s*\)\s*=>/;
 

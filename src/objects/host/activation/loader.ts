@@ -17,7 +17,7 @@ const RETRY_MS = { first: 100, last: 2_000 } as const;
 /** Maximum number of objects whose load timeouts are counted. */
 const MAX_SLOW_OBJECTS = 10_000;
 
-const NOT_LOADED = "An object could not be loaded. It is tried again for as long as somebody waits for it.";
+const NOT_LOADED = "An object could not be loaded. Loading is retried while a caller is waiting.";
 
 interface LoadCallbacks {
   isAwaited(): boolean;

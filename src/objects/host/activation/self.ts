@@ -60,7 +60,11 @@ export class ObjectSelf implements Self<unknown> {
   get alarm(): (afterMs: number | undefined) => void {
     return (afterMs) => {
       if (afterMs !== undefined && !(typeof afterMs === "number" && afterMs >= 0 && Number.isFinite(afterMs)))
-        throw new InvalidArgumentError("afterMs", afterMs, "milliseconds from 0 on, or undefined");
+        throw new InvalidArgumentError(
+          "afterMs",
+          afterMs,
+          "a non-negative number of milliseconds, or undefined",
+        );
       const activation = this.#requireOpen("alarm");
       if (afterMs !== undefined && !activation.hasOnAlarm)
         throw new Error(

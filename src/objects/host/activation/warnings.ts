@@ -1,6 +1,6 @@
 export const DAMAGED =
   "The schema refuses the stored state of an object. Only calls that repair or delete the state succeed.";
 export const NO_ON_ALARM =
-  "An object has a stored alarm, but its type has no onAlarm. The alarm is kept, and does not ring.";
+  "An object has a stored alarm, but its type has no onAlarm. The alarm is kept, but does not fire.";
 export const ABANDONED =
   "An object had to stop while a callback was still running. Its unsaved changes are dropped.";

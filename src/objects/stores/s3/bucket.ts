@@ -183,7 +183,7 @@ export class BucketFiles {
       await this.discard(name);
     }
     throw new Error(
-      `Alarms cannot be found in the S3 bucket ${this.#bucket}, because its server changes names with the prefix ${quote(this.#prefix)}. Set prefix to what the server has made of it.`,
+      `Alarms cannot be found in the S3 bucket ${this.#bucket}, because its server changes names with the prefix ${quote(this.#prefix)}. Set prefix to the form that the server uses.`,
     );
   }
 

@@ -125,7 +125,7 @@ export class S3ObjectStore implements ObjectStore {
         this.#cache.delete(name);
         if (isCertain) return "superseded";
         throw new Error(
-          "The S3 bucket did not say whether it saved the object, and somebody else has it now.",
+          "The S3 bucket did not confirm the save, and another writer has claimed the object since.",
         );
       }
       if (seq === former.seq) return "saved";

@@ -49,8 +49,8 @@ function zsh(commands: readonly CommandCompletion[]): string {
   );
   const cases = commands.map(({ name, options }) => {
     const specifications = options.map(({ description, flag, takesValue }) => {
-      const words = description.replaceAll(/[[\]\\]/g, "\\$&");
-      return quoted(`${flag}[${words}]${takesValue ? ":value:" : ""}`);
+      const escaped = description.replaceAll(/[[\]\\]/g, "\\$&");
+      return quoted(`${flag}[${escaped}]${takesValue ? ":value:" : ""}`);
     });
     return `    ${name}) _arguments ${[...specifications, "'*::: :_default'"].join(" ")} ;;`;
   });

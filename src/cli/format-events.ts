@@ -17,8 +17,9 @@ export function formatNameEvent(event: NameEvent): readonly string[] {
     case "unregistered":
       return [`- name ${formatName(event.registration)}  (${formatReason(event.reason)})`];
     case "clash": {
-      const kept = event.verdict.keep === "none" ? "no process keeps it" : `${event.verdict.keep} keeps it`;
-      return [`! name ${escapeText(event.name)}  ${event.contenders.length} processes held it, ${kept}`];
+      const outcome =
+        event.verdict.keep === "none" ? "no process keeps it" : `${event.verdict.keep} keeps it`;
+      return [`! name ${escapeText(event.name)}  ${event.contenders.length} processes held it, ${outcome}`];
     }
   }
 }

@@ -134,9 +134,9 @@ export class Arbiter {
 
   confirmed(from: NodeId, message: Extract<ClaimMessage, { kind: "confirmed" }>, nowMs: number): void {
     const queue = this.#queues.get(message.name);
-    const asked = queue?.pendingConfirm;
-    if (queue === undefined || asked === undefined) return;
-    if (asked.owner !== from || asked.id !== message.id || asked.claim !== message.claim) return;
+    const pending = queue?.pendingConfirm;
+    if (queue === undefined || pending === undefined) return;
+    if (pending.owner !== from || pending.id !== message.id || pending.claim !== message.claim) return;
     queue.pendingConfirm = undefined;
     if (!message.stands) {
       this.#awaitLog(message.name, queue, { owner: from, position: message.position, sinceMs: nowMs });
@@ -175,17 +175,17 @@ export class Arbiter {
   tick(nowMs: number): void {
     if (this.#queues.size === 0) return;
     for (const [name, queue] of this.#queues.entries()) {
-      const asked = queue.pendingConfirm;
-      if (asked === undefined) {
+      const pending = queue.pendingConfirm;
+      if (pending === undefined) {
         this.#verifyOldGrant(name, queue, nowMs);
-      } else if (asked.claim === 0 && nowMs - asked.sinceMs >= this.#context.limits.arbiterTimeoutMs) {
+      } else if (pending.claim === 0 && nowMs - pending.sinceMs >= this.#context.limits.arbiterTimeoutMs) {
         // The holder's node is unresponsive. Its registration is valid until it is declared down, so refuse instead of waiting.
         queue.pendingConfirm = undefined;
         this.#refuseAll(queue, name);
         this.#processQueue(name, queue, nowMs);
-      } else if (nowMs - asked.atMs >= RETRY_MS) {
-        asked.atMs = nowMs;
-        this.#sendConfirm(name, asked);
+      } else if (nowMs - pending.atMs >= RETRY_MS) {
+        pending.atMs = nowMs;
+        this.#sendConfirm(name, pending);
       }
       if (nowMs - queue.lastClaimAtMs >= this.#context.limits.arbiterTimeoutMs)
         this.#dropStaleClaims(name, queue);
@@ -292,20 +292,21 @@ export class Arbiter {
       return;
     }
     if (queue.awaitedLog?.owner === owner) return;
-    const asked = queue.pendingConfirm;
-    if (asked !== undefined && asked.owner === owner && asked.id === id && asked.claim === claim) return;
+    const pending = queue.pendingConfirm;
+    if (pending !== undefined && pending.owner === owner && pending.id === id && pending.claim === claim)
+      return;
     queue.pendingConfirm = { owner, id, claim, atMs: nowMs, sinceMs: nowMs };
     // A fresh grant needs no confirmation, since its registration is on the way. `tick` asks only if that takes long.
     if (claim === 0) this.#sendConfirm(name, queue.pendingConfirm);
   }
 
-  #sendConfirm(name: string, asked: { owner: NodeId; id: number; claim: number }): void {
-    this.#context.send(asked.owner, {
+  #sendConfirm(name: string, pending: { owner: NodeId; id: number; claim: number }): void {
+    this.#context.send(pending.owner, {
       kind: "confirm",
       scope: this.#context.log.scope,
       name,
-      id: asked.id,
-      claim: asked.claim,
+      id: pending.id,
+      claim: pending.claim,
     });
   }
 

@@ -182,13 +182,13 @@ export class Claimer<T extends { readonly sinceMs: number }> {
         this.#open.set(open.claim, open);
         this.#start(open, nowMs);
       }
-      const asked = open.arbiters[open.grantCount];
-      if (asked === undefined || asked === this.#context.node.self) continue;
+      const arbiter = open.arbiters[open.grantCount];
+      if (arbiter === undefined || arbiter === this.#context.node.self) continue;
       if (nowMs - open.lastReplyAtMs >= this.#context.limits.arbiterTimeoutMs) {
-        this.#skipArbiter(open, asked, nowMs);
+        this.#skipArbiter(open, arbiter, nowMs);
       } else if (nowMs - open.sentAtMs >= RETRY_MS) {
         open.sentAtMs = nowMs;
-        this.#sendClaim(open, asked);
+        this.#sendClaim(open, arbiter);
       }
     }
   }

@@ -240,8 +240,9 @@ export class ClashCoordinator {
     message: Extract<ClashMessage, { kind: "promised" }>,
     nowMs: number,
   ): void {
-    const asked = decision.contenders[decision.promiseCount];
-    if (decision.phase !== "promising" || asked?.owner !== from || asked.id !== message.id) return;
+    const nextContender = decision.contenders[decision.promiseCount];
+    if (decision.phase !== "promising" || nextContender?.owner !== from || nextContender.id !== message.id)
+      return;
     if (message.status.kind === "gone") {
       // The contender has ended, and that log entry is on its way here. Retry later, since the others may still clash.
       this.#retryLater(decision, nowMs);
@@ -304,14 +305,14 @@ export class ClashCoordinator {
     }
     if (winner === undefined) this.#context.counts.resolverFailures += 1;
     const [oldest] = [...decision.contenders].sort(byAge);
-    const kept = winner ?? oldest;
-    if (kept === undefined) return;
+    const survivor = winner ?? oldest;
+    if (survivor === undefined) return;
     decision.verdict =
       outcome.kind === "keep" && winner !== undefined
-        ? { winner: kept, meta: outcome.meta, losers: outcome.losers }
-        : { winner: kept, meta: undefined, losers: "exit" };
+        ? { winner: survivor, meta: outcome.meta, losers: outcome.losers }
+        : { winner: survivor, meta: undefined, losers: "exit" };
     decision.phase = "pinning";
-    if (this.#context.table.visible(name).some((entry) => sameRegistration(entry, kept)))
+    if (this.#context.table.visible(name).some((entry) => sameRegistration(entry, survivor)))
       this.#sendPin(decision, nowMs);
     else this.#restart(decision, this.#context.table.visible(name), nowMs);
   }

@@ -295,8 +295,8 @@ class EntryList {
   }
 
   #compact(entries: NameEntry[]): void {
-    entries.forEach((entry, place) => {
-      entry.listIndex = place;
+    entries.forEach((entry, index) => {
+      entry.listIndex = index;
     });
     this.#entries = entries;
     this.#gaps = 0;

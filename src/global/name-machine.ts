@@ -438,9 +438,9 @@ function toReason(end: NameEnd): UnregisterReason {
 function clashEvent(name: string, settled: SettledClash): NameEvent {
   const contenders: Contender[] = settled.contenders.map(({ pid, meta, stamp, revision }) => {
     const node = nodeOfPid(pid);
-    const revisionThere = `${node}:${revision}`;
+    const remoteRevision = `${node}:${revision}`;
     return exposeMeta(
-      { name, pid, meta: undefined, node, revision: revisionThere, registeredAt: stamp },
+      { name, pid, meta: undefined, node, revision: remoteRevision, registeredAt: stamp },
       meta,
     );
   });

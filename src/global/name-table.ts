@@ -91,10 +91,10 @@ export class NameTable {
     const present = this.#byName.get(name);
     if (present === undefined) return [];
     if (!isMany(present)) return this.#isLive(present) ? [present] : [];
-    const shown = present.filter(
+    const visibleEntries = present.filter(
       (entry) => this.#isLive(entry) && !present.some((other) => supersededBy(other, entry) !== undefined),
     );
-    return shown.sort(byAge);
+    return visibleEntries.sort(byAge);
   }
 
   /** Returns all entries of the name, including tombstones but not provisional entries. */
@@ -320,8 +320,13 @@ export class NameTable {
   }
 
   /** Removes an entry that its owner ended, and records it as recently ended. */
-  #drop(table: OwnerTable, name: string, end: NameEnd, news?: Pick<NameDrop, "successor" | "ended">): void {
-    const former = this.#remove(table, name, end, news);
+  #drop(
+    table: OwnerTable,
+    name: string,
+    end: NameEnd,
+    details?: Pick<NameDrop, "successor" | "ended">,
+  ): void {
+    const former = this.#remove(table, name, end, details);
     if (former !== undefined) this.#recentEnds.note(name, former);
   }
 
@@ -329,7 +334,7 @@ export class NameTable {
     table: OwnerTable,
     name: string,
     end: NameEnd,
-    news?: Pick<NameDrop, "successor" | "ended">,
+    details?: Pick<NameDrop, "successor" | "ended">,
   ): NameEntry | undefined {
     const before = this.holder(name);
     const former = this.entryOf(table.owner, name);
@@ -338,8 +343,8 @@ export class NameTable {
       this.#removeFromIndex(former);
       if (!this.#ended.isEmpty) this.#ended.endApplied(former.owner, name, former.id);
     }
-    if (news?.successor !== undefined) this.#addProvisional(name, news.successor);
-    if (news?.ended !== undefined) this.#noteEnded(name, news.ended, before);
+    if (details?.successor !== undefined) this.#addProvisional(name, details.successor);
+    if (details?.ended !== undefined) this.#noteEnded(name, details.ended, before);
     this.#reportChange(name, before, end);
     return former;
   }
@@ -381,9 +386,9 @@ export class NameTable {
    * Marks as ended the registrations that could become visible again or have yet to arrive. The current holder stays visible
    * until its owner reports why it ended.
    */
-  #noteEnded(name: string, ended: readonly EntryRef[], shown: NameEntry | undefined): void {
+  #noteEnded(name: string, ended: readonly EntryRef[], visible: NameEntry | undefined): void {
     for (const ref of ended) {
-      const shows = shown !== undefined && !shown.provisional && sameRegistration(shown, ref);
+      const shows = visible !== undefined && !visible.provisional && sameRegistration(visible, ref);
       if (!shows && this.mayBeLive(ref, name)) this.#ended.note(name, ref);
     }
   }

@@ -35,7 +35,7 @@ export class OwnVerdicts {
 
   /** Returns the latest clash that this registration won, if any. */
   of({ name, id }: Pick<NameEntry, "name" | "id">): SettledClash | undefined {
-    const kept = this.#byName.get(name);
-    return kept?.id === id ? kept.settled : undefined;
+    const existing = this.#byName.get(name);
+    return existing?.id === id ? existing.settled : undefined;
   }
 }

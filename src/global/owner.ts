@@ -336,8 +336,8 @@ export class Owner {
     const { self } = this.#context.node;
     // The repeated requests applied to the previous registration.
     this.#repeatCounts.delete(name);
-    const kept = this.#context.table.entryOf(self, name)?.supersedes ?? [];
-    const replaced = superseded.length === 0 ? kept : mergeSuperseded(kept, superseded, self);
+    const inherited = this.#context.table.entryOf(self, name)?.supersedes ?? [];
+    const replaced = superseded.length === 0 ? inherited : mergeSuperseded(inherited, superseded, self);
     if (this.#tombstones.size > 0) this.#tombstones.delete(name);
     const { supersedes, ended } = splitSuperseded(this.#context, name, replaced);
     const id = this.#context.log.write({
@@ -443,9 +443,9 @@ export class Owner {
       );
     } else if (how === "takenOver") {
       // The new holder may already have released the name by the time this node learns of the takeover.
-      const taker = winner ?? (by.was === 0 ? undefined : makePid(by.owner, by.was));
-      if (taker !== undefined && taker !== pid)
-        this.#notify(pid, { kind: "nameTakenOver", name, scope, by: taker });
+      const newHolder = winner ?? (by.was === 0 ? undefined : makePid(by.owner, by.was));
+      if (newHolder !== undefined && newHolder !== pid)
+        this.#notify(pid, { kind: "nameTakenOver", name, scope, by: newHolder });
     }
   }
 

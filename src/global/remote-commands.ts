@@ -77,12 +77,12 @@ export class RemoteCommands {
   request(to: NodeId, command: Command, nowMs: number, done: (outcome: Outcome) => void): () => void {
     this.#lastRequestId += 1;
     const request = this.#lastRequestId;
-    const asked: OutgoingRequest = { to, command, done, askedAtMs: nowMs };
-    this.#outgoing.set(request, asked);
-    this.#send(request, asked);
+    const outgoing: OutgoingRequest = { to, command, done, askedAtMs: nowMs };
+    this.#outgoing.set(request, outgoing);
+    this.#send(request, outgoing);
     return () => {
       this.#outgoing.delete(request);
-      this.#abandoned.set(request, { to, sentAtMs: asked.askedAtMs });
+      this.#abandoned.set(request, { to, sentAtMs: outgoing.askedAtMs });
       this.#context.send(to, { kind: "requestAbandoned", scope: this.#context.log.scope, request });
     };
   }
@@ -93,10 +93,10 @@ export class RemoteCommands {
         this.#serve(from, message.request, message.command);
         return;
       case "response": {
-        const asked = this.#outgoing.get(message.request);
-        if (asked === undefined || asked.to !== from) return;
+        const outgoing = this.#outgoing.get(message.request);
+        if (outgoing === undefined || outgoing.to !== from) return;
         this.#outgoing.delete(message.request);
-        asked.done(message.outcome);
+        outgoing.done(message.outcome);
         return;
       }
       case "requestAbandoned":
@@ -134,12 +134,12 @@ export class RemoteCommands {
       this.#abandoned.delete(request);
       abandoned.push(request);
     }
-    for (const [request, asked] of [...this.#outgoing]) {
-      if (asked.to !== node) continue;
+    for (const [request, outgoing] of [...this.#outgoing]) {
+      if (outgoing.to !== node) continue;
       this.#outgoing.delete(request);
       // The caller gets an error, so the registration must be withdrawn if it did succeed.
-      if (asked.command.kind === "register") abandoned.push(request);
-      asked.done({ kind: "nodeDown", node, leaving: undefined });
+      if (outgoing.command.kind === "register") abandoned.push(request);
+      outgoing.done({ kind: "nodeDown", node, leaving: undefined });
     }
     if (abandoned.length > 0) setBounded(this.#abandonedAtDown, node, abandoned.slice(-MAX_CACHED_REPLIES));
     const served = this.#incoming.get(node);
@@ -174,20 +174,20 @@ export class RemoteCommands {
     }
     if (bytes > MAX_RESEND_BYTES) due.sort(([, left], [, right]) => left.askedAtMs - right.askedAtMs);
     let sent = 0;
-    for (const [request, asked] of due) {
+    for (const [request, outgoing] of due) {
       if (sent >= MAX_RESEND_BYTES) return;
-      sent += sizeOf(asked.command);
-      asked.askedAtMs = nowMs;
-      this.#send(request, asked);
+      sent += sizeOf(outgoing.command);
+      outgoing.askedAtMs = nowMs;
+      this.#send(request, outgoing);
     }
   }
 
-  #send(request: number, asked: OutgoingRequest): void {
-    this.#context.send(asked.to, {
+  #send(request: number, outgoing: OutgoingRequest): void {
+    this.#context.send(outgoing.to, {
       kind: "request",
       scope: this.#context.log.scope,
       request,
-      command: asked.command,
+      command: outgoing.command,
     });
   }
 

@@ -50,8 +50,8 @@ export function parseTokens(text: string): readonly AccessToken[] {
  *
  * @returns the trimmed token, because files and Kubernetes secrets often end with a line break
  */
-export function checkToken(given: string): string {
-  const token = given.trim();
+export function checkToken(candidate: string): string {
+  const token = candidate.trim();
   if (token.length >= MIN_TOKEN_CHARS && TOKEN.test(token)) return token;
   throw new InvalidArgumentError("token", "(hidden)", EXPECTED_TOKENS);
 }
@@ -77,15 +77,16 @@ export class AccessControl {
     this.checkHostAndOrigin(credentials);
     const { tokens } = this.#options;
     if (tokens.length === 0 && needed !== "admin") return;
-    const given = BEARER.exec(credentials.authorization ?? "")?.[1];
-    if (given === undefined)
+    const candidate = BEARER.exec(credentials.authorization ?? "")?.[1];
+    if (candidate === undefined)
       throw new ServiceError(
         "UNAUTHENTICATED",
         `This request needs a token that allows ${needed}. Send it as Authorization: Bearer …`,
       );
     let rank = 0;
     // Compare with every token, even after a match, so that timing reveals nothing.
-    for (const { scope, token } of tokens) if (isSameSecret(token, given)) rank = Math.max(rank, RANK[scope]);
+    for (const { scope, token } of tokens)
+      if (isSameSecret(token, candidate)) rank = Math.max(rank, RANK[scope]);
     if (rank === 0) throw new ServiceError("UNAUTHENTICATED", "The token is unknown.");
     if (rank < RANK[needed]) throw new ServiceError("FORBIDDEN", `The token does not allow ${needed}.`);
   }
@@ -126,7 +127,7 @@ export class AccessControl {
 /** True if the origin matches the host. Compares parsed URLs, because some proxies add the default port to `Host`. */
 function isOriginOf(origin: string, host: string): boolean {
   if (!URL.canParse(origin)) return false;
-  const { host: named, protocol } = new URL(origin);
+  const { host: originHost, protocol } = new URL(origin);
   const own = `${protocol}//${host}`;
-  return URL.canParse(own) && new URL(own).host === named;
+  return URL.canParse(own) && new URL(own).host === originHost;
 }

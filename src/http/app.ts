@@ -72,11 +72,11 @@ export function createApp(
 }
 
 function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
-  const { access, rateLimiter: buckets, clock, counts, limits, readiness } = parts;
+  const { access, rateLimiter, clock, counts, limits, readiness } = parts;
   app.use(async (c, next) => {
     // Read the client address from Node's request, because a fetch `Request` does not have it.
     const client = c.env.incoming.socket.remoteAddress ?? "";
-    const waitMs = isForwarded(c.env.incoming) ? 0 : buckets.take(client, clock.now());
+    const waitMs = isForwarded(c.env.incoming) ? 0 : rateLimiter.take(client, clock.now());
     if (waitMs > 0) {
       throw new ServiceError(
         "RATE_LIMITED",
@@ -168,8 +168,8 @@ function addOpenApiDocument(app: OpenAPIHono<ServiceEnv>): void {
 
 function notFound(app: OpenAPIHono<ServiceEnv>, c: Context<ServiceEnv>): ServiceError {
   const { method, path } = c.req;
-  const allow = METHODS.filter((one) =>
-    app.router.match(one, path)[0].some(([[, route]]) => route.method === one),
+  const allow = METHODS.filter((candidate) =>
+    app.router.match(candidate, path)[0].some(([[, route]]) => route.method === candidate),
   );
   if (allow.length === 0)
     return new ServiceError("NOT_FOUND", `${method} ${path} does not exist. See /openapi.json.`);

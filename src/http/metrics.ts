@@ -47,14 +47,14 @@ function valuesOf(collect: Collect): Iterable<readonly [Readonly<Record<string, 
   return typeof values === "number" ? [[{}, values]] : values;
 }
 
-function addTables({ node, tableFeeds: watching }: ServiceParts, gauge: AddMetric, counter: AddMetric): void {
-  const scopes = [...watching.scopes];
+function addTables({ node, tableFeeds }: ServiceParts, gauge: AddMetric, counter: AddMetric): void {
+  const scopes = [...tableFeeds.scopes];
   gauge(
     "nodes",
     "Nodes, as this node sees them",
     () => [
-      [{ state: "up" }, watching.nodes.count("up")],
-      [{ state: "suspect" }, watching.nodes.count("suspect")],
+      [{ state: "up" }, tableFeeds.nodes.count("up")],
+      [{ state: "suspect" }, tableFeeds.nodes.count("suspect")],
     ],
     "state",
   );
@@ -79,25 +79,25 @@ function addTables({ node, tableFeeds: watching }: ServiceParts, gauge: AddMetri
   counter(
     "members_purged",
     "Memberships that ended because the process or its node ended, by reason",
-    () => countsByLabel(watching.counts, "groups left", "reason", ({ kind }) => kind !== "released"),
+    () => countsByLabel(tableFeeds.counts, "groups left", "reason", ({ kind }) => kind !== "released"),
     "reason",
   );
   counter(
     "names_unregistered",
     "Names that lost their holder, by reason",
-    () => countsByLabel(watching.counts, "names unregistered", "reason"),
+    () => countsByLabel(tableFeeds.counts, "names unregistered", "reason"),
     "reason",
   );
   counter(
     "nodes_down",
     "Nodes that went down, by reason",
-    () => countsByLabel(watching.counts, "nodes down", "reason"),
+    () => countsByLabel(tableFeeds.counts, "nodes down", "reason"),
     "reason",
   );
   counter(
     "conflicts",
     "Name clashes that were settled, by outcome",
-    () => countsByLabel(watching.counts, "names clash", "outcome"),
+    () => countsByLabel(tableFeeds.counts, "names clash", "outcome"),
     "outcome",
   );
   gauge(
@@ -233,12 +233,12 @@ function addObjects({ node }: ServiceParts, gauge: AddMetric, counter: AddMetric
 }
 
 function addService(parts: ServiceParts, webSockets: WebSockets, gauge: AddMetric, counter: AddMetric): void {
-  const { counts, operations, sessions, tableFeeds: watching } = parts;
+  const { counts, operations, sessions, tableFeeds } = parts;
   gauge("http_sessions", "Open sessions", () => sessions.size);
   counter("http_sessions_opened", "Sessions opened", () => sessions.opened);
   gauge("http_session_events", "Events waiting for the clients of sessions", () => sessions.waiting);
   gauge("http_websockets", "Open WebSockets", () => webSockets.size);
-  gauge("http_watchers", "Open streams of watchers", () => watching.watchers);
+  gauge("http_watchers", "Open streams of watchers", () => tableFeeds.watchers);
   gauge("http_waits", "Requests waiting for the cluster", () => operations.waits);
   counter(
     "http_requests",

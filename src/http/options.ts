@@ -87,8 +87,8 @@ const schema = strictObject({
 export function parseServiceOptions(options: ServiceOptions): ServiceSettings {
   const parsed = schema.safeParse(options);
   if (!parsed.success) throw invalidOption(options, parsed.error.issues[0], OPTION_RULES);
-  const { tokens: given, ...rest } = parsed.data;
-  const tokens = given.map(({ scope, token }) => ({ scope, token: checkToken(token) }));
+  const { tokens: tokenInput, ...rest } = parsed.data;
+  const tokens = tokenInput.map(({ scope, token }) => ({ scope, token: checkToken(token) }));
   if (tokens.length === 0 && !isLoopback(rest.host))
     throw new InvalidArgumentError(
       "host",

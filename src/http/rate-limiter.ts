@@ -36,8 +36,8 @@ export class RateLimiter {
   take(client: string, now: Now): number {
     const { requestBurst, requestsPerSecond } = this.#limits;
     const known = this.#buckets.get(client) ?? { tokens: requestBurst, atMs: now.monotonicMs };
-    const earned = ((now.monotonicMs - known.atMs) * requestsPerSecond) / 1_000;
-    const left = Math.min(requestBurst, known.tokens + earned);
+    const refill = ((now.monotonicMs - known.atMs) * requestsPerSecond) / 1_000;
+    const left = Math.min(requestBurst, known.tokens + refill);
     this.#buckets.delete(client);
     this.#buckets.set(client, { tokens: left >= 1 ? left - 1 : left, atMs: now.monotonicMs });
     evictOldest(this.#buckets, MAX_CLIENTS);

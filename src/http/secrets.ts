@@ -10,8 +10,8 @@ export function secretId(random: Random): string {
 }
 
 /** Compares in constant time, so that timing does not reveal how much of a guess was right. */
-export function isSameSecret(one: string, other: string): boolean {
-  return timingSafeEqual(digest(one), digest(other));
+export function isSameSecret(a: string, b: string): boolean {
+  return timingSafeEqual(digest(a), digest(b));
 }
 
 function digest(text: string): Buffer {

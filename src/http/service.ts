@@ -75,7 +75,7 @@ async function createParts(
   const relay = new Relay({ node, clock, random, limits });
   const readiness = await Readiness.create(node, clock, isStrict, secretId(random), relay.process);
   const sessions = new Sessions({ node, scopes: opened, clock, random, limits, home: relay.process.pid });
-  const watching = new TableFeeds({
+  const tableFeeds = new TableFeeds({
     node,
     scopes: [...opened.values()],
     clock,
@@ -101,7 +101,7 @@ async function createParts(
     sessions,
     relay,
     operations: new Operations({ node, clock, scopes: opened, sessions, limits }),
-    tableFeeds: watching,
+    tableFeeds: tableFeeds,
     readiness,
     counts: { requests: new Map(), problems: new Map() },
   };
@@ -150,7 +150,7 @@ class HttpService implements Service {
       socket.once("close", () => this.#sockets.delete(socket));
     });
     this.#server.on("upgrade", (incoming, socket, head) => this.#upgrade(incoming, socket, head));
-    parts.relay.serve((line) => this.#server.emit("connection", line));
+    parts.relay.serve((tunnel) => this.#server.emit("connection", tunnel));
   }
 
   get port(): number {
@@ -185,13 +185,13 @@ class HttpService implements Service {
   }
 
   async #close(deadlineMs: number): Promise<void> {
-    const { clock, readiness, relay, sessions, tableFeeds: watching } = this.#parts;
+    const { clock, readiness, relay, sessions, tableFeeds } = this.#parts;
     readiness.leave();
     sessions.close();
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
     this.#webSockets.close();
     sessions.endAll();
-    watching.stop();
+    tableFeeds.stop();
     const relayClosed = relay.close();
     this.#server.closeIdleConnections();
     const cancelTimer = clock.after(deadlineMs, () => {
@@ -204,7 +204,7 @@ class HttpService implements Service {
   }
 
   #upgrade(incoming: IncomingMessage, socket: Duplex, head: Buffer): void {
-    const { rateLimiter: buckets, clock, logger } = this.#parts;
+    const { rateLimiter, clock, logger } = this.#parts;
     // Ignore socket errors: they only close this connection.
     socket.on("error", () => {});
     if (incoming.headers.upgrade?.toLowerCase() !== "websocket") {
@@ -214,7 +214,7 @@ class HttpService implements Service {
     try {
       const url = urlOf(incoming);
       if (!isForwarded(incoming)) {
-        const retryAfterMs = buckets.take(incoming.socket.remoteAddress ?? "", clock.now());
+        const retryAfterMs = rateLimiter.take(incoming.socket.remoteAddress ?? "", clock.now());
         if (retryAfterMs > 0) throw new ServiceError("RATE_LIMITED", "Too many requests.", { retryAfterMs });
         this.#webSockets.check(incoming);
       }

@@ -289,9 +289,9 @@ export class LimitExceededError extends RollcallError {
     readonly limit: string,
     readonly allowed: number,
     what: string,
-    most = `limits.${limit} is ${allowed}`,
+    limitText = `limits.${limit} is ${allowed}`,
   ) {
-    super(`${what} (${most}).`);
+    super(`${what} (${limitText}).`);
   }
 }
 

@@ -108,12 +108,12 @@ function whyInexact(literal: string): string | undefined {
   const [digits = "", exponent] = literal.split(/e/i);
   if (literal.length < MIN_INEXACT_CHARS && exponent === undefined) return undefined;
   const value = Number(literal);
-  const shown = literal.length > MAX_SHOWN_CHARS ? `${literal.slice(0, MAX_SHOWN_CHARS)}…` : literal;
+  const excerpt = literal.length > MAX_SHOWN_CHARS ? `${literal.slice(0, MAX_SHOWN_CHARS)}…` : literal;
   // The number overflows to infinity or underflows to zero.
   if (!Number.isFinite(value) || (value === 0 && /[1-9]/.test(digits)))
-    return `is ${shown}, which does not fit into a 64-bit float. Send it as a string.`;
+    return `is ${excerpt}, which does not fit into a 64-bit float. Send it as a string.`;
   // Integers are often ids, so they must round-trip exactly. Large integers that do are accepted, because JavaScript sends them.
   if (/^-?\d+$/.test(literal) && String(value) !== literal)
-    return `is ${shown}, which loses digits as a 64-bit float. Send it as a string.`;
+    return `is ${excerpt}, which loses digits as a 64-bit float. Send it as a string.`;
   return undefined;
 }

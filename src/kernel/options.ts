@@ -12,13 +12,13 @@ const HIDDEN = "(hidden)";
  * @param prefix precedes the key in the `path` of the error
  * @throws InvalidArgumentError
  */
-export function checkKeys(given: object, known: ReadonlySet<string>, owner: string, prefix = ""): void {
-  if (typeof given !== "object" || given === null)
-    throw new InvalidArgumentError("options", given, "an object");
-  for (const option in given) {
+export function checkKeys(options: object, known: ReadonlySet<string>, owner: string, prefix = ""): void {
+  if (typeof options !== "object" || options === null)
+    throw new InvalidArgumentError("options", options, "an object");
+  for (const option in options) {
     // Properties that were added to `Object.prototype` are not options.
-    if (known.has(option) || !Object.hasOwn(given, option)) continue;
-    throw unknownOption(prefix + option, Reflect.get(given, option), { option, owner, known });
+    if (known.has(option) || !Object.hasOwn(options, option)) continue;
+    throw unknownOption(prefix + option, Reflect.get(options, option), { option, owner, known });
   }
 }
 
@@ -43,14 +43,14 @@ export function invalidOption(
 ): InvalidArgumentError {
   const { owner, pathText = (keys) => keys.join(".") || "options" } = rules;
   const path = issue?.path.map(String) ?? [];
-  const shown = (keys: readonly string[]): unknown => {
+  const displayValue = (keys: readonly string[]): unknown => {
     const value = valueAt(options, keys);
     return rules.isSecret(keys, value) ? HIDDEN : value;
   };
   const known = issue?.code === "unrecognized_keys" ? rules.known(path) : undefined;
   if (issue?.code === "unrecognized_keys" && known !== undefined) {
     const keys = [...path, issue.keys[0] ?? ""];
-    return unknownOption(pathText(keys), shown(keys), {
+    return unknownOption(pathText(keys), displayValue(keys), {
       option: keys.join("."),
       owner,
       known,
@@ -58,5 +58,5 @@ export function invalidOption(
   }
   const isNoObject = issue === undefined || (issue.code === "invalid_type" && issue.expected === "object");
   const expected = rules.expected(path) ?? (isNoObject ? "an object" : issue.message);
-  return new InvalidArgumentError(pathText(path), shown(path), expected);
+  return new InvalidArgumentError(pathText(path), displayValue(path), expected);
 }

@@ -114,8 +114,8 @@ export class ScopeSet {
       if (peer.scopes.includes(name)) scope.peerUp(peer.id, this.#nowMs);
     }
     if (this.#isRetiring) scope.leave(this.#nowMs);
-    const asked = peers.map((peer) => peer.id);
-    this.#openings.begin(name, request, asked, this.#nowMs);
+    const peerIds = peers.map((peer) => peer.id);
+    this.#openings.begin(name, request, peerIds, this.#nowMs);
   }
 
   command(command: ScopeCommand, now: Now): void {

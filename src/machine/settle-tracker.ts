@@ -92,9 +92,9 @@ export class SettleTracker {
 
   #ask(request: number, wants: readonly RequiredPosition[], waiting: Set<NodeId>): void {
     for (const peer of waiting) {
-      const concerning = wants.filter((want) => this.#port.hasOpen(peer, want.scope));
-      if (concerning.length === 0) waiting.delete(peer);
-      else this.#port.send(peer, { kind: "settleAsk", request, wants: concerning });
+      const relevant = wants.filter((want) => this.#port.hasOpen(peer, want.scope));
+      if (relevant.length === 0) waiting.delete(peer);
+      else this.#port.send(peer, { kind: "settleAsk", request, wants: relevant });
     }
   }
 }

@@ -101,11 +101,11 @@ export class Admission {
    * 1. The earlier n1 briefly disconnects. 2. A later n1 finds the name unused, and takes over. 3. The earlier n1 returns,
    * broadcasts a hello that peers ignore, and makes the later one close. 4. It would stay unknown until its next heartbeat.
    */
-  peerDown({ blockedPredecessor: shutOut }: Peer, nowMs: number): void {
-    if (shutOut === undefined) return;
+  peerDown({ blockedPredecessor }: Peer, nowMs: number): void {
+    if (blockedPredecessor === undefined) return;
     // Reset its handshake: it may have been challenged just before it was blocked, and its reply ignored.
-    this.#handshake.forget(shutOut);
-    this.heard(shutOut, nowMs);
+    this.#handshake.forget(blockedPredecessor);
+    this.heard(blockedPredecessor, nowMs);
   }
 
   /** Records the goodbye of an incarnation that is not up, so that its delayed frames are not mistaken for a new node. */

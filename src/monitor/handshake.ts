@@ -68,15 +68,15 @@ export class Handshake {
   /** Invalidates all outstanding nonces, because their echoes would only prove that a node was alive in the past. */
   invalidateNonces(): void {
     this.#broadcastNonce = 0;
-    for (const stranger of this.#pending.values()) stranger.nonce = 0;
+    for (const handshake of this.#pending.values()) handshake.nonce = 0;
   }
 
   /** True if `echo` proves that `node` is alive. @param floor nonces up to this one are too old to count */
   accepts(node: NodeId, echo: number, floor: number, nowMs: number): boolean {
     if (echo === 0 || echo <= floor) return false;
     if (echo === this.#broadcastNonce) return nowMs <= this.#broadcastAtMs + NONCE_TTL_MS;
-    const stranger = this.#pending.get(node);
-    return stranger !== undefined && stranger.nonce === echo && nowMs <= stranger.nonceAtMs + NONCE_TTL_MS;
+    const handshake = this.#pending.get(node);
+    return handshake !== undefined && handshake.nonce === echo && nowMs <= handshake.nonceAtMs + NONCE_TTL_MS;
   }
 
   /**
@@ -84,49 +84,49 @@ export class Handshake {
    * Returns false if there are too many pending handshakes.
    */
   heard(node: NodeId, nowMs: number): boolean {
-    const stranger = this.#getOrCreate(node, nowMs);
-    if (stranger === undefined) return false;
-    stranger.heardAtMs = nowMs;
-    if (stranger.refused) return true;
-    stranger.challengesInARow = 0;
+    const handshake = this.#getOrCreate(node, nowMs);
+    if (handshake === undefined) return false;
+    handshake.heardAtMs = nowMs;
+    if (handshake.refused) return true;
+    handshake.challengesInARow = 0;
     this.#schedule(
-      stranger,
-      Math.max(nowMs + CHALLENGE_DELAY_MS, stranger.challengedAtMs + CHALLENGE_EVERY_MS),
+      handshake,
+      Math.max(nowMs + CHALLENGE_DELAY_MS, handshake.challengedAtMs + CHALLENGE_EVERY_MS),
     );
     return true;
   }
 
   /** Records a challenge to `node` and returns its nonce. Returns 0 if the node is rejected or too many handshakes are pending. */
   challenge(node: NodeId, nowMs: number): number {
-    const stranger = this.#getOrCreate(node, nowMs);
-    if (stranger === undefined || stranger.refused) return 0;
-    if (stranger.nonce === 0 || nowMs > stranger.nonceAtMs + NONCE_TTL_MS) {
+    const handshake = this.#getOrCreate(node, nowMs);
+    if (handshake === undefined || handshake.refused) return 0;
+    if (handshake.nonce === 0 || nowMs > handshake.nonceAtMs + NONCE_TTL_MS) {
       this.#lastNonce += 1;
-      stranger.nonce = this.#lastNonce;
-      stranger.nonceAtMs = nowMs;
+      handshake.nonce = this.#lastNonce;
+      handshake.nonceAtMs = nowMs;
     }
-    stranger.challenges += 1;
-    stranger.challengesInARow += 1;
-    stranger.challengedAtMs = nowMs;
-    stranger.dueMs = Number.POSITIVE_INFINITY;
-    if (stranger.challengesInARow < MAX_CHALLENGES_IN_A_ROW)
-      this.#schedule(stranger, nowMs + CHALLENGE_EVERY_MS);
-    return stranger.nonce;
+    handshake.challenges += 1;
+    handshake.challengesInARow += 1;
+    handshake.challengedAtMs = nowMs;
+    handshake.dueMs = Number.POSITIVE_INFINITY;
+    if (handshake.challengesInARow < MAX_CHALLENGES_IN_A_ROW)
+      this.#schedule(handshake, nowMs + CHALLENGE_EVERY_MS);
+    return handshake.nonce;
   }
 
   /** True if the node was challenged within the last `CHALLENGE_EVERY_MS`. */
   wasJustChallenged(node: NodeId, nowMs: number): boolean {
-    const stranger = this.#pending.get(node);
-    return stranger !== undefined && nowMs < stranger.challengedAtMs + CHALLENGE_EVERY_MS;
+    const handshake = this.#pending.get(node);
+    return handshake !== undefined && nowMs < handshake.challengedAtMs + CHALLENGE_EVERY_MS;
   }
 
   /** Rejects a node, so that it is not challenged for as long as it is remembered. Returns true the first time. */
   refuse(node: NodeId, nowMs: number): boolean {
-    const stranger = this.#getOrCreate(node, nowMs);
-    if (stranger === undefined || stranger.refused) return false;
-    stranger.refused = true;
-    stranger.nonce = 0;
-    stranger.dueMs = Number.POSITIVE_INFINITY;
+    const handshake = this.#getOrCreate(node, nowMs);
+    if (handshake === undefined || handshake.refused) return false;
+    handshake.refused = true;
+    handshake.nonce = 0;
+    handshake.dueMs = Number.POSITIVE_INFINITY;
     return true;
   }
 
@@ -140,29 +140,29 @@ export class Handshake {
     if (nowMs < this.#dueMs) return [];
     const due: NodeId[] = [];
     this.#dueMs = Number.POSITIVE_INFINITY;
-    for (const [node, stranger] of this.#pending) {
-      const endsMs = stranger.heardAtMs + HANDSHAKE_TTL_MS;
+    for (const [node, handshake] of this.#pending) {
+      const endsMs = handshake.heardAtMs + HANDSHAKE_TTL_MS;
       if (endsMs <= nowMs) {
         this.#pending.delete(node);
         continue;
       }
-      if (stranger.dueMs <= nowMs) {
+      if (handshake.dueMs <= nowMs) {
         due.push(node);
-        stranger.dueMs = Number.POSITIVE_INFINITY;
+        handshake.dueMs = Number.POSITIVE_INFINITY;
       }
-      this.#dueMs = Math.min(this.#dueMs, stranger.dueMs, endsMs);
+      this.#dueMs = Math.min(this.#dueMs, handshake.dueMs, endsMs);
     }
     return due.sort();
   }
 
   /** True if a handshake may still succeed with a node that was first heard by `firstHeardByMs`. */
   hasPendingHandshake(firstHeardByMs: number, nowMs: number): boolean {
-    for (const stranger of this.#pending.values()) {
-      if (stranger.refused || stranger.firstHeardAtMs > firstHeardByMs) continue;
-      if (stranger.challenges > MAX_DISCOVERY_CHALLENGES) continue;
-      if (nowMs < stranger.challengedAtMs + CHALLENGE_EVERY_MS) return true;
-      const isPlanned = stranger.dueMs !== Number.POSITIVE_INFINITY;
-      if (isPlanned && stranger.challenges < MAX_DISCOVERY_CHALLENGES) return true;
+    for (const handshake of this.#pending.values()) {
+      if (handshake.refused || handshake.firstHeardAtMs > firstHeardByMs) continue;
+      if (handshake.challenges > MAX_DISCOVERY_CHALLENGES) continue;
+      if (nowMs < handshake.challengedAtMs + CHALLENGE_EVERY_MS) return true;
+      const isPlanned = handshake.dueMs !== Number.POSITIVE_INFINITY;
+      if (isPlanned && handshake.challenges < MAX_DISCOVERY_CHALLENGES) return true;
     }
     return false;
   }
@@ -171,7 +171,7 @@ export class Handshake {
     const known = this.#pending.get(node);
     if (known !== undefined) return known;
     if (this.#pending.size >= MAX_PENDING_HANDSHAKES) return undefined;
-    const stranger: PendingHandshake = {
+    const handshake: PendingHandshake = {
       nonce: 0,
       nonceAtMs: 0,
       firstHeardAtMs: nowMs,
@@ -182,13 +182,13 @@ export class Handshake {
       challenges: 0,
       refused: false,
     };
-    this.#pending.set(node, stranger);
+    this.#pending.set(node, handshake);
     this.#dueMs = Math.min(this.#dueMs, nowMs + HANDSHAKE_TTL_MS);
-    return stranger;
+    return handshake;
   }
 
-  #schedule(stranger: PendingHandshake, atMs: number): void {
-    stranger.dueMs = Math.min(stranger.dueMs, atMs);
-    this.#dueMs = Math.min(this.#dueMs, stranger.dueMs);
+  #schedule(handshake: PendingHandshake, atMs: number): void {
+    handshake.dueMs = Math.min(handshake.dueMs, atMs);
+    this.#dueMs = Math.min(this.#dueMs, handshake.dueMs);
   }
 }

@@ -88,10 +88,10 @@ export class Tombstones {
     this.#byNode.delete(node);
     this.#byNode.set(node, { cause, nonceFloor: floor });
     if (this.#byNode.size <= MAX_TOMBSTONES) return;
-    for (const [oldest, stone] of this.#byNode) {
+    for (const [oldest, tombstone] of this.#byNode) {
       this.#byNode.delete(oldest);
       // An evicted node looks like one never met, so its nonce floor must apply to every node without a tombstone.
-      this.#evictedNonceFloor = Math.max(this.#evictedNonceFloor, stone.nonceFloor);
+      this.#evictedNonceFloor = Math.max(this.#evictedNonceFloor, tombstone.nonceFloor);
       return;
     }
   }

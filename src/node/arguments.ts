@@ -25,7 +25,7 @@ export function toPid(value: PidLike | unknown, path = "pid"): Pid {
 
 export function toPids(value: PidLike | readonly PidLike[], path = "pid"): readonly Pid[] {
   if (!Array.isArray(value)) return [toPid(value, path)];
-  return value.map((one: unknown, index) => toPid(one, `${path}[${index}]`));
+  return value.map((item: unknown, index) => toPid(item, `${path}[${index}]`));
 }
 
 const WAIT_OPTION_KEYS = keysOf<WaitingOptions>({ timeoutMs: true, signal: true });
@@ -95,19 +95,19 @@ export function checkSpawnOptions(
   mailbox: number,
 ): ProcessSettings {
   if (handler !== undefined) checkFunction(handler, "handler", "a function: (message, context) => answer");
-  const given = checkOptions(options, "spawn") ?? {};
-  const onError = given.onError ?? "continue";
+  const checked = checkOptions(options, "spawn") ?? {};
+  const onError = checked.onError ?? "continue";
   if (onError !== "continue" && onError !== "exit") {
     throw new InvalidArgumentError("onError", onError, '"continue" or "exit"');
   }
-  if (given.onNotice !== undefined)
-    checkFunction(given.onNotice, "onNotice", "a function: (notice, context) => void");
+  if (checked.onNotice !== undefined)
+    checkFunction(checked.onNotice, "onNotice", "a function: (notice, context) => void");
   return {
     handler,
-    concurrency: checkPositiveInt("concurrency", given.concurrency ?? 1, MAX_CONCURRENCY),
-    mailbox: checkPositiveInt("mailbox", given.mailbox ?? mailbox, MAX_MAILBOX),
+    concurrency: checkPositiveInt("concurrency", checked.concurrency ?? 1, MAX_CONCURRENCY),
+    mailbox: checkPositiveInt("mailbox", checked.mailbox ?? mailbox, MAX_MAILBOX),
     onError,
-    onNotice: given.onNotice,
+    onNotice: checked.onNotice,
   };
 }
 

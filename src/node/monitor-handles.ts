@@ -100,10 +100,10 @@ export class MonitorHandles {
 
   /** @throws LimitExceededError */
   #reserve(): { readonly id: number; readonly promise: Promise<Down> } {
-    const { limits, machine, limitErrors: refusals } = this.#core;
+    const { limits, machine, limitErrors } = this.#core;
     if (this.#open.size >= limits.monitors) {
       const what = "This node has too many monitors";
-      throw refusals.error("monitors", () => new LimitExceededError("monitors", limits.monitors, what));
+      throw limitErrors.error("monitors", () => new LimitExceededError("monitors", limits.monitors, what));
     }
     const { tables } = machine.budgets;
     if (this.#open.size >= RESERVED_MONITORS && !tables.hasRoom(MONITOR_BYTES))

@@ -68,8 +68,8 @@ export class ObjectMessaging {
     const { args = [], call: method, id } = checkMessage(Value.encode(message, limit, "message").get());
     const { signal, timeoutMs } = toWaitOptions("call", options, limits.callMs);
     signal?.throwIfAborted();
-    const given = Value.encode(args, limit, "message.args");
-    return this.#objects.call({ type, key, method, id, signal, timeoutMs }, given);
+    const encodedArgs = Value.encode(args, limit, "message.args");
+    return this.#objects.call({ type, key, method, id, signal, timeoutMs }, encodedArgs);
   }
 }
 

@@ -200,13 +200,13 @@ export function parseOptions(input: unknown): NodeSettings {
 }
 
 /** Fills in the timeouts whose defaults depend on other timeouts, and checks their required order. */
-function completeTimes(given: z.infer<typeof failureDetection>): FailureDetection {
-  const { heartbeatMs } = given;
-  const suspectAfterMs = given.suspectAfterMs ?? Math.max(DEFAULT_TIMES.suspectAfterMs, 3 * heartbeatMs);
+function completeTimes(input: z.infer<typeof failureDetection>): FailureDetection {
+  const { heartbeatMs } = input;
+  const suspectAfterMs = input.suspectAfterMs ?? Math.max(DEFAULT_TIMES.suspectAfterMs, 3 * heartbeatMs);
   const deadAfterMs =
-    given.deadAfterMs ?? Math.max(DEFAULT_TIMES.deadAfterMs, Math.ceil((suspectAfterMs * 8) / 3));
-  const arbiterTimeoutMs = given.arbiterTimeoutMs ?? Math.max(DEFAULT_ARBITER_TIMEOUT_MS, suspectAfterMs);
-  const times = { ...given, suspectAfterMs, deadAfterMs, arbiterTimeoutMs };
+    input.deadAfterMs ?? Math.max(DEFAULT_TIMES.deadAfterMs, Math.ceil((suspectAfterMs * 8) / 3));
+  const arbiterTimeoutMs = input.arbiterTimeoutMs ?? Math.max(DEFAULT_ARBITER_TIMEOUT_MS, suspectAfterMs);
+  const times = { ...input, suspectAfterMs, deadAfterMs, arbiterTimeoutMs };
   checkAtLeast(times, "suspectAfterMs", 2 * heartbeatMs, "twice heartbeatMs");
   checkAtLeast(times, "deadAfterMs", suspectAfterMs + 1, "more than suspectAfterMs");
   checkAtLeast(times, "arbiterTimeoutMs", suspectAfterMs, "the value of suspectAfterMs");

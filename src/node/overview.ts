@@ -82,7 +82,7 @@ export async function objectTypesOf(node: ClusterNode): Promise<readonly ObjectT
       strict: first.strict,
       stored: first.isStored,
       free: countShards((shard) => !metas.some(({ shards }) => hasBit(shards, shard))),
-      hosts: hosts.sort((one, other) => compareText(one.node, other.node)),
+      hosts: hosts.sort((a, b) => compareText(a.node, b.node)),
       missedBy: [],
     };
   });
@@ -90,7 +90,7 @@ export async function objectTypesOf(node: ClusterNode): Promise<readonly ObjectT
     ...{ type, strict: false, stored: false, free: SHARDS, hosts: [] },
     missedBy,
   }));
-  return [...hosted, ...unhosted].sort((one, other) => compareText(one.type, other.type));
+  return [...hosted, ...unhosted].sort((a, b) => compareText(a.type, b.type));
 }
 
 /** Returns all singletons, sorted by name. */
@@ -111,7 +111,7 @@ export function singletonsOf({ groups }: Pick<ClusterNode, "groups">): readonly 
       ),
     };
   });
-  return views.sort((one, other) => compareText(one.name, other.name));
+  return views.sort((a, b) => compareText(a.name, b.name));
 }
 
 function unhostedTypes({ groups }: ClusterNode): Map<string, NodeId[]> {

@@ -222,8 +222,8 @@ function makeCore(
     checkOpen: hooks.checkOpen,
     checkAcceptsWork: hooks.checkAcceptsWork,
   };
-  const use = (made: LateBoundParts): void => {
-    late = made;
+  const use = (lateParts: LateBoundParts): void => {
+    late = lateParts;
   };
   return { core, log, turn, runQueue, bindLate: use };
 }

@@ -175,9 +175,9 @@ export class RunningNode implements ClusterNode {
   send(to: Address | ObjectAddress, message: unknown, options?: SendOptions): void {
     try {
       this.#shell.checkOpen();
-      const given = checkOptions(options, "send");
-      if (isObjectAddress(to)) this.#objectMessaging.send(to, message, given);
-      else this.#parts.messaging.send(to, message, given);
+      const checked = checkOptions(options, "send");
+      if (isObjectAddress(to)) this.#objectMessaging.send(to, message, checked);
+      else this.#parts.messaging.send(to, message, checked);
     } catch (error) {
       this.#parts.core.sendFailures.handle(error);
     }
@@ -185,10 +185,10 @@ export class RunningNode implements ClusterNode {
 
   async call<T = unknown>(to: Address | ObjectAddress, message: unknown, options?: CallOptions): Promise<T> {
     this.#shell.checkOpen();
-    const given = checkOptions(options, "call");
+    const checked = checkOptions(options, "call");
     const answer = isObjectAddress(to)
-      ? this.#objectMessaging.call(to, message, given)
-      : this.#parts.messaging.call(to, message, given);
+      ? this.#objectMessaging.call(to, message, checked)
+      : this.#parts.messaging.call(to, message, checked);
     // The reply type is a contract between caller and callee, and is not checked.
     return (await answer) as T;
   }

@@ -118,8 +118,8 @@ export class ScopeNames implements Names {
   async unregister(name: string, options?: UnregisterOptions): Promise<boolean> {
     this.#core.checkOpen();
     checkText(name, "name");
-    const given = checkOptions(options, "unregister")?.pid;
-    const pid = given === undefined ? undefined : toPid(given);
+    const pidOption = checkOptions(options, "unregister")?.pid;
+    const pid = pidOption === undefined ? undefined : toPid(pidOption);
     const wait = this.#waitOptions("unregister", name, options);
     const refusal = this.#core.requests.rejectIfFull(wait);
     if (refusal !== undefined) return refusal;

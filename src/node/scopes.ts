@@ -137,20 +137,20 @@ export class Scopes {
 
   /** Subscribes to a scope. Returns a promise for the bus's confirmation, or undefined if there is nothing to wait for. */
   #subscribe(scope: string, hash: string): Promise<void> | undefined {
-    const asked = this.#unconfirmed.get(scope);
-    if (asked !== undefined) return asked;
+    const pending = this.#unconfirmed.get(scope);
+    if (pending !== undefined) return pending;
     const own = this.#core.subjects.scope(scope);
     const subject = Subjects.withAnySender(own);
     this.#hashes.add(hash);
     this.#connection.subscribe(subject);
-    const asking = this.#connection.confirm?.(own).finally(() => this.#unconfirmed.delete(scope));
-    if (asking === undefined) return undefined;
-    this.#unconfirmed.set(scope, asking);
-    asking.catch(() => {
+    const confirmation = this.#connection.confirm?.(own).finally(() => this.#unconfirmed.delete(scope));
+    if (confirmation === undefined) return undefined;
+    this.#unconfirmed.set(scope, confirmation);
+    confirmation.catch(() => {
       this.#hashes.delete(hash);
       this.#connection.unsubscribe(subject);
     });
-    return asking;
+    return confirmation;
   }
 
   /** Called when a node came up, went down, or opened a scope. */

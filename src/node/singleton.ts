@@ -279,8 +279,8 @@ class Candidate<T> implements Singleton {
     try {
       await this.#core.runQueue.runOrWait(() => {
         if (!isHeld()) return;
-        const handed = state?.mutableCopy() as T | undefined;
-        started = role.start(this.#start, { handed, token: lease?.token, signal, isHeld });
+        const handoverState = state?.mutableCopy() as T | undefined;
+        started = role.start(this.#start, { handed: handoverState, token: lease?.token, signal, isHeld });
       });
       if (started === undefined) return false;
       // If `start` is slow on every node, the last node that tries is allowed to finish.

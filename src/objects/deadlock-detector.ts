@@ -59,11 +59,11 @@ export class DeadlockDetector {
   }
 
   async #check(): Promise<void> {
-    const { outgoingCalls: asked, turns } = this.#object;
+    const { outgoingCalls, turns } = this.#object;
     const nested = turns.filter(({ chain }) => chain.length > 0);
     if (nested.length === 0) return;
     // An object without outgoing calls is merely busy, so it cannot be part of a deadlock.
-    if (asked !== undefined) await Promise.all(nested.map((turn) => this.#checkCall(turn)));
+    if (outgoingCalls !== undefined) await Promise.all(nested.map((turn) => this.#checkCall(turn)));
     if (!this.#isStopped) this.watch();
   }
 
@@ -80,13 +80,13 @@ export class DeadlockDetector {
 
 /** Follows an object's outgoing calls in search of `goal`. @returns the queued calls of the cycle, or undefined if there is none */
 export async function findCycle(
-  { outgoingCalls: asked }: WaitGraphNode,
+  { outgoingCalls }: WaitGraphNode,
   goal: CallLink,
   steps: number,
   probe: CycleProbe,
 ): Promise<readonly CallLink[] | undefined> {
   if (steps >= MAX_CYCLE_LENGTH) return undefined;
-  for (const [by, [type, key]] of asked ?? []) {
+  for (const [by, [type, key]] of outgoingCalls ?? []) {
     if (nameOf(by) === nameOf(goal)) return [];
     const rest = await probe(type, key, { by, goal, steps: steps + 1 }).catch(() => undefined);
     if (rest !== undefined) return rest;

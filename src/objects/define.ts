@@ -81,9 +81,9 @@ export function checked<S, In, Value, Out>(
   schema: StandardSchema<In, Value>,
   run: (self: Self<S>, input: Value) => Out,
 ): (self: Self<S>, input: In) => Out {
-  const judge = createValidator(schema as StandardSchema);
+  const validator = createValidator(schema as StandardSchema);
   return (self, input) => {
-    const judgement = judge?.validate("input", () => input);
+    const judgement = validator?.validate("input", () => input);
     if (judgement === undefined || judgement.fits) return run(self, (judgement?.value ?? input) as Value);
     const { expected, keys } = judgement;
     const part = valueAtPath(input, keys);

@@ -173,7 +173,7 @@ export class ObjectMemory {
 
   #evict(): void {
     const last = this.#newest;
-    for (let looked = 0; looked < EVICTIONS_PER_PASS && this.#mustEvict; looked += 1) {
+    for (let scanned = 0; scanned < EVICTIONS_PER_PASS && this.#mustEvict; scanned += 1) {
       const entry = this.#oldest as Evictable;
       if (entry.evict()) this.#counts.evictions += 1;
       // The object is busy, which counts as a use.

@@ -5,15 +5,15 @@
 export function hasRoom<T>(
   queue: T[],
   limit: number,
-  isAwaited: (one: T) => boolean,
-  onDropped: (one: T) => void,
+  isAwaited: (item: T) => boolean,
+  onDropped: (item: T) => void,
 ): boolean {
   const [first] = queue;
   if (queue.length < limit || first === undefined) return true;
   if (isAwaited(first)) return false;
-  for (const one of queue.splice(0)) {
-    if (isAwaited(one)) queue.push(one);
-    else onDropped(one);
+  for (const item of queue.splice(0)) {
+    if (isAwaited(item)) queue.push(item);
+    else onDropped(item);
   }
   return queue.length < limit;
 }

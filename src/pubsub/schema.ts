@@ -144,9 +144,9 @@ function validate(schema: StandardSchema, message: unknown, path: string): Valid
     result = schema["~standard"].validate(message);
   } catch (error) {
     const message = `${path} threw an error. It must return a list of issues instead.`;
-    const misbehaviour = new InvalidArgumentError(path, error, EXPECTED_RESULT, message);
-    misbehaviour.cause = error;
-    throw misbehaviour;
+    const schemaError = new InvalidArgumentError(path, error, EXPECTED_RESULT, message);
+    schemaError.cause = error;
+    throw schemaError;
   }
   if (typeof result !== "object" || result === null)
     throw new InvalidArgumentError(path, result, EXPECTED_RESULT);

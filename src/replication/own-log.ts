@@ -45,9 +45,9 @@ export class OwnLog<Op> implements Evictable {
   }
 
   evict(): void {
-    const kept = this.bytes * KEPT_IN_EVICTION;
+    const targetBytes = this.bytes * KEPT_IN_EVICTION;
     this.#evictedUpTo = Math.max(this.#evictedUpTo, this.#position - this.#tail.length);
-    for (; this.bytes > kept; this.#evictedUpTo += 1) {
+    for (; this.bytes > targetBytes; this.#evictedUpTo += 1) {
       const slot = this.#evictedUpTo % this.#tailOperations;
       this.#tail[slot] = undefined;
       this.#resize(slot, 0);

@@ -194,8 +194,8 @@ export class Replication<Op> implements ScopeLog<Op> {
     this.#unsentBytes = 0;
   }
 
-  #mayAnswer(asker: NodeId, nowMs: number): boolean {
-    if (this.#replyLimiter.take(asker, nowMs)) return true;
+  #mayAnswer(requester: NodeId, nowMs: number): boolean {
+    if (this.#replyLimiter.take(requester, nowMs)) return true;
     this.counts.questionsIgnored += 1;
     return false;
   }

@@ -135,6 +135,6 @@ export class SnapshotServer<Op> {
 }
 
 /** Returns the chunk to send next. A request for any chunk other than `halfwayChunk` means that this chunk was lost. */
-function nextChunkToSend({ halfwayChunk: half, next }: OutgoingSnapshot<unknown>, asked: number): number {
-  return asked === half ? next : asked;
+function nextChunkToSend({ halfwayChunk: half, next }: OutgoingSnapshot<unknown>, requested: number): number {
+  return requested === half ? next : requested;
 }

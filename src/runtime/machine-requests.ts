@@ -121,9 +121,9 @@ export class MachineRequests {
    * @param queued the options of a command, which is also refused if the queue is too long for its timeout
    */
   rejectIfFull(queued?: WaitOptions): Promise<never> | undefined {
-    const { queue, limitErrors: refusals, waits } = this.#context;
+    const { queue, limitErrors, waits } = this.#context;
     if (!waits.hasRoom(waits.budget.allowed * RESERVED_FRACTION + WAIT_BYTES))
-      return this.#rejected(refusals.error("waits", () => waits.limitError()));
+      return this.#rejected(limitErrors.error("waits", () => waits.limitError()));
     if (queued === undefined || queue.expectedWaitMs <= queued.timeoutMs * MAX_QUEUED_FRACTION)
       return undefined;
     return this.#rejected(this.#context.tooSlow());

@@ -351,11 +351,11 @@ export class LocalProcess implements Process, Runnable {
   /** Detects a deadlock: refuses a call that is queued behind the very handler that waits for its reply. */
   #detectCycle(reply: ReplyTo, chain: CallChain): void {
     const message = this.#started;
-    const circle = this.#settings.concurrency === 1 ? findCallCycle(chain, this.pid, message) : undefined;
-    if (circle === undefined) return;
+    const cycle = this.#settings.concurrency === 1 ? findCallCycle(chain, this.pid, message) : undefined;
+    if (cycle === undefined) return;
     const shareMs = (reply.expiresAtMs - this.#host.nowMs()) * CYCLE_GRACE_FRACTION;
     this.#host.after(Math.min(CYCLE_GRACE_MS[chain.isCertain ? "certain" : "uncertain"], shareMs), () => {
-      if (this.#handling > 0 && this.#started === message) reply.fail({ cause: "circle", circle });
+      if (this.#handling > 0 && this.#started === message) reply.fail({ cause: "circle", circle: cycle });
     });
   }
 

@@ -101,9 +101,9 @@ export class Pump<Input, Effect> {
 
   #runDeferred(): void {
     // If these callbacks defer further callbacks, the nested call runs those.
-    const afterwards = this.#deferred;
-    if (afterwards.length === 0) return;
+    const deferred = this.#deferred;
+    if (deferred.length === 0) return;
     this.#deferred = [];
-    for (const run of afterwards) run();
+    for (const run of deferred) run();
   }
 }

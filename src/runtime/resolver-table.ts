@@ -75,10 +75,10 @@ export class ResolverTable {
     }
   }
 
-  #parseVerdict(given: unknown, clash: Clash): ResolverOutcome {
-    const verdict = checkVerdict(given, clash);
+  #parseVerdict(result: unknown, clash: Clash): ResolverOutcome {
+    const verdict = checkVerdict(result, clash);
     if (verdict === undefined)
-      return this.#failed(clash, new InvalidArgumentError("verdict", given, EXPECTED_VERDICT));
+      return this.#failed(clash, new InvalidArgumentError("verdict", result, EXPECTED_VERDICT));
     if ("notify" in verdict) return { kind: "none", notify: verdict.notify };
     try {
       const meta =

@@ -18,7 +18,7 @@ const TURN_MS = 20;
  * The time budget per turn while a mailbox is filling up. One turn reads a socket up to 32 times, which can overflow any mailbox.
  * Slow handlers cannot keep up with a socket anyway, and get only the minimum.
  */
-const URGENT_TURN_MS = { least: 100, most: 500 } as const;
+const URGENT_TURN_MS = { min: 100, max: 500 } as const;
 
 /** The budget per turn as a number of callbacks, because a virtual clock does not advance while they run. */
 const CALLBACKS_PER_TURN = 65_536;
@@ -90,8 +90,8 @@ export class TimeBudget {
     const isFirst = this.#startMs === undefined;
     this.#startMs ??= this.nowMs;
     if (isFirst) this.#onFirstUse();
-    const { least, most } = URGENT_TURN_MS;
-    const limitMs = this.#isUrgent ? Math.min(most, least + this.#callbacks * SLOW_MS) : TURN_MS;
+    const { min, max } = URGENT_TURN_MS;
+    const limitMs = this.#isUrgent ? Math.min(max, min + this.#callbacks * SLOW_MS) : TURN_MS;
     if (this.nowMs - this.#startMs >= limitMs) return false;
     this.#weight = isFirst || this.nowMs - lastMs > SLOW_MS ? CLOCK_READ_WEIGHT - 1 : 0;
     return true;

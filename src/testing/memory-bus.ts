@@ -157,9 +157,9 @@ export class MemoryNetwork {
 
   /** Drops the frames from `from` to `to`, or only the fraction `share` of them. Returns a function that ends the fault. */
   deafen(from: string, to: string, share = 1): () => void {
-    const { lossRates: lossy } = this.#link(from, to);
-    lossy.push(share);
-    return once(() => lossy.splice(lossy.indexOf(share), 1));
+    const { lossRates } = this.#link(from, to);
+    lossRates.push(share);
+    return once(() => lossRates.splice(lossRates.indexOf(share), 1));
   }
 
   /** Delays the frames from `from` to `to` by an extra `byMs`. Returns a function that ends the fault. */
@@ -325,13 +325,13 @@ export class MemoryNetwork {
   }
 
   #link(from: string, to: string): Link {
-    const ways = this.#links.get(from) ?? new Map<string, Link>();
-    this.#links.set(from, ways);
-    const known = ways.get(to);
+    const outgoing = this.#links.get(from) ?? new Map<string, Link>();
+    this.#links.set(from, outgoing);
+    const known = outgoing.get(to);
     if (known !== undefined) return known;
     const { clock, random, delayMs = DEFAULT_DELAY_MS } = this.#options;
     const link = new Link(clock, random.fork(`link:${from}→${to}`), delayMs);
-    ways.set(to, link);
+    outgoing.set(to, link);
     return link;
   }
 }

@@ -116,8 +116,8 @@ async function findBroker(host: Host, port: number, takeover: Takeover): Promise
   const { signal } = takeover.options;
   for (let attempt = 0; attempt < MAX_CONNECT_ATTEMPTS; attempt += 1) {
     signal?.throwIfAborted();
-    const isThere = (await host.tryToHost()) || (await isBrokerThere(port, takeover.options));
-    const connection = isThere ? await connectOnce(host, port, takeover) : undefined;
+    const isHosted = (await host.tryToHost()) || (await isBrokerThere(port, takeover.options));
+    const connection = isHosted ? await connectOnce(host, port, takeover) : undefined;
     if (connection !== undefined) return connection;
   }
   throw portInUseError(port, "The program on that port closes every connection at once.");

@@ -71,9 +71,9 @@ export class SuccessorCandidate {
   /** @returns false if the message is not part of the handover protocol */
   handleMessage(subject: string, data: Uint8Array): boolean {
     if (subject === SUCCESSION_SUBJECT) {
-      const [heir] = fieldsOf(data);
-      if (heir === undefined) this.#answer(pack([this.#name, this.#nowMs]));
-      else if (heir !== this.#name) this.#waitsUntilMs = this.#nowMs + SUCCESSOR_HEAD_START_MS;
+      const [successor] = fieldsOf(data);
+      if (successor === undefined) this.#answer(pack([this.#name, this.#nowMs]));
+      else if (successor !== this.#name) this.#waitsUntilMs = this.#nowMs + SUCCESSOR_HEAD_START_MS;
       return true;
     }
     if (subject !== this.#presence) return false;

@@ -129,12 +129,12 @@ export class Takeover {
     const connection = this.#connection;
     // Probing needs a connection. The next onUp() tries again.
     if (this.#stopped || connection === undefined || !connection.connected) return;
-    const asked = [...this.#formerHosts.keys()];
-    for (const subject of asked) connection.probe(subject);
+    const formerHosts = [...this.#formerHosts.keys()];
+    for (const subject of formerHosts) connection.probe(subject);
     connection.flush().then(
       // A "no responders" reply would have arrived before the flush completed, so the remaining hosts are connected.
       () => {
-        for (const subject of asked) this.#formerHosts.delete(subject);
+        for (const subject of formerHosts) this.#formerHosts.delete(subject);
       },
       () => undefined,
     );

@@ -218,8 +218,8 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
       return;
     }
     this.#authFailures.accepted();
-    const trouble = this.#options.settings.credentialsProblem?.();
-    if (trouble !== undefined) this.#emit({ kind: "troubled", words: trouble });
+    const problem = this.#options.settings.credentialsProblem?.();
+    if (problem !== undefined) this.#emit({ kind: "troubled", words: problem });
     this.#link = link;
     this.#servers.connected(server, looseFields<"connect_urls">(link.info).connect_urls);
     link.attach({

@@ -269,16 +269,16 @@ export class NatsBusConnection implements BusConnection {
     }
   }
 
-  #refused(words: string): void {
-    const forbidden = this.#permissions.refused(words);
+  #refused(errorText: string): void {
+    const forbidden = this.#permissions.refused(errorText);
     this.#warn(
       forbidden === undefined
-        ? `NATS reported an error: ${words}`
-        : `NATS does not allow this user to ${forbidden.operation === "publish" ? "publish" : "subscribe"} to ${forbidden.subject}: ${words}`,
+        ? `NATS reported an error: ${errorText}`
+        : `NATS does not allow this user to ${forbidden.operation === "publish" ? "publish" : "subscribe"} to ${forbidden.subject}: ${errorText}`,
     );
     if (!this.#open || !this.#permissions.isCutOff) return;
     this.#warn(
-      `This node is disconnected from the others, because NATS does not allow what it needs (${words}). It keeps trying.`,
+      `This node is disconnected from the others, because NATS does not allow what it needs (${errorText}). It keeps trying.`,
     );
     this.#dropped();
   }
@@ -409,9 +409,9 @@ export class NatsBusConnection implements BusConnection {
 
 const FLUSH_LOST = "The connection to the bus was lost before everything was sent.";
 
-function refusedBy(words: string): BusClosedError | UnauthorizedError {
-  const message = `NATS does not allow what this node needs: ${words}`;
-  return readPermission(words) === undefined
+function refusedBy(errorText: string): BusClosedError | UnauthorizedError {
+  const message = `NATS does not allow what this node needs: ${errorText}`;
+  return readPermission(errorText) === undefined
     ? new BusClosedError(`${message}. Check the limits of the server and of the account.`)
     : new UnauthorizedError(
         `${message}. Check the permissions of this user. docs/architecture.md lists what a node needs.`,

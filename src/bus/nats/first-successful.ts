@@ -26,7 +26,7 @@ export function firstSuccessful<T, R>(
   return new Promise((resolve, reject) => {
     const controller = new AbortController();
     const failures: unknown[] = [];
-    let begun = 0;
+    let started = 0;
     let failed = 0;
     let cancel: Cancel = () => undefined;
     const finish = (settle: () => void): void => {
@@ -38,10 +38,10 @@ export function firstSuccessful<T, R>(
     const onAbort = (): void => finish(() => reject(signal.reason));
     const beginNext = (): void => {
       cancel();
-      const index = begun;
+      const index = started;
       const item = items[index];
       if (item === undefined || controller.signal.aborted) return;
-      begun += 1;
+      started += 1;
       cancel = clock.after(HEAD_START_MS, beginNext);
       attempt(item, { signal: controller.signal, onProgress: () => cancel() }).then(
         (result) => {

@@ -42,8 +42,8 @@ export class HostResolver {
   }
 
   #lookUp(host: string): Promise<readonly string[]> {
-    const asked = this.#pending.get(host);
-    if (asked !== undefined) return asked;
+    const pending = this.#pending.get(host);
+    if (pending !== undefined) return pending;
     const asking = addressesOf(host)
       .then((addresses) => {
         this.#cache.set(host, addresses);

@@ -63,9 +63,9 @@ export class SubscriptionSet {
    * refused.
    */
   prepareConfirmation(): () => void {
-    const asked = [...this.#entries.values()].filter(({ state }) => state === "asked");
+    const requested = [...this.#entries.values()].filter(({ state }) => state === "asked");
     return () => {
-      for (const entry of asked) {
+      for (const entry of requested) {
         if (entry.state !== "asked") continue;
         entry.state = "held";
         entry.wasAccepted = true;

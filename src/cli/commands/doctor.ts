@@ -5,8 +5,8 @@ export const addDoctor: AddCommand = (program, done) => {
     .description("check the set-up and say how to fix problems (exit code 1 if there are any)")
     .option("--json", "print one JSON document")
     .action(async () => {
-      const { runDoctor: examine } = await import("../doctor/examine.ts");
-      done(await examine(flagsOf(command)));
+      const { runDoctor } = await import("../doctor/examine.ts");
+      done(await runDoctor(flagsOf(command)));
     });
   addExamples(command, ["doctor", "doctor --json | jq '.[] | select(.level != \"ok\")'"]);
 };

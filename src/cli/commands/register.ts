@@ -23,8 +23,8 @@ export const addRegister: AddCommand = (program, done) => {
       DEFAULT_GRACE_MS,
     )
     .action(async (name: string, args: readonly string[]) => {
-      const { runWithName: hold } = await import("../singleton/hold.ts");
-      done(await hold(name, args, flagsOf(command)));
+      const { runWithName } = await import("../singleton/hold.ts");
+      done(await runWithName(name, args, flagsOf(command)));
     });
   addExamples(command, [
     "register reports -- ./make-reports.sh",

@@ -73,13 +73,13 @@ export function evaluateProbes(probes: readonly RedisProbe[]): RedisReport {
 
 function checkServer(
   { address, error, info, refusal, warnings = [] }: RedisProbe,
-  isMajorityThere: boolean,
+  hasMajority: boolean,
 ): readonly Finding[] {
   if (info === undefined) {
     const what = `Redis ${address} does not answer: ${error ?? "no reason was given"}`;
     const remedy =
       "Start the server, or correct its address or password in REDIS_URLS, or check the network.";
-    return [isMajorityThere ? warn("leases", what, remedy) : fail("leases", what, remedy)];
+    return [hasMajority ? warn("leases", what, remedy) : fail("leases", what, remedy)];
   }
   const remedy = "See docs/redis.md.";
   if (refusal !== undefined) return [leaseFinding("fail", `Redis ${address}: ${refusal}`, remedy)];
@@ -198,7 +198,7 @@ async function queryServer(
   connection: RedisCommands,
   address: RedisAddress,
   stateKey: string,
-  judge: () => Promise<Suitability>,
+  checkSuitability: () => Promise<Suitability>,
 ): Promise<RedisProbe> {
   const { database, password, text, user } = address;
   if (password !== undefined)
@@ -208,12 +208,12 @@ async function queryServer(
   const before = realClock.now();
   const time = await connection.command("TIME");
   const after = realClock.now();
-  const asked = ["configuration", "needsFloor", "run"];
-  const answers = (await connection.command("HMGET", stateKey, ...asked)) as readonly unknown[];
+  const fields = ["configuration", "needsFloor", "run"];
+  const answers = (await connection.command("HMGET", stateKey, ...fields)) as readonly unknown[];
   const [configuration, needsFloor, run] = answers.map((answer) =>
     answer == null ? undefined : String(answer),
   );
-  const judged = await judge();
+  const judged = await checkSuitability();
   const tookMs = after.monotonicMs - before.monotonicMs;
   // The server has restarted since a node last used it, so its data may be stale.
   const hasRestarted = run !== undefined && !run.startsWith(`${fieldOf(info, "run_id")}/`);

@@ -107,13 +107,13 @@ export class Singleton {
   }
 
   async #acquire(): Promise<void> {
-    const { acquirer: line, node, say } = this.#options;
+    const { acquirer, node, say } = this.#options;
     this.#acquiring = new AbortController();
     const { signal } = this.#acquiring;
     try {
       const holder = node.spawn();
       this.#process = holder;
-      const holding = await line.acquire(holder, signal);
+      const holding = await acquirer.acquire(holder, signal);
       this.#holding = holding;
       this.#feed({ kind: "granted", deadline: deadlineOf(holding) });
       // Listen only now, so that `lost` is never fed before `granted`.

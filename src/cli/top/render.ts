@@ -68,8 +68,8 @@ function countsOf({ groups, members, names, perSecond }: Snapshot): string {
 }
 
 function nodeLines({ nodes }: Snapshot, room: number): readonly Line[] {
-  const shown = nodes.length > room ? nodes.slice(0, Math.max(0, room - 1)) : nodes;
-  const rows = shown.map(({ id, isSelf, name, names, state }) => [
+  const visibleNodes = nodes.length > room ? nodes.slice(0, Math.max(0, room - 1)) : nodes;
+  const rows = visibleNodes.map(({ id, isSelf, name, names, state }) => [
     name,
     isSelf ? `${state} (this)` : state,
     String(names),
@@ -81,11 +81,11 @@ function nodeLines({ nodes }: Snapshot, room: number): readonly Line[] {
     ...texts.map(
       (text, index): Line => ({
         text,
-        style: shown[index]?.state === "suspect" ? "warning" : "plain",
+        style: visibleNodes[index]?.state === "suspect" ? "warning" : "plain",
       }),
     ),
-    ...(shown.length < nodes.length
-      ? [{ text: `… and ${nodes.length - shown.length} more`, style: "plain" } as const]
+    ...(visibleNodes.length < nodes.length
+      ? [{ text: `… and ${nodes.length - visibleNodes.length} more`, style: "plain" } as const]
       : []),
   ];
 }

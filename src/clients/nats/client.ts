@@ -115,8 +115,8 @@ export interface Permission {
 }
 
 /** Parses a permission violation from a server's error message. Returns undefined for other errors. */
-export function readPermission(words: string): Permission | undefined {
-  const [, operation, subject] = PERMISSION.exec(words) ?? [];
+export function readPermission(errorText: string): Permission | undefined {
+  const [, operation, subject] = PERMISSION.exec(errorText) ?? [];
   if (operation === undefined || subject === undefined) return undefined;
   return { operation: operation.toLowerCase() === "publish" ? "publish" : "subscription", subject };
 }

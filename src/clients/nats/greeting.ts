@@ -54,8 +54,8 @@ export function readGreeting(request: GreetingRequest): Promise<Greeting> {
     socket.on("close", () =>
       settle({ kind: "refused", error: new Error("the connection was closed before an answer") }),
     );
-    const words = new GreetingCollector();
-    const reader = new ServerReader(words);
+    const collector = new GreetingCollector();
+    const reader = new ServerReader(collector);
     socket.on("data", (chunk) => {
       try {
         reader.push(chunk);
@@ -63,7 +63,7 @@ export function readGreeting(request: GreetingRequest): Promise<Greeting> {
         settle({ kind: "foreign", error: new Error(NOT_NATS) });
         return;
       }
-      if (words.greeting !== undefined) settle(words.greeting);
+      if (collector.greeting !== undefined) settle(collector.greeting);
     });
   });
 }
@@ -78,8 +78,8 @@ class GreetingCollector implements ServerSink {
     this.greeting ??= { kind: "greeted", info };
   }
 
-  onError(words: string): void {
-    this.greeting = { kind: "turnedAway", error: new Error(`the server refuses connections: ${words}`) };
+  onError(errorText: string): void {
+    this.greeting = { kind: "turnedAway", error: new Error(`the server refuses connections: ${errorText}`) };
   }
 
   onMessage(): void {

@@ -173,14 +173,14 @@ function chooseTls({ tls }: NatsBusOptions, servers: readonly ServerAddress[], o
   throw new InvalidArgumentError(`${owner}.tls`, tls, "left out, or TLS options", message);
 }
 
-function readServers(given: string | readonly string[], owner: string): readonly ServerAddress[] {
-  const texts = typeof given === "string" ? [given] : given;
+function readServers(input: string | readonly string[], owner: string): readonly ServerAddress[] {
+  const texts = typeof input === "string" ? [input] : input;
   const servers = texts.flatMap((text, index) => {
     try {
       return readAddresses(text);
     } catch (error) {
       if (!(error instanceof InvalidAddressError)) throw error;
-      const path = typeof given === "string" ? "servers" : `servers[${index}]`;
+      const path = typeof input === "string" ? "servers" : `servers[${index}]`;
       // Hide a URL with credentials, because the invalid part may be in the password.
       throw new InvalidArgumentError(
         `${owner}.${path}`,
@@ -189,7 +189,7 @@ function readServers(given: string | readonly string[], owner: string): readonly
       );
     }
   });
-  if (servers.length === 0) throw new InvalidArgumentError(`${owner}.servers`, given, EXPECTED.servers);
+  if (servers.length === 0) throw new InvalidArgumentError(`${owner}.servers`, input, EXPECTED.servers);
   return servers;
 }
 
@@ -203,8 +203,8 @@ function checkConflicts(options: NatsBusOptions, owner: string): void {
     throw new InvalidArgumentError(`${owner}.pass`, "(hidden)", EXPECTED.pass);
   }
   if (options.connection === undefined) return;
-  const beside = [...AUTH_OPTIONS, "servers", "tls"] as const;
-  const unused = beside.find((name) => options[name] !== undefined);
+  const conflicting = [...AUTH_OPTIONS, "servers", "tls"] as const;
+  const unused = conflicting.find((name) => options[name] !== undefined);
   if (unused !== undefined) {
     const path = `${owner}.${unused}`;
     const message = `${path} cannot be used together with \`connection\`, which is already connected.`;
@@ -239,7 +239,7 @@ function asUser(user: string, pass: string | undefined): Authenticator {
 function testAuthenticator(
   owner: string,
   option: keyof typeof EXPECTED,
-  shown: unknown,
+  displayValue: unknown,
   authenticator: Authenticator,
 ): Authenticator {
   try {
@@ -248,7 +248,7 @@ function testAuthenticator(
     const isMalformedFile =
       option === "credentialsFile" && looseFields<"syscall">(cause).syscall === undefined;
     const expected = isMalformedFile ? MALFORMED_FILE : EXPECTED[option];
-    const error = new InvalidArgumentError(`${owner}.${option}`, shown, expected);
+    const error = new InvalidArgumentError(`${owner}.${option}`, displayValue, expected);
     error.cause = cause;
     throw error;
   }

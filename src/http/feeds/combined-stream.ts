@@ -34,11 +34,11 @@ export class CombinedStream implements ChunkWriter {
     this.#stream = stream;
     const positions = this.#parse(lastEventId);
     this.#readers = Array.from(feeds, ([table, feed], index) => {
-      const place =
+      const position =
         positions?.[index] ?? (table === timeline.table ? feed.latest(timeline.latest) : undefined);
       return new FeedReader({
         feed,
-        position: place,
+        position: position,
         isReconnect: lastEventId !== undefined,
         isWanted: undefined,
         format: (event, text) => sseEvent(event, `{"table":"${table}","data":${text}}`, this.#id()),
@@ -60,7 +60,7 @@ export class CombinedStream implements ChunkWriter {
   }
 
   #nextChunk(): string {
-    const needsSnapshot = this.#readers.find(({ position: place }) => place === undefined);
+    const needsSnapshot = this.#readers.find(({ position }) => position === undefined);
     if (needsSnapshot !== undefined) return needsSnapshot.nextChunk();
     for (const reader of this.#readers) {
       const text = reader.nextChunk();
@@ -73,9 +73,9 @@ export class CombinedStream implements ChunkWriter {
   #id(): string | undefined {
     const positions: FeedPosition[] = [];
     // Called by the readers. There is no id while any reader has yet to finish its snapshot.
-    for (const { position: place } of this.#readers) {
-      if (place === undefined) return undefined;
-      positions.push(place);
+    for (const { position } of this.#readers) {
+      if (position === undefined) return undefined;
+      positions.push(position);
     }
     return `${positions.map(({ number }) => number).join(".")}.${this.#digestOf(positions)}`;
   }
@@ -83,9 +83,9 @@ export class CombinedStream implements ChunkWriter {
   #parse(id: string | undefined): readonly FeedPosition[] | undefined {
     const [, numbers, digest] = ID.exec(id ?? "") ?? [];
     const heads = this.#feeds.map(({ head }) => head);
-    const given = numbers?.split(".").map(Number) ?? [];
-    if (given.length !== heads.length || digest !== this.#digestOf(heads)) return undefined;
-    return heads.map(({ epoch }, index) => ({ epoch, number: given[index] ?? 0 }));
+    const resumeNumbers = numbers?.split(".").map(Number) ?? [];
+    if (resumeNumbers.length !== heads.length || digest !== this.#digestOf(heads)) return undefined;
+    return heads.map(({ epoch }, index) => ({ epoch, number: resumeNumbers[index] ?? 0 }));
   }
 
   #digestOf(positions: readonly FeedPosition[]): string {

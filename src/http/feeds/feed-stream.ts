@@ -28,7 +28,7 @@ export class FeedStream implements ChunkWriter {
       isWanted,
       position: parsePosition(lastEventId),
       isReconnect: lastEventId !== undefined,
-      format: (event, text, place) => sseEvent(event, text, place && formatPosition(place)),
+      format: (event, text, position) => sseEvent(event, text, position && formatPosition(position)),
     });
   }
 

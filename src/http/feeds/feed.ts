@@ -98,8 +98,8 @@ export class Feed implements Evictable {
 
   /** Drops the oldest eighth of its changes. */
   evict(): void {
-    const kept = (this.bytes * 7) / 8;
-    for (let number = Math.max(1, this.#last - this.#capacity + 1); this.bytes > kept; number += 1) {
+    const targetBytes = (this.bytes * 7) / 8;
+    for (let number = Math.max(1, this.#last - this.#capacity + 1); this.bytes > targetBytes; number += 1) {
       this.#put(number, undefined);
       this.#floor = Math.max(this.#floor, number);
     }
@@ -154,10 +154,10 @@ export class Feed implements Evictable {
     return snapshot;
   }
 
-  #isFresh({ position: place, size }: Snapshot): boolean {
-    const behind = this.#last - place.number;
+  #isFresh({ position, size }: Snapshot): boolean {
+    const behind = this.#last - position.number;
     const maxBehind = size < LARGE_ROWS ? 0 : Math.min(MAX_STALE_CHANGES, Math.floor(this.#capacity / 10));
-    return this.isRetained(place) && behind <= maxBehind;
+    return this.isRetained(position) && behind <= maxBehind;
   }
 
   /**

@@ -53,11 +53,11 @@ export class LostNodesTable {
     this.#feed = feed;
   }
 
-  apply(table: string, { event, data: told }: TimelineEvent, at: string): void {
-    if (table === "nodes" && event === "down") this.#down(told, at);
-    else if (table === "nodes" && event === "up") this.#up(String(told["name"]), at);
-    else if (table === "names" && event === "unregistered") this.#purge(told["reason"], "names");
-    else if (table === "groups" && event === "left") this.#purge(told["reason"], "members");
+  apply(table: string, { event, data }: TimelineEvent, at: string): void {
+    if (table === "nodes" && event === "down") this.#down(data, at);
+    else if (table === "nodes" && event === "up") this.#up(String(data["name"]), at);
+    else if (table === "names" && event === "unregistered") this.#purge(data["reason"], "names");
+    else if (table === "groups" && event === "left") this.#purge(data["reason"], "members");
   }
 
   #down({ id, name, reason }: TimelineEvent["data"], at: string): void {

@@ -242,8 +242,8 @@ export class TableFeeds {
   }
 
   #addToTimeline(table: string, scope: string | undefined, entry: TimelineEvent): void {
-    const { event, key, data: told } = entry;
-    const what = [table, event, metricLabel(told)].filter((word) => word !== undefined).join(" ");
+    const { event, key, data } = entry;
+    const what = [table, event, metricLabel(data)].filter((word) => word !== undefined).join(" ");
     this.#counts.set(what, (this.#counts.get(what) ?? 0) + 1);
     const at = new Date(this.#options.clock.now().wallMs).toISOString();
     this.#timelineCount += 1;
@@ -254,7 +254,7 @@ export class TableFeeds {
       table,
       event,
       ...(scope === undefined ? {} : { scope }),
-      ...told,
+      ...data,
     });
     this.#lostNodes.apply(table, entry, at);
     this.#timeline.append({ key, event, text });

@@ -79,12 +79,14 @@ function baseRoute<
 
 /** Returns the OpenAPI `operationId`, such as `putSessionsNames`. Client generators use it as the function name. */
 function operationIdOf(method: string, path: string): string {
-  const words = path.split("/").filter((word) => word !== "" && word !== "v1" && !word.startsWith("{"));
+  const segments = path
+    .split("/")
+    .filter((segment) => segment !== "" && segment !== "v1" && !segment.startsWith("{"));
   const isOne = path.endsWith("}") ? "One" : "";
   return (
     method +
-    words
-      .flatMap((word) => word.split("-"))
+    segments
+      .flatMap((segment) => segment.split("-"))
       .map(capitalize)
       .join("") +
     isOne

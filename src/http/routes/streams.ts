@@ -85,17 +85,17 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
     if (isHead(c)) return c.body(null, 200, { "content-type": SSE });
     const { scope } = c.req.valid("query");
     const feeds = parts.tableFeeds.all(scope) ?? noSuchScope(scope);
-    const { clock, node, tableFeeds: watching } = parts;
+    const { clock, node, tableFeeds } = parts;
     const hello = JSON.stringify({
       self: node.id,
       name: node.name,
       cluster: node.cluster,
       version: VERSION,
       scope,
-      scopes: [...watching.scopes.keys()],
+      scopes: [...tableFeeds.scopes.keys()],
       at: new Date(clock.now().wallMs).toISOString(),
       // The timeline's epoch, which identifies the sequence that its entry numbers belong to.
-      timeline: watching.feed("events", scope)?.head.epoch,
+      timeline: tableFeeds.feed("events", scope)?.head.epoch,
     });
     streamFeeds(c, parts, [...feeds.values()], (stream) => {
       const timeline = { table: "events", latest: INITIAL_TIMELINE_EVENTS };
@@ -114,8 +114,8 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
     const { kind } = c.req.valid("param");
     const { key, prefix, scope } = c.req.valid("query");
     const feed = parts.tableFeeds.feed(kind, scope) ?? noSuchScope(scope);
-    const isOfPrefix = prefix === "" ? undefined : (one: string): boolean => one.startsWith(prefix);
-    const isWanted = key === undefined ? isOfPrefix : (one: string): boolean => one === key;
+    const isOfPrefix = prefix === "" ? undefined : (rowKey: string): boolean => rowKey.startsWith(prefix);
+    const isWanted = key === undefined ? isOfPrefix : (rowKey: string): boolean => rowKey === key;
     streamFeeds(
       c,
       parts,
@@ -142,11 +142,11 @@ function noSuchScope(scope: string): never {
 
 function streamFeeds(
   c: Context<ServiceEnv>,
-  { clock, limits, tableFeeds: watching }: ServiceParts,
+  { clock, limits, tableFeeds }: ServiceParts,
   feeds: readonly Feed[],
   begin: (stream: EventStream) => { pump(): void },
 ): void {
-  if (watching.watchers >= limits.watchers)
+  if (tableFeeds.watchers >= limits.watchers)
     throw new LimitExceededError("watchers", limits.watchers, "Too many clients are watching");
   let unwatch = (): void => {};
   const stream = new EventStream({
@@ -158,7 +158,7 @@ function streamFeeds(
     onClose: () => unwatch(),
   });
   const watcher = begin(stream);
-  unwatch = watching.watch(
+  unwatch = tableFeeds.watch(
     feeds,
     () => watcher.pump(),
     () => stream.end(),

@@ -100,7 +100,7 @@ export class WebSockets {
       throw new ServiceError("METHOD_NOT_ALLOWED", "A WebSocket must be opened with GET.", {
         allow: ["GET", "HEAD"],
       });
-    const asked = parameter(url, "graceMs", schemas.graceMs, undefined);
+    const requested = parameter(url, "graceMs", schemas.graceMs, undefined);
     const after = parameter(url, "after", schemas.eventsQuery.shape.after.unwrap(), undefined);
     const { sessions } = this.#parts;
     if (existing === undefined) sessions.checkCanOpen();
@@ -109,10 +109,10 @@ export class WebSockets {
       // Open the session only after the handshake, so that a failed handshake does not leak it.
       const session =
         existing === undefined
-          ? sessions.open(Math.max(asked ?? SESSION_GRACE.byDefault, 1))
+          ? sessions.open(Math.max(requested ?? SESSION_GRACE.byDefault, 1))
           : sessions.get(existing);
       // By default, an existing session keeps its own time to live as its grace period.
-      const graceMs = asked ?? session.ttlMs;
+      const graceMs = requested ?? session.ttlMs;
       const client = incoming.socket.remoteAddress ?? "";
       const open = new SessionSocket({
         parts: this.#parts,
@@ -247,61 +247,62 @@ class SessionSocket {
       this.close(CLOSE.policy, "RATE_LIMITED");
       return;
     }
-    const asked = isBinary ? undefined : readRequest(String(data).replace(/^\ufeff/, ""));
-    if (asked === undefined)
+    const requested = isBinary ? undefined : readRequest(String(data).replace(/^\ufeff/, ""));
+    if (requested === undefined)
       this.#replyError("null", badRequest("A message must be JSON text, such as { id, op, … }."));
-    else if (!asked.success) this.#replyError(asked.id, badRequest(asked.why));
-    else void this.#run(asked.id, asked.request);
+    else if (!requested.success) this.#replyError(requested.id, badRequest(requested.why));
+    else void this.#run(requested.id, requested.request);
   }
 
-  async #run(id: string, asked: Request): Promise<void> {
+  async #run(id: string, requested: Request): Promise<void> {
     try {
-      const ok = await this.#dispatch(asked);
+      const ok = await this.#dispatch(requested);
       this.#reply(id, { ok: ok ?? {} });
     } catch (error) {
       const { logger } = this.#options.parts;
       const problem = problemOf(error);
-      if (problem === undefined) logger.error({ error, op: asked.op }, "A request on a WebSocket failed.");
+      if (problem === undefined)
+        logger.error({ error, op: requested.op }, "A request on a WebSocket failed.");
       this.#replyError(id, problem ?? INTERNAL_PROBLEM);
     }
   }
 
-  #dispatch(asked: Request): unknown {
+  #dispatch(requested: Request): unknown {
     const { operations } = this.#options.parts;
     const { session } = this.#options;
     const { signal } = this.#abort;
     const from = session.id;
-    switch (asked.op) {
+    switch (requested.op) {
       case "register":
-        return operations.register(session, asked.scope, asked.name, asked, signal);
+        return operations.register(session, requested.scope, requested.name, requested, signal);
       case "unregister":
-        return operations.unregister(session, asked.scope, asked.name);
+        return operations.unregister(session, requested.scope, requested.name);
       case "registerStrict":
-        return operations.registerStrict(session, asked.scope, asked.name, asked, signal);
+        return operations.registerStrict(session, requested.scope, requested.name, requested, signal);
       case "releaseStrict":
-        return operations.releaseStrict(session, asked.scope, asked.name);
+        return operations.releaseStrict(session, requested.scope, requested.name);
       case "whereis":
-        return operations.whereis(asked.scope, asked.name);
+        return operations.whereis(requested.scope, requested.name);
       case "lookup":
-        return operations.lookupStrict(asked.scope, asked.name, asked.timeoutMs);
+        return operations.lookupStrict(requested.scope, requested.name, requested.timeoutMs);
       case "join":
-        return operations.join(session, asked.scope, asked.group, asked.meta);
+        return operations.join(session, requested.scope, requested.group, requested.meta);
       case "leave":
-        return operations.leave(session, asked.scope, asked.group);
+        return operations.leave(session, requested.scope, requested.group);
       case "publish":
-        return { members: operations.publish(asked.scope, asked.group, { ...asked, from }) };
+        return { members: operations.publish(requested.scope, requested.group, { ...requested, from }) };
       case "send":
-        return operations.send({ ...asked, from });
+        return operations.send({ ...requested, from });
       case "call":
-        return operations.call({ ...asked, from }, signal).then((result) => ({ result }));
+        return operations.call({ ...requested, from }, signal).then((result) => ({ result }));
       case "monitor":
-        return { monitor: operations.monitor(session, asked.target) };
+        return { monitor: operations.monitor(session, requested.target) };
       case "demonitor":
-        return operations.demonitor(session, asked.monitor);
+        return operations.demonitor(session, requested.monitor);
       case "reply":
-        return session.answer(asked.call, { result: asked.result });
+        return session.answer(requested.call, { result: requested.result });
       case "fail":
-        return session.answer(asked.call, { error: asked.error });
+        return session.answer(requested.call, { error: requested.error });
       case "session":
         return operations.sessionView(session);
     }
@@ -355,8 +356,8 @@ function readRequest(text: string): ParsedRequest | undefined {
   } catch {
     return undefined;
   }
-  const asked = id.safeParse((json as { readonly id?: unknown } | null)?.id);
-  let idJson = asked.success ? JSON.stringify(asked.data) : "null";
+  const requested = id.safeParse((json as { readonly id?: unknown } | null)?.id);
+  let idJson = requested.success ? JSON.stringify(requested.data) : "null";
   let lost: JsonLoss | undefined;
   for (const loss of findJsonLosses(text)) {
     if (loss.literal !== undefined && loss.steps.length === 1 && loss.steps[0] === "id")

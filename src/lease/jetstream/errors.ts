@@ -26,14 +26,14 @@ export function isFull({ code }: JetstreamFailure): boolean {
 }
 
 export function refusalOf(error: unknown): JetstreamFailure {
-  const words = messageOf(error);
-  if (!(error instanceof NatsError)) return { description: words, code: undefined };
+  const errorText = messageOf(error);
+  if (!(error instanceof NatsError)) return { description: errorText, code: undefined };
   const { api_error, code } = error;
   if (api_error !== undefined) {
     return { description: api_error.description, code: api_error.err_code ?? api_error.code };
   }
   if (code === "503") return { description: "no server answers for JetStream", code: NO_RESPONDERS };
-  return code === NO_ANSWER.code ? NO_ANSWER : { description: words, code };
+  return code === NO_ANSWER.code ? NO_ANSWER : { description: errorText, code };
 }
 
 /**

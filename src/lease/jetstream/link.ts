@@ -113,9 +113,9 @@ export class JetstreamLink {
 
   /** @returns a function that delivers the reply, unless `onDisconnected` has been reported in the meantime */
   #replyLater(session: ConnectionState, id: number, reply: LeaseReply): () => void {
-    const { abandonedUpTo: forgotten } = session;
+    const { abandonedUpTo } = session;
     return () => {
-      const isSame = this.#session === session && session.abandonedUpTo === forgotten;
+      const isSame = this.#session === session && session.abandonedUpTo === abandonedUpTo;
       if (isSame) this.#handlers.onReply(id, reply);
     };
   }
@@ -253,16 +253,16 @@ export class JetstreamLink {
   #read(session: ConnectionState, message: LogMessage): void {
     const reader = this.#reader;
     if (this.#session !== session || reader === undefined) return;
-    const { lastRead: known } = session;
-    if (known !== undefined) {
+    const { lastRead } = session;
+    if (lastRead !== undefined) {
       session.lastRead = undefined;
-      if (message.at !== known.at) {
+      if (message.at !== lastRead.at) {
         // The message was deleted or is missing from this copy, so the replica's state can no longer be verified.
         this.#discardReader();
         session.connection?.fail("the last message that was read has been deleted");
         return;
       }
-      if (message.writtenMs !== known.writtenMs) {
+      if (message.writtenMs !== lastRead.writtenMs) {
         this.#onLogLost();
         session.connection?.fail("the lease log has been replaced");
         return;

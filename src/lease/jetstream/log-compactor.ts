@@ -27,10 +27,10 @@ export class LogCompactor {
   }
 
   writeSnapshot(reader: LogReader): void {
-    const { author, warnings: complaints, connection } = this.#options;
+    const { author, warnings, connection } = this.#options;
     const parts = encodeSnapshot(reader.snapshot(), author);
     if (parts === undefined)
-      complaints.warn("There are too many leases for a snapshot. The lease log keeps growing.");
+      warnings.warn("There are too many leases for a snapshot. The lease log keeps growing.");
     for (const part of parts ?? []) connection.publish("part", part);
   }
 
@@ -41,14 +41,14 @@ export class LogCompactor {
    * @returns the number of deleted messages
    */
   async truncate(at: number): Promise<number> {
-    const { warnings: complaints, connection, isTrusted, plan } = this.#options;
+    const { warnings, connection, isTrusted, plan } = this.#options;
     if (!isTrusted()) return 0;
     try {
       return await connection.purgeBefore(at);
     } catch (error) {
       const refusal = refusalOf(error);
       if (isTrusted())
-        complaints.warn(
+        warnings.warn(
           `Cannot delete old entries of the lease log: ${refusal.description}. ${remedyFor(refusal, plan)}.`,
         );
       return 0;

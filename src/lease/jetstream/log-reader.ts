@@ -39,7 +39,7 @@ export type ReadResult =
 interface StoredEntry {
   readonly entry: LogEntry;
   readonly data: Uint8Array;
-  readonly place: LogPosition;
+  readonly position: LogPosition;
 }
 
 /**
@@ -185,7 +185,7 @@ export class LogReader {
   #takeEntry({ at, data, writtenMs }: LogMessage): ReadResult {
     this.#entryBytesBefore = this.#entryBytes;
     this.#entryBytes += data.length;
-    const written = { entry: decodeEntry(data), data, place: { at, writtenMs } };
+    const written = { entry: decodeEntry(data), data, position: { at, writtenMs } };
     if (this.#hasFullState) return this.#apply(written);
     if (this.#buffer.length >= MAX_BUFFERED) return { kind: "gap" };
     // Copy the data, because it is a view into a larger socket buffer.
@@ -193,7 +193,7 @@ export class LogReader {
     return { kind: "none" };
   }
 
-  #apply({ data, entry, place: { writtenMs } }: StoredEntry): ReadResult {
+  #apply({ data, entry, position: { writtenMs } }: StoredEntry): ReadResult {
     const { configuration, mark, request } = entry;
     const marks = this.#marks;
     // An entry with a different configuration is refused, and its epochs are ignored.
@@ -269,7 +269,7 @@ export class LogReader {
   }
 
   #applyBuffered(after: number): void {
-    for (const written of this.#buffer) if (written.place.at > after) this.#apply(written);
+    for (const written of this.#buffer) if (written.position.at > after) this.#apply(written);
     this.#buffer = [];
   }
 }

@@ -52,8 +52,8 @@ export class ServerFinder {
       let left = servers.length;
       for (const address of servers) {
         const { host, port, text } = address;
-        const asked = { host, port, timeoutMs, clock: this.#clock, signal: search.signal };
-        void readGreeting(asked).then((greeting) => {
+        const request = { host, port, timeoutMs, clock: this.#clock, signal: search.signal };
+        void readGreeting(request).then((greeting) => {
           left -= 1;
           if (greeting.kind !== "greeted") failures.push(`${text} (${greeting.error.message})`);
           else if (this.#failed.has(address)) fallbacks.set(address, { address, info: greeting.info });

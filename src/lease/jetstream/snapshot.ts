@@ -140,17 +140,17 @@ export function readVote(item: unknown): readonly [string, Vote] {
   return [text(name), vote];
 }
 
-export function queueFields([name, { kept, waiters }]: readonly [string, QueueDump]): unknown[] {
-  const places = waiters.map(({ claim, session, ticket }) => [session, claim, ticket]);
-  return [name, kept?.index ?? null, kept?.untilMs ?? null, places];
+export function queueFields([name, { reservation, waiters }]: readonly [string, QueueDump]): unknown[] {
+  const waiterRows = waiters.map(({ claim, session, ticket }) => [session, claim, ticket]);
+  return [name, reservation?.index ?? null, reservation?.untilMs ?? null, waiterRows];
 }
 
 export function readQueue(item: unknown): readonly [string, QueueDump] {
   const [name, index, untilMs, waiters] = list(item);
-  const kept = index === null ? undefined : { index: integer(index), untilMs: finite(untilMs) };
+  const reservation = index === null ? undefined : { index: integer(index), untilMs: finite(untilMs) };
   const read = list(waiters).map((waiter) => {
     const [session, claim, ticket] = list(waiter);
     return { session: text(session) as SessionId, claim: integer(claim), ticket: integer(ticket) };
   });
-  return [text(name), { kept, waiters: read }];
+  return [text(name), { reservation, waiters: read }];
 }

@@ -138,8 +138,8 @@ export function checkStreamConfig(config: StreamConfig, plan: StreamSpec): strin
     return `has the subjects ${config.subjects.join(", ")} instead of ${plan.subjects}. ${remake}`;
   }
   if (config.num_replicas !== plan.replicas) {
-    const asked = `but this node is configured for ${plan.replicas}`;
-    return `has ${config.num_replicas} replicas, ${asked}. Set the same replicas on all nodes, or edit the stream`;
+    const configured = `but this node is configured for ${plan.replicas}`;
+    return `has ${config.num_replicas} replicas, ${configured}. Set the same replicas on all nodes, or edit the stream`;
   }
   if (config.retention !== RetentionPolicy.Limits)
     return `has the retention policy ${config.retention}. ${remake}`;

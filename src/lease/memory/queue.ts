@@ -12,7 +12,7 @@ export interface QueueDump {
   /** In queue order. */
   readonly waiters: readonly Waiter[];
   /** The index of the waiter that the name is reserved for, and when the reservation ends. */
-  readonly kept: { readonly index: number; readonly untilMs: number } | undefined;
+  readonly reservation: { readonly index: number; readonly untilMs: number } | undefined;
 }
 
 /** The waiters for one name on one server. */
@@ -30,19 +30,23 @@ export class WaiterQueue {
   }
 
   dump(): QueueDump {
-    const kept = this.#reservation;
+    const reservation = this.#reservation;
     return {
       waiters: this.#waiters.map((waiter) => ({ ...waiter })),
-      kept:
-        kept === undefined ? undefined : { index: this.#waiters.indexOf(kept.waiter), untilMs: kept.untilMs },
+      reservation:
+        reservation === undefined
+          ? undefined
+          : { index: this.#waiters.indexOf(reservation.waiter), untilMs: reservation.untilMs },
     };
   }
 
-  load({ kept, waiters }: QueueDump, offsetMs: number): void {
+  load({ reservation, waiters }: QueueDump, offsetMs: number): void {
     this.#waiters = waiters.map((waiter) => ({ ...waiter }));
-    const waiter = kept === undefined ? undefined : this.#waiters[kept.index];
+    const waiter = reservation === undefined ? undefined : this.#waiters[reservation.index];
     this.#reservation =
-      kept === undefined || waiter === undefined ? undefined : { waiter, untilMs: kept.untilMs + offsetMs };
+      reservation === undefined || waiter === undefined
+        ? undefined
+        : { waiter, untilMs: reservation.untilMs + offsetMs };
   }
 
   /** Adds the waiter, or raises its ticket if it is already queued. */

@@ -18,12 +18,12 @@ export function acquire(data: ServerData, session: SessionId, item: AcquireItem)
   const isOwn = vote?.session === session && vote.claim === claim;
   if (ticket !== undefined && !isOwn) data.getOrCreateQueue(name).enter(session, claim, ticket);
   const queue = data.queue(name);
-  const place = queue?.position(session, claim) ?? { ticket: undefined, ahead: 0 };
+  const position = queue?.position(session, claim) ?? { ticket: undefined, ahead: 0 };
   if (vote !== undefined && !isOwn) {
-    return { kind: "held", vote, leftMs: data.leftMs(vote.session), ...place };
+    return { kind: "held", vote, leftMs: data.leftMs(vote.session), ...position };
   }
   // The first waiter is served even if its reservation has expired.
-  const isFirst = isOwn || (place.ticket !== undefined && place.ahead === 0);
+  const isFirst = isOwn || (position.ticket !== undefined && position.ahead === 0);
   const turn = isFirst ? undefined : queue?.reserve(data.seenMs);
   if (
     queue !== undefined &&

@@ -88,9 +88,11 @@ export class Ballot {
   #askNext(count: number): void {
     const links = this.#unaskedLinks.slice(0, count);
     this.#unaskedLinks = this.#unaskedLinks.slice(count);
-    const asked = links.map((link): VoteRequest => ({ link, session: link.session, result: undefined }));
-    this.#requests.push(...asked);
-    for (const each of asked) {
+    const voteRequest = links.map(
+      (link): VoteRequest => ({ link, session: link.session, result: undefined }),
+    );
+    this.#requests.push(...voteRequest);
+    for (const each of voteRequest) {
       if (this.#state !== "asking") return;
       each.link.acquire(this.#options.item, (result) => {
         each.result = result ?? { kind: "unknown" };
@@ -160,6 +162,6 @@ export class Ballot {
   }
 }
 
-function isGranted(asked: VoteRequest): asked is Granted {
-  return asked.result?.kind === "granted";
+function isGranted(voteRequest: VoteRequest): voteRequest is Granted {
+  return voteRequest.result?.kind === "granted";
 }

@@ -68,9 +68,9 @@ export class HeldNames {
     // Find the longest time that a majority of these sessions lasts. Avoid sorting, because this runs in every step.
     let longestMs = Number.NEGATIVE_INFINITY;
     for (const { leftMs } of this.#links) {
-      let lasting = 0;
-      for (const link of this.#links) if ((mask & link.bit) !== 0 && link.leftMs >= leftMs) lasting += 1;
-      if (lasting >= this.#core.majority) longestMs = Math.max(longestMs, leftMs);
+      let validVotes = 0;
+      for (const link of this.#links) if ((mask & link.bit) !== 0 && link.leftMs >= leftMs) validVotes += 1;
+      if (validVotes >= this.#core.majority) longestMs = Math.max(longestMs, leftMs);
     }
     return longestMs;
   }
@@ -80,13 +80,13 @@ export class HeldNames {
     return entry?.claim === claim ? Math.max(0, this.leftMs(entry.mask)) : 0;
   }
 
-  /** @param asked bitmask of the servers that may still reply. They are not asked again until then. */
-  hold({ name, claim, token, value }: HeldName, mask: number, asked: number): void {
+  /** @param pendingMask bitmask of the servers that may still reply. They are not asked again until then. */
+  hold({ name, claim, token, value }: HeldName, mask: number, pendingMask: number): void {
     const entry: Entry = { name, claim, token, value, mask };
     this.#byName.set(name, entry);
     this.#byMask.add(mask, entry);
     for (const link of this.#links) {
-      if (((mask | asked) & link.bit) === 0) this.#missing[link.index]?.add(entry);
+      if (((mask | pendingMask) & link.bit) === 0) this.#missing[link.index]?.add(entry);
     }
     this.#links.forEach((link) => {
       this.attach(link);

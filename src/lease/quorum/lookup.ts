@@ -24,20 +24,20 @@ export class Lookup extends Command {
 
   attempt(): void {
     const { core, links } = this.port;
-    const asked = links.filter((link) => link.isReachable && link.guardedUntilMs === undefined);
+    const queried = links.filter((link) => link.isReachable && link.guardedUntilMs === undefined);
     this.cancelWake();
-    if (this.lacksQuorum(asked.length)) {
+    if (this.lacksQuorum(queried.length)) {
       this.#wasFreeAtMs = Number.NEGATIVE_INFINITY;
       return;
     }
     this.#tries += 1;
     const begunMs = core.now.monotonicMs;
-    const collect = { results: [] as ReadResult[], open: asked.length };
+    const collect = { results: [] as ReadResult[], open: queried.length };
     this.#round = collect;
     this.wakeAfter(core.times.requestMs, () => {
       if (this.#round === collect) this.#countVotes(collect.results, begunMs, true);
     });
-    for (const link of asked) {
+    for (const link of queried) {
       link.send({ kind: "read", names: [this.name] }, (reply) => {
         collect.open -= 1;
         const result = reply?.kind === "read" ? reply.items[0] : undefined;

@@ -143,7 +143,7 @@ export class QuorumMachine {
         for (const waiting of [...this.#waiting.get(input.name)]) waiting.yourTurn();
         return;
       case "together":
-        for (const one of input.inputs) this.#handleInput(one);
+        for (const item of input.inputs) this.#handleInput(item);
         return;
       case "close":
         for (const link of this.#links) link.close();
@@ -210,9 +210,9 @@ export class QuorumMachine {
     };
     const cancelTimeout = this.#core.after(this.#core.times.requestMs, finish);
     if (open === 0) finish();
-    for (const one of held) {
-      this.#held.drop(one.name);
-      this.#releaseVotes(one, () => {
+    for (const item of held) {
+      this.#held.drop(item.name);
+      this.#releaseVotes(item, () => {
         open -= 1;
         if (open === 0) finish();
       });

@@ -23,8 +23,6 @@ export function quorumExpectedAtMs(links: readonly ServerLink[], missing: number
 }
 
 function guardEndTimes(links: readonly ServerLink[]): readonly number[] {
-  const ends = links.flatMap(({ guardedUntilMs: keepsOutUntilMs }) =>
-    keepsOutUntilMs === undefined ? [] : [keepsOutUntilMs],
-  );
+  const ends = links.flatMap(({ guardedUntilMs }) => (guardedUntilMs === undefined ? [] : [guardedUntilMs]));
   return ends.sort((left, right) => left - right);
 }

@@ -46,8 +46,8 @@ export async function handshake(
   // The client name is only for operators. Managed servers may forbid this command.
   const named = toResult(connection.command("CLIENT", "SETNAME", clientName));
   const checking = look(connection);
-  const asked = toResult(connection.command("EVAL", INFO_PROBE_SCRIPT, 0));
-  const [login, checked, infoProbe] = [await loggingIn, await checking, await asked];
+  const pending = toResult(connection.command("EVAL", INFO_PROBE_SCRIPT, 0));
+  const [login, checked, infoProbe] = [await loggingIn, await checking, await pending];
   await named;
   if (login.userError !== undefined) return { kind: "refused", message: login.userError };
   if (checked.kind === "refused") return checked;
@@ -69,11 +69,11 @@ export async function handshake(
 
 /** Checks that the server is suitable. Also called periodically, because settings change and memory fills up. */
 export async function look(connection: RedisConnection): Promise<ServerCheck> {
-  const asked = ["save", "stop-writes-on-bgsave-error"].map((setting) =>
+  const pending = ["save", "stop-writes-on-bgsave-error"].map((setting) =>
     toResult(connection.command("CONFIG", "GET", setting)),
   );
   const { answer, error } = await toResult(connection.command("INFO"));
-  const [save, stopsWrites] = (await Promise.all(asked)).map((config) =>
+  const [save, stopsWrites] = (await Promise.all(pending)).map((config) =>
     Array.isArray(config.answer) ? String(config.answer[1] ?? "") : "",
   );
   if (error !== undefined) return refusedFor(error);

@@ -88,22 +88,27 @@ function checkServers(input: unknown): readonly RedisAddress[] {
     const address = typeof text === "string" ? readRedisAddress(text) : { wrong: "It must be a string." };
     if (!("wrong" in address)) return address;
     // Hide a URL that may contain a password. The error could be in the password, or the password in the wrong position.
-    const shown = typeof text === "string" && !/[@?]/.test(text) ? text : "(hidden)";
-    const place = `${path}[${index}]`;
-    const found = shown === "(hidden)" ? "is" : `is ${quote(shown)}, which is`;
-    const message = `${place} ${found} not a valid Redis URL. ${address.wrong}`;
-    throw new InvalidArgumentError(place, shown, 'a server such as "redis://:password@host:6379"', message);
+    const displayValue = typeof text === "string" && !/[@?]/.test(text) ? text : "(hidden)";
+    const itemPath = `${path}[${index}]`;
+    const found = displayValue === "(hidden)" ? "is" : `is ${quote(displayValue)}, which is`;
+    const message = `${itemPath} ${found} not a valid Redis URL. ${address.wrong}`;
+    throw new InvalidArgumentError(
+      itemPath,
+      displayValue,
+      'a server such as "redis://:password@host:6379"',
+      message,
+    );
   });
-  const shown = addresses.map(({ text }) => text);
-  const duplicate = shown.find((text, index) => shown.indexOf(text) !== index);
+  const displayValue = addresses.map(({ text }) => text);
+  const duplicate = displayValue.find((text, index) => displayValue.indexOf(text) !== index);
   if (duplicate !== undefined)
     throw new InvalidArgumentError(
       path,
-      shown,
+      displayValue,
       "a list without duplicates",
       `${path} contains ${duplicate} twice.`,
     );
   if (addresses.length % 2 === 0 || addresses.length > MAX_SERVERS)
-    throw new InvalidArgumentError(path, shown, EXPECTED_SERVERS);
+    throw new InvalidArgumentError(path, displayValue, EXPECTED_SERVERS);
   return addresses;
 }

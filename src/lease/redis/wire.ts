@@ -102,9 +102,9 @@ export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
     case "misconfigured":
       return { kind: "misconfigured", theirs: text(first) };
     case "acquired": {
-      const asked = request.kind === "acquire" ? request.items : [];
+      const requested = request.kind === "acquire" ? request.items : [];
       const items = itemResults(first, request, 1);
-      return { kind: "acquired", items: asked.map((item, index) => readAcquired(items[index], item)) };
+      return { kind: "acquired", items: requested.map((item, index) => readAcquired(items[index], item)) };
     }
     case "confirmed":
       return { kind: "confirmed", items: itemResults(first, request, 1).map(readConfirmed) };

@@ -51,10 +51,10 @@ const OPTION_KEYS = keysOf<PubSubOptions>({ name: true, messages: true });
 /** The factory that a node carries for `createPubSub`. */
 export function openPubSub(parts: NodeParts, options: PubSubOptions | undefined): PubSub {
   parts.core.checkOpen();
-  const given = checkMethodOptions(options, "createPubSub", OPTION_KEYS);
-  const name = checkPubSubName(given?.name ?? DEFAULT_NAME);
+  const checked = checkMethodOptions(options, "createPubSub", OPTION_KEYS);
+  const name = checkPubSubName(checked?.name ?? DEFAULT_NAME);
   const { messaging } = groupsOf(parts);
-  const validator = createValidator(given?.messages);
+  const validator = createValidator(checked?.messages);
   const topics = getOrCreateShared(topicsByNode, parts, name, () => new NodeTopics(parts, messaging, name));
   const pubsub = new NodePubSub(parts, topics, messaging, name, validator);
   attachFactory(pubsub, PRESENCE_FACTORY, () => openPresence(parts, name));

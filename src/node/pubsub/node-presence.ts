@@ -60,8 +60,8 @@ export class NodePresence implements Presence {
     const process = core.processes.checkLocal(toPid(pid), "track");
     const present = this.#entriesOf(group, process.pid);
     if (find(present, key) !== undefined) throw new AlreadyTrackedError(process.pid, topic, key);
-    const made = makeMeta(fields, this.#nextRef(), undefined);
-    return this.#publishAndRead(group, process.pid, [...present, { key, meta: made }], key);
+    const newMeta = makeMeta(fields, this.#nextRef(), undefined);
+    return this.#publishAndRead(group, process.pid, [...present, { key, meta: newMeta }], key);
   }
 
   update(
@@ -82,8 +82,8 @@ export class NodePresence implements Presence {
     const present = this.#entriesOf(group, core.processes.checkLocal(process.pid, "update").pid);
     const latest = find(present, key);
     if (latest === undefined) throw new NotTrackedError(process.pid, topic, key);
-    const made = makeMeta(fields, this.#nextRef(), latest.meta.phx_ref);
-    const entries = present.map((each) => (each.key === key ? { key, meta: made } : each));
+    const newMeta = makeMeta(fields, this.#nextRef(), latest.meta.phx_ref);
+    const entries = present.map((each) => (each.key === key ? { key, meta: newMeta } : each));
     return this.#publishAndRead(group, process.pid, entries, key);
   }
 
@@ -92,9 +92,9 @@ export class NodePresence implements Presence {
     core.checkOpen();
     const group = topic === undefined ? undefined : this.#groupOf(topic);
     if (key !== undefined) checkKey(key);
-    const given = toPid(pid);
-    const groups = group === undefined ? [...(this.#tracked.get(given)?.byGroup.keys() ?? [])] : [group];
-    for (const each of groups) this.#untrackInGroup(each, given, key);
+    const checkedPid = toPid(pid);
+    const groups = group === undefined ? [...(this.#tracked.get(checkedPid)?.byGroup.keys() ?? [])] : [group];
+    for (const each of groups) this.#untrackInGroup(each, checkedPid, key);
   }
 
   list<Meta>(topic: string): Presences<Meta> {

@@ -53,13 +53,13 @@ export class NodePubSub implements PubSub {
     const { core } = this.parts;
     core.checkAcceptsWork();
     checkTopic(topic);
-    const given = checkMethodOptions(options, "subscribe", SUBSCRIBE_KEYS);
-    const signal = checkSignal(given?.signal);
+    const checked = checkMethodOptions(options, "subscribe", SUBSCRIBE_KEYS);
+    const signal = checkSignal(checked?.signal);
     const isListener = typeof to === "function";
-    if (!isListener && given?.mailbox !== undefined)
+    if (!isListener && checked?.mailbox !== undefined)
       throw new InvalidArgumentError(
         "mailbox",
-        given.mailbox,
+        checked.mailbox,
         "left out here, because a subscribed process has a mailbox of its own",
       );
     if (core.counts.subscriptions >= core.limits.subscriptions) {
@@ -71,7 +71,7 @@ export class NodePubSub implements PubSub {
     try {
       this.#topics.checkCapacity(topic);
       const process = isListener
-        ? this.#spawn(topic, to, given?.mailbox)
+        ? this.#spawn(topic, to, checked?.mailbox)
         : core.processes.checkLocal(toPid(to, "to"), "subscribe");
       return this.#addSubscription(topic, process, isListener, signal);
     } catch (error) {
@@ -119,10 +119,10 @@ export class NodePubSub implements PubSub {
   /** @throws InvalidArgumentError, LimitExceededError, also if the schema's output cannot be encoded for delivery */
   #check(validator: MessageValidator, topic: string, message: unknown): void {
     const { message: limit } = this.parts.core;
-    let given: Value | undefined;
+    let original: Value | undefined;
     const result = validator.validate(topic, () => {
-      given = Value.encode(message, limit, "message");
-      return mutableCopy(given.get());
+      original = Value.encode(message, limit, "message");
+      return mutableCopy(original.get());
     });
     if (result === undefined) return;
     if (result.fits) {
@@ -130,7 +130,7 @@ export class NodePubSub implements PubSub {
       return;
     }
     const { expected, keys } = result;
-    const part = valueAtPath(given?.get(), keys);
+    const part = valueAtPath(original?.get(), keys);
     const path = `message${formatPath(keys)}`;
     const why = `The schema of topic ${quote(topic)} does not accept it: ${expected}`;
     throw new InvalidArgumentError(path, part, expected, `${path} is ${quote(part)}. ${why}`);
@@ -176,21 +176,23 @@ export class NodePubSub implements PubSub {
     return subscription;
   }
 
-  readonly #read = (topic: string, given: Payload): Payload | undefined => {
+  readonly #read = (topic: string, original: Payload): Payload | undefined => {
     const validator = this.#validator;
-    if (validator === undefined) return given;
-    const message = inEmptyContext(() => this.#applySchema(validator, topic, given)) as Payload | undefined;
+    if (validator === undefined) return original;
+    const message = inEmptyContext(() => this.#applySchema(validator, topic, original)) as
+      | Payload
+      | undefined;
     if (message === undefined) this.parts.core.counts.messages.misfits += 1;
     return message;
   };
 
-  #applySchema(validator: MessageValidator, topic: string, given: Payload): Payload | undefined {
+  #applySchema(validator: MessageValidator, topic: string, original: Payload): Payload | undefined {
     try {
-      const result = validator.validate(topic, () => mutableCopy(ownMessage(given)));
-      if (result === undefined) return given;
+      const result = validator.validate(topic, () => mutableCopy(ownMessage(original)));
+      if (result === undefined) return original;
       if (!result.fits) return undefined;
       // Reuse the payload for an unchanged primitive. Any other output is copied: it may differ, or the schema may still hold it.
-      if (Object.is(result.value, given.content)) return given;
+      if (Object.is(result.value, original.content)) return original;
       return payloadOf(Value.encode(result.value, this.parts.core.message, validator.pathOf(topic)));
     } catch (error) {
       this.parts.log.warn({ topic, error }, "A message schema failed. The message was dropped.");

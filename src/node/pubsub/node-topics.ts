@@ -85,7 +85,7 @@ export class NodeTopics {
     member.exit();
   }
 
-  #deliver(topic: string, given: Payload, from: Pid | undefined, except: Pid | undefined): void {
+  #deliver(topic: string, original: Payload, from: Pid | undefined, except: Pid | undefined): void {
     const { processes } = this.#parts.core;
     const receivers = this.#subscriptions.size;
     const deliveries = new Map<Subscriber["read"], Delivery | undefined>();
@@ -94,11 +94,11 @@ export class NodeTopics {
     for (const { process, read } of this.#subscriptions.of(topic)) {
       if (process.pid === except) continue;
       if (!deliveries.has(read)) {
-        const message = read(topic, given);
-        if (message === given) unchanged ??= Delivery.forMany(given, from, receivers);
+        const message = read(topic, original);
+        if (message === original) unchanged ??= Delivery.forMany(original, from, receivers);
         deliveries.set(
           read,
-          message === given ? unchanged : message && Delivery.forMany(message, from, receivers),
+          message === original ? unchanged : message && Delivery.forMany(message, from, receivers),
         );
       }
       const delivery = deliveries.get(read);

@@ -68,11 +68,11 @@ export class PresenceTables {
 
   #createTable(group: string): TopicTable {
     const topic: TopicTable = this.#groups.streams.add(group, () => {
-      const made = new TopicTable(this.#core, tableOf(this.#groups.members(group)), () => {
-        if (made.isWatched) this.#unwatched.delete(group);
-        else this.#cacheUnwatched(group, made);
+      const created = new TopicTable(this.#core, tableOf(this.#groups.members(group)), () => {
+        if (created.isWatched) this.#unwatched.delete(group);
+        else this.#cacheUnwatched(group, created);
       });
-      return made;
+      return created;
     });
     this.#byGroup.set(group, topic);
     topic.isInSync = this.#isMachineIdle;

@@ -349,11 +349,11 @@ export class Leases implements LeaseHost, CommandTable {
     pending?.reject(this.#errorOf(pending.key, pending.options, refusal, pid));
   }
 
-  #errorOf(key: string, wait: WaitOptions, refusal: Refusal, asker: Pid | undefined): Error {
+  #errorOf(key: string, wait: WaitOptions, refusal: Refusal, requester: Pid | undefined): Error {
     const { name } = nameOfKey(key);
     switch (refusal.kind) {
       case "taken":
-        return this.#takenError(key, refusal.vote, asker);
+        return this.#takenError(key, refusal.vote, requester);
       case "noQuorum":
         return new NoQuorumError(formatOperation(wait), this.#options.store.servers.length, refusal);
       case "indeterminate":
@@ -365,13 +365,13 @@ export class Leases implements LeaseHost, CommandTable {
     }
   }
 
-  #takenError(key: string, vote: Vote, asker: Pid | undefined): Error {
+  #takenError(key: string, vote: Vote, requester: Pid | undefined): Error {
     const { name } = nameOfKey(key);
     const holder = this.#decodeHolder(key, vote);
     if (holder instanceof Error) return holder;
     this.#recordHolder(key, holder);
     // Do not suggest `wait` to the holder itself: it would wait for its own lease.
-    const isOwn = holder.pid === asker;
+    const isOwn = holder.pid === requester;
     const remedy = isOwn
       ? "This is the process that you tried to register."
       : "Set `wait: true` to wait for it.";

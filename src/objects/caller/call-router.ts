@@ -108,13 +108,13 @@ export class CallRouter {
     call.order = this.#calls;
     const { mailbox } = this.#cluster;
     const waiting = this.#queues.get(call.shard)?.waiting ?? [];
-    const hasPlace = hasRoom(
+    const canQueue = hasRoom(
       waiting,
       mailbox,
       (one) => !one.isDone(),
       () => undefined,
     );
-    if (call.request[0] === CALL && !hasPlace) {
+    if (call.request[0] === CALL && !canQueue) {
       call.fail(
         new LimitExceededError("mailbox", mailbox, "Too many calls are waiting for the owner of the object"),
       );

@@ -151,11 +151,11 @@ export class ObjectCall implements RoutedCall {
         this.fail(this.#refusal(answer[1], answer[2]), "none");
         break;
       case CYCLE: {
-        const circle = [...answer[1], ...answer[1].slice(0, 1)];
-        const names = circle.map(([ofType, ofKey]) => `${ofType} ${quote(ofKey)}`);
+        const cycle = [...answer[1], ...answer[1].slice(0, 1)];
+        const names = cycle.map(([ofType, ofKey]) => `${ofType} ${quote(ofKey)}`);
         this.fail(
           new CallCircleError(
-            circle.map(([, , pid]) => pid),
+            cycle.map(([, , pid]) => pid),
             names,
           ),
           "none",

@@ -34,34 +34,34 @@ export class HandoverStates {
   }
 
   set(shard: number, text: string, records: readonly ObjectRecord[], atMs: number): void {
-    const handed = this.#shards.get(shard) ?? new Map<string, HandoverEntry>();
+    const shardStates = this.#shards.get(shard) ?? new Map<string, HandoverEntry>();
     const bytes = records.reduce((sum, { state }) => sum + ENTRY_BYTES + state.length, text.length);
-    this.#count(bytes - (handed.get(text)?.bytes ?? 0));
-    handed.set(text, { records, atMs, bytes });
-    this.#shards.set(shard, handed);
+    this.#count(bytes - (shardStates.get(text)?.bytes ?? 0));
+    shardStates.set(text, { records, atMs, bytes });
+    this.#shards.set(shard, shardStates);
   }
 
   delete(shard: number, text: string): void {
-    const handed = this.#shards.get(shard);
-    const entry = handed?.get(text);
-    if (handed === undefined || entry === undefined) return;
+    const shardStates = this.#shards.get(shard);
+    const entry = shardStates?.get(text);
+    if (shardStates === undefined || entry === undefined) return;
     this.#count(-entry.bytes);
-    handed.delete(text);
-    if (handed.size === 0) this.#shards.delete(shard);
+    shardStates.delete(text);
+    if (shardStates.size === 0) this.#shards.delete(shard);
   }
 
   /** Removes the states of a shard, and returns them. */
   takeShard(shard: number): HandoverRecords {
-    const handed = [...(this.#shards.get(shard) ?? [])];
-    for (const [text] of handed) this.delete(shard, text);
-    return handed.flatMap(([text, { records }]) => records.map((record) => [text, record] as const));
+    const shardStates = [...(this.#shards.get(shard) ?? [])];
+    for (const [text] of shardStates) this.delete(shard, text);
+    return shardStates.flatMap(([text, { records }]) => records.map((record) => [text, record] as const));
   }
 
   /** Removes the states that arrived at or before `beforeMs`. */
   expire(beforeMs: number, isKept: (shard: number) => boolean): void {
-    for (const [shard, handed] of this.#shards) {
+    for (const [shard, shardStates] of this.#shards) {
       if (isKept(shard)) continue;
-      for (const [text, { atMs }] of handed) if (atMs <= beforeMs) this.delete(shard, text);
+      for (const [text, { atMs }] of shardStates) if (atMs <= beforeMs) this.delete(shard, text);
     }
   }
 

@@ -59,9 +59,9 @@ export class Handover {
   async handOver(shard: number, records: HandoverRecords, winner: Pid | undefined): Promise<void> {
     const { pid, placement, settings } = this.#options;
     // Releasing the shard's name ends an unresolved clash, so the other owner would never learn of it unless notified here.
-    const rival =
+    const otherHost =
       winner ?? (settings.definition.strict === true ? undefined : placement.otherOwnerOf(shard, pid));
-    if (records.length > 0 || rival !== undefined) await this.#forward(shard, records, rival);
+    if (records.length > 0 || otherHost !== undefined) await this.#forward(shard, records, otherHost);
   }
 
   /** Called when this node has released the shard's name, and may register it again. */

@@ -141,10 +141,10 @@ export class IncomingCall implements PendingRequest, Turn {
   #read(activation: Activation): void {
     const { saver, state } = activation;
     const sendBack = (): void => this.refuse([NOT_OWNER, activation.id.shard]);
-    const { readsUnsaved: showsUnsaved } = state;
+    const { readsUnsaved } = state;
     const answer = (value: unknown): void => {
       const reply = new Envelope<HostReply>([VALUE, value], READ_OVERHEAD_BYTES);
-      if (!showsUnsaved) {
+      if (!readsUnsaved) {
         this.#resolve(reply);
         return;
       }

@@ -103,8 +103,8 @@ export class ObjectTable {
     else if (found === undefined) this.#begin(id, text, request);
     else {
       const { mailbox } = this.#host.cluster;
-      const isAwaited = (one: PendingRequest): boolean => one.isAwaited();
-      const forget = (one: PendingRequest): void => one.refuse([NOT_OWNER, id.shard]);
+      const isAwaited = (pending: PendingRequest): boolean => pending.isAwaited();
+      const forget = (pending: PendingRequest): void => pending.refuse([NOT_OWNER, id.shard]);
       if (hasRoom(found.turns, mailbox, isAwaited, forget)) found.add(request);
       else request.refuse([FULL, "mailbox", mailbox]);
     }
@@ -226,8 +226,8 @@ export class ObjectTable {
     while (this.#shards[shard] !== undefined)
       await Promise.all(this.slotsOf(shard).map((slot) => this.stop(slot, why, 0)));
     this.#alarmStarts.cancelTimers(shard);
-    const handed = this.#handed.takeShard(shard);
-    return this.#host.store === undefined ? handed : [];
+    const received = this.#handed.takeShard(shard);
+    return this.#host.store === undefined ? received : [];
   }
 
   /** @returns true if the slot was in the table */
@@ -364,8 +364,8 @@ export class ObjectTable {
 
   /** Queues a merge for each handed-over state that is not yet in `included`. @returns true if there was any */
   #mergeHanded(activation: Activation, text: string, included: (ObjectRecord | undefined)[]): boolean {
-    const handed = this.#handed.get(activation.id.shard, text);
-    const others = handed.filter((record) => !included.includes(record));
+    const received = this.#handed.get(activation.id.shard, text);
+    const others = received.filter((record) => !included.includes(record));
     for (const record of others) this.#merge(activation, record);
     included.push(...others);
     return others.length > 0;

@@ -103,8 +103,8 @@ export class Ownership {
     const held = this.#shards.get(shard);
     if (held?.phase === "asked") {
       const { mailbox } = this.#options.cluster;
-      const isAwaited = (one: ShardWaiter): boolean => one.isAwaited();
-      if (!hasRoom(held.waiting, mailbox, isAwaited, (one) => one.notify(false))) return false;
+      const isAwaited = (queued: ShardWaiter): boolean => queued.isAwaited();
+      if (!hasRoom(held.waiting, mailbox, isAwaited, (queued) => queued.notify(false))) return false;
       held.waiting.push(waiter);
     } else if (held !== undefined || !this.#assigned.has(shard)) waiter.notify(held?.phase === "held");
     else void this.#register(shard, waiter);
@@ -201,10 +201,10 @@ export class Ownership {
   /** Waits for the shard's name until this node holds it or the shard is assigned elsewhere. Never rejects. */
   async #register(shard: number, waiter: ShardWaiter): Promise<void> {
     const { cluster, process, strict } = this.#options;
-    const over = new AbortController();
+    const controller = new AbortController();
     const waiting = [waiter];
-    this.#shards.set(shard, { phase: "asked", controller: over, waiting, sinceMs: this.#nowMs });
-    const wait = { wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: over.signal } as const;
+    this.#shards.set(shard, { phase: "asked", controller: controller, waiting, sinceMs: this.#nowMs });
+    const wait = { wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: controller.signal } as const;
     try {
       const { names, strictNames } = await this.#names();
       const lease = strict
@@ -215,13 +215,13 @@ export class Ownership {
       this.#options.onChanged();
     } catch (error) {
       this.#shards.delete(shard);
-      if (!over.signal.aborted) {
+      if (!controller.signal.aborted) {
         const { type } = this.#options;
         cluster.logger.warn({ object: type, shard, error: messageOf(error) }, NOT_TAKEN);
       }
     }
     const isOwned = this.#shards.has(shard);
-    for (const one of waiting) one.notify(isOwned);
+    for (const queued of waiting) queued.notify(isOwned);
     // The shard may have been reassigned or lost in the meantime.
     this.#reconcile();
   }

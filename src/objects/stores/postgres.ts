@@ -39,8 +39,14 @@ class PostgresObjects implements ObjectStore {
     this.#statements = statements;
   }
 
-  claim(id: ObjectId, token: bigint | undefined, given?: StoreRequest): Promise<Claimed | "superseded"> {
-    return withRequest(given, (request) => retryWhileLocked(request, () => this.#claim(id, token, request)));
+  claim(
+    id: ObjectId,
+    token: bigint | undefined,
+    storeRequest?: StoreRequest,
+  ): Promise<Claimed | "superseded"> {
+    return withRequest(storeRequest, (request) =>
+      retryWhileLocked(request, () => this.#claim(id, token, request)),
+    );
   }
 
   async save(
@@ -48,14 +54,14 @@ class PostgresObjects implements ObjectStore {
     turn: bigint,
     seq: number,
     record: ObjectRecord | undefined,
-    given?: StoreRequest,
+    storeRequest?: StoreRequest,
   ): Promise<"saved" | "superseded"> {
     const written = encodeId(id);
     const run = (request: StoreRequest) =>
       retryWhileLocked<"saved" | "superseded">(request, (wasLocked) =>
         this.#saves.save({ id: written, turn, seq, record, wasLocked }, request),
       );
-    return withRequest(given, run, record?.state.length);
+    return withRequest(storeRequest, run, record?.state.length);
   }
 
   async due(
@@ -63,14 +69,14 @@ class PostgresObjects implements ObjectStore {
     shard: number,
     beforeMs: number,
     limit: number,
-    given?: StoreRequest,
+    storeRequest?: StoreRequest,
   ): Promise<readonly { readonly key: Key; readonly atMs: number }[]> {
-    const rows = await this.#run("due", [checkType(type), shard, beforeMs, limit], given);
+    const rows = await this.#run("due", [checkType(type), shard, beforeMs, limit], storeRequest);
     return rows.map((row) => ({ key: decodeKey(textOf(row, "key")), atMs: numberOf(row, "alarm") }));
   }
 
-  async dueShards(type: string, beforeMs: number, given?: StoreRequest): Promise<readonly number[]> {
-    const rows = await this.#run("dueShards", [checkType(type), beforeMs], given);
+  async dueShards(type: string, beforeMs: number, storeRequest?: StoreRequest): Promise<readonly number[]> {
+    const rows = await this.#run("dueShards", [checkType(type), beforeMs], storeRequest);
     return rows.map((row) => numberOf(row, "shard"));
   }
 
@@ -130,9 +136,11 @@ class PostgresObjects implements ObjectStore {
   #run(
     name: keyof Statements,
     values: unknown[],
-    given: StoreRequest | undefined,
+    storeRequest: StoreRequest | undefined,
   ): Promise<readonly unknown[]> {
-    return withRequest(given, (request) => this.#database.run(this.#statements[name], values, request));
+    return withRequest(storeRequest, (request) =>
+      this.#database.run(this.#statements[name], values, request),
+    );
   }
 }
 

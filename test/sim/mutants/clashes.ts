@@ -232,8 +232,9 @@ export const CLASHES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/name-table.ts",
-        find: "return shown.sort(byAge);",
-        replace: "return shown.sort((left, right) => (left.stamp === right.stamp ? 0 : byAge(left, right)));",
+        find: "return visibleEntries.sort(byAge);",
+        replace:
+          "return visibleEntries.sort((left, right) => (left.stamp === right.stamp ? 0 : byAge(left, right)));",
       },
     ],
     by: ["while a clash is open all show the same holder"],

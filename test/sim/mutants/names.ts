@@ -280,8 +280,8 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/owner.ts",
-        find: 'this.#notify(pid, { kind: "nameTakenOver", name, scope, by: taker });',
-        replace: "void taker;",
+        find: 'this.#notify(pid, { kind: "nameTakenOver", name, scope, by: newHolder });',
+        replace: "void newHolder;",
       },
     ],
     by: ["who is taken over is told"],

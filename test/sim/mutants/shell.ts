@@ -35,8 +35,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/pubsub/node-presence.ts",
-        find: "const made = makeMeta(fields, this.#nextRef(), latest.meta.phx_ref);",
-        replace: "const made = makeMeta(fields, this.#nextRef(), latest.meta.phx_ref_prev);",
+        find: "const newMeta = makeMeta(fields, this.#nextRef(), latest.meta.phx_ref);",
+        replace: "const newMeta = makeMeta(fields, this.#nextRef(), latest.meta.phx_ref_prev);",
       },
     ],
     by: ["a presence is what was said last"],

@@ -7,8 +7,8 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/owner.ts",
-        find: "    this.#repeatCounts.delete(name);\n    const kept",
-        replace: "    const kept",
+        find: "    this.#repeatCounts.delete(name);\n    const inherited",
+        replace: "    const inherited",
       },
       {
         file: "src/global/owner.ts",

@@ -193,9 +193,9 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
   async start(): Promise<void> {
     this.#touch();
     const { onStart } = this.#host.definition;
-    const { validationError: damage } = this.state;
-    this.#hasStarted = onStart === undefined && damage === undefined;
-    if (damage !== undefined) this.warn(DAMAGED, damage);
+    const { validationError } = this.state;
+    this.#hasStarted = onStart === undefined && validationError === undefined;
+    if (validationError !== undefined) this.warn(DAMAGED, validationError);
     else if (onStart !== undefined)
       await this.runQueue.runOrWait(() => this.#phase === "starting" && this.#runHook("onStart", onStart));
     if (this.#phase !== "starting") return;
@@ -289,8 +289,8 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     if (this.#isStopped) return;
     if (this.#running !== undefined) this.warn(ABANDONED, `${this.#running.turn.name} has not finished`);
     else if (isStored) {
-      const tidied = this.state.deleteIfUnused(this.id.key);
-      if (tidied !== undefined) await drainDeadline.wait("storedStop", ABORT_GRACE_MS, tidied);
+      const deletion = this.state.deleteIfUnused(this.id.key);
+      if (deletion !== undefined) await drainDeadline.wait("storedStop", ABORT_GRACE_MS, deletion);
     }
     if (!this.saver.isSaved && !this.saver.isClosed)
       await drainDeadline.wait("saves", LAST_SAVE_MS, this.saver.allSaved());
@@ -303,8 +303,8 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     const running = this.#running;
     const id = running?.turn.id;
     // Mark a call with an `id` as begun, so that a retry cannot change the state a second time.
-    const begun = id === undefined ? undefined : ([id, STARTED_MARKER] as const);
-    if (this.state.commit(this.alarm.pendingMs, begun, false) && running !== undefined)
+    const startedMarker = id === undefined ? undefined : ([id, STARTED_MARKER] as const);
+    if (this.state.commit(this.alarm.pendingMs, startedMarker, false) && running !== undefined)
       running.hasSaved = true;
     this.state.ensureSaved();
     return this.saver.allSaved();

@@ -59,8 +59,8 @@ export function ownCopy(record: ObjectRecord): ObjectRecord {
   return { version: record.version, alarmMs: record.alarmMs, state };
 }
 
-export function isSameState(one: Pick<Value, "bytes">, other: Pick<Value, "bytes">): boolean {
-  return one === other || Buffer.compare(one.bytes, other.bytes) === 0;
+export function isSameState(a: Pick<Value, "bytes">, b: Pick<Value, "bytes">): boolean {
+  return a === b || Buffer.compare(a.bytes, b.bytes) === 0;
 }
 
 /** @throws Error if the bytes are damaged */

@@ -152,7 +152,8 @@ export async function makeFolderWith(name: string, folder: string, syncs: Shared
 export async function makeFolder(folder: string, syncs: SharedSyncs): Promise<void> {
   const first = await mkdir(folder, { recursive: true, mode: FOLDER_MODE });
   if (first === undefined) return;
-  for (let made = folder; made.length >= first.length; made = dirname(made)) await syncs.sync(dirname(made));
+  for (let created = folder; created.length >= first.length; created = dirname(created))
+    await syncs.sync(dirname(created));
 }
 
 /** Removes files that are not needed any more. Never rejects. */

@@ -97,7 +97,7 @@ export class SaveQueue {
     });
     try {
       const results = await withDeadline(timeoutOf(saves), (request) => this.#send(saves, request));
-      for (const [place, result] of results.entries()) saves[place]?.resolve(result);
+      for (const [index, result] of results.entries()) saves[index]?.resolve(result);
       const cleared = saves.filter(({ object }) => this.#suspects.delete(object));
       if (cleared.length > 0) this.#suspectBatchSize = Math.min(MAX_SAVES, 2 * cleared.length);
     } catch (error) {

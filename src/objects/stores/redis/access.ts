@@ -61,11 +61,11 @@ export class UserClient implements RedisAccess {
         try {
           // Use a pipeline, because a plain `callBuffer` crashes the process if the client has `enableAutoPipelining` (ioredis
           // 6.0).
-          const given = args as readonly (string | Buffer | number)[];
+          const commandArgs = args as readonly (string | Buffer | number)[];
           const [[error, result] = [null, undefined]] =
             (await client
               .pipeline()
-              .callBuffer(name, ...given)
+              .callBuffer(name, ...commandArgs)
               .exec()) ?? [];
           if (error !== null) throw error;
           return result;

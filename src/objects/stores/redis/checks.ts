@@ -38,7 +38,7 @@ export class ServerChecks {
   }
 
   async #check(prefix: string, request: StoreRequest): Promise<void> {
-    const { label: place } = this.#access;
+    const { label } = this.#access;
     const commands = await this.#access.commands();
     let info: unknown;
     try {
@@ -53,7 +53,7 @@ export class ServerChecks {
     }
     this.#connection = this.#access.connection;
     const { refusal, warnings } = assessServer(String(info));
-    if (refusal !== undefined) throw new RedisFailure(`Redis ${place} cannot keep objects. ${refusal}`);
+    if (refusal !== undefined) throw new RedisFailure(`Redis ${label} cannot keep objects. ${refusal}`);
     for (const warning of warnings) this.#access.warn(warning);
   }
 }

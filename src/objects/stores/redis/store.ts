@@ -31,13 +31,13 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
   async claim(
     id: ObjectId,
     token: bigint | undefined,
-    given?: StoreRequest,
+    storeRequest?: StoreRequest,
   ): Promise<Claimed | "superseded"> {
     const { key, type } = encodeId(id);
     const prefix = this.#prefixOf(type);
     const send: Send<unknown> = (commands, request) =>
       runScript(commands, request, CLAIM, [`${prefix}state:${key}`], [`${token ?? ""}`]);
-    return claimOf(await this.#write(prefix, given, 0, send));
+    return claimOf(await this.#write(prefix, storeRequest, 0, send));
   }
 
   async save(
@@ -45,7 +45,7 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
     turn: bigint,
     seq: number,
     record: ObjectRecord | undefined,
-    given?: StoreRequest,
+    storeRequest?: StoreRequest,
   ): Promise<"saved" | "superseded"> {
     const { key, type } = encodeId(id);
     const prefix = this.#prefixOf(type);
@@ -64,7 +64,11 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
       this.#access.mayBeCluster
         ? saveInCluster(commands, request, keys, args, record?.alarmMs !== undefined)
         : runScript(commands, request, SAVE, keys, args);
-    return oneOf(await this.#write(prefix, given, record?.state.length ?? 0, send), "saved", "superseded");
+    return oneOf(
+      await this.#write(prefix, storeRequest, record?.state.length ?? 0, send),
+      "saved",
+      "superseded",
+    );
   }
 
   async due(
@@ -72,11 +76,11 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
     shard: number,
     beforeMs: number,
     limit: number,
-    given?: StoreRequest,
+    storeRequest?: StoreRequest,
   ): Promise<readonly { readonly key: Key; readonly atMs: number }[]> {
     const prefix = this.#prefixOf(checkType(type));
     const args = [`${prefix}alarms:${shard}`, "-inf", `(${beforeMs}`, "WITHSCORES", "LIMIT", 0, limit];
-    const reply = await this.#read(prefix, given, (commands, request) =>
+    const reply = await this.#read(prefix, storeRequest, (commands, request) =>
       commands.command(request, "ZRANGEBYSCORE", ...args),
     );
     // Depending on the protocol version, the reply is a list of pairs or a flat list.
@@ -87,11 +91,11 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
     }));
   }
 
-  async dueShards(type: string, beforeMs: number, given?: StoreRequest): Promise<readonly number[]> {
+  async dueShards(type: string, beforeMs: number, storeRequest?: StoreRequest): Promise<readonly number[]> {
     const prefix = this.#prefixOf(checkType(type));
     const keys = [`${prefix}alarms:`, `${prefix}alarms:0`];
     try {
-      const reply = await this.#read(prefix, given, (commands, request) =>
+      const reply = await this.#read(prefix, storeRequest, (commands, request) =>
         runScript(commands, request, DUE_SHARDS, keys, [`(${beforeMs}`]),
       );
       return listOf(reply).map(numberOf);
@@ -105,8 +109,8 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
     return this.#access[Symbol.asyncDispose]();
   }
 
-  #read<T>(prefix: string, given: StoreRequest | undefined, send: Send<T>): Promise<T> {
-    return withRequest(given, async (request) => {
+  #read<T>(prefix: string, storeRequest: StoreRequest | undefined, send: Send<T>): Promise<T> {
+    return withRequest(storeRequest, async (request) => {
       await this.#checks.ensure(prefix, request);
       return send(await this.#access.commands(), request);
     });
@@ -114,7 +118,7 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
 
   #write(
     prefix: string,
-    given: StoreRequest | undefined,
+    storeRequest: StoreRequest | undefined,
     bytes: number,
     send: Send<unknown>,
   ): Promise<unknown> {
@@ -125,7 +129,7 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
       // Do not send a claim that the caller has abandoned, because it would take the object from its next owner.
       return checked.then(() => request.signal.throwIfAborted()).then(write);
     };
-    return withRequest(given, run, bytes);
+    return withRequest(storeRequest, run, bytes);
   }
 
   #prefixOf(type: string): string {

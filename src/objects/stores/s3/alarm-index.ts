@@ -109,6 +109,6 @@ function endsDueEntries(entry: AlarmEntry | undefined, beforeMs: number): boolea
 
 /** True if the listing is sorted. Not every kind of bucket sorts its listings. */
 function isSorted(entries: readonly AlarmEntry[]): boolean {
-  const places = entries.map(({ shard, time }) => `${shard}/${time}`);
-  return places.every((place, index) => (places[index - 1] ?? "") <= place);
+  const paths = entries.map(({ shard, time }) => `${shard}/${time}`);
+  return paths.every((place, index) => (paths[index - 1] ?? "") <= place);
 }

@@ -13,7 +13,8 @@ const DEBIAN_PACKAGES = new Map([
   ["nats-server", "nats-server"],
   ["redis-server", "redis-server"],
   ["postgres", "postgresql"],
-  ["chromium", "chromium"],
+  // It opens a page with a third of the CPU time of the full browser.
+  ["chromium", "chromium-headless-shell"],
   ["python3", "python3"],
   ["curl", "curl"],
   ["spin", "spin"],
@@ -41,6 +42,7 @@ for (const program of wanted.filter(isOptional))
   if (findProgram(program) === undefined && isInstalled("micromamba")) installProgram(program);
 
 function isInstalled(program: string): boolean {
+  if (program === "chromium" && isInstalled("chromium-headless-shell")) return true;
   const versions = existsSync(POSTGRES) ? readdirSync(POSTGRES) : [];
   const folders = [
     ...(process.env["PATH"] ?? "").split(delimiter),

@@ -102,7 +102,7 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
   const { secrets } = settings;
   const deadlines = new Deadlines(deps.clock);
   const seal = secrets.length === 0 ? undefined : new FrameSigner(secrets);
-  const { core, log, runQueue, turn, bindLate: use } = makeCore(deps, hooks, deadlines, seal);
+  const { core, log, runQueue, turn, bindLate } = makeCore(deps, hooks, deadlines, seal);
   const leases = makeLeases(core, settings.leases, deadlines, log, (scope, change) => {
     scopes.get(scope)?.strictNames.streams.emit(change.name, change);
   });
@@ -134,7 +134,7 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
     onDown,
   });
   const gate = makeGate(core, scopes, seal, log);
-  use({ effects, gate, leases });
+  bindLate({ effects, gate, leases });
   return { core, deadlines, turn, runQueue, log, messaging, monitors, scopes, leases, nodes, inbox, gate };
 }
 
@@ -161,6 +161,7 @@ function makeCore(
 ): CoreParts {
   const { clock, connection, id, random, settings } = deps;
   const { failureDetection, limits } = settings;
+  const { registerMs } = limits;
   const logger = safeLogger(settings.logger);
   const log = new LogLimiter(logger, clock);
   const counts = new Counts();
@@ -201,31 +202,25 @@ function makeCore(
   const aborts = new AbortListeners();
   const pending = new ByteBudget("pendingBytes", limits.pendingBytes);
   const waits = new Waits(deadlines, aborts, "pendingRequests", limits.pendingRequests, pending);
-  const [refusals, queue] = [new LimitErrorCache(clock), new RequestQueue(clock, deadlines)];
+  const limitErrors = new LimitErrorCache(clock);
+  const queue = new RequestQueue(clock, deadlines);
   const core: NodeCore = {
     ...{ self: id, cluster: settings.cluster, clock, random, limits, metadata, message, logger, counts },
-    ...{ machine, pump, outbox, subjects, processes, callbacks, runQueue, waits, limitErrors: refusals },
+    ...{ machine, pump, outbox, subjects, processes, callbacks, runQueue, waits, limitErrors },
     inbound: host.inbound,
     drainDeadline: new DrainDeadline(clock, deadlines),
     calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
-    requests: new MachineRequests({
-      waits,
-      machine,
-      pump,
-      queue,
-      limitErrors: refusals,
-      registerMs: limits.registerMs,
-    }),
+    requests: new MachineRequests({ waits, machine, pump, queue, limitErrors, registerMs }),
     resolvers: new ResolverTable({ callbacks, metadata, counts, logger, resolverMs: limits.resolverMs }),
     watchQuota: new WatchQuota(aborts, limits.watches, limits.watchBytes, clock),
     sendFailures: new SendFailures(settings.onRefused, counts.messages, logger),
     checkOpen: hooks.checkOpen,
     checkAcceptsWork: hooks.checkAcceptsWork,
   };
-  const use = (lateParts: LateBoundParts): void => {
+  const bindLate = (lateParts: LateBoundParts): void => {
     late = lateParts;
   };
-  return { core, log, turn, runQueue, bindLate: use };
+  return { core, log, turn, runQueue, bindLate };
 }
 
 function makeTurn(clock: Clock, outbox: Outbox): Pick<CoreParts, "runQueue" | "turn"> {

@@ -84,7 +84,7 @@ export class LeaseReplica {
   }
 
   /**
-   * @param place counted from the last `lost` note
+   * @param position counted from the last `lost` note
    * @returns the reply, or undefined for a note or an out-of-order request
    */
   apply(entry: LogEntry, { at, isCurrent, writtenMs }: EntryPosition): LeaseReply | undefined {

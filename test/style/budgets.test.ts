@@ -1,0 +1,52 @@
+import { readdirSync, readFileSync } from "node:fs";
+import { join, relative } from "node:path";
+import { fileURLToPath } from "node:url";
+import { expect, test } from "vitest";
+
+/**
+ * The most lines that each folder may have: its size, rounded up to the next hundred. Lower a budget when its folder shrinks. Raising
+ * one needs a reason in the commit. Never meet one by cutting reasons, checks or blank lines.
+ */
+const BUDGETS: Readonly<Record<string, number>> = {
+  src: 200,
+  "src/bus": 3_500,
+  "src/cli": 4_100,
+  "src/clients": 1_300,
+  "src/global": 5_000,
+  "src/groups": 800,
+  "src/http": 9_900,
+  "src/kernel": 3_400,
+  "src/lease": 7_600,
+  "src/machine": 1_800,
+  "src/monitor": 3_000,
+  "src/node": 8_100,
+  "src/objects": 11_600,
+  "src/pubsub": 500,
+  "src/replication": 900,
+  "src/resolve": 200,
+  "src/runtime": 4_100,
+  "src/testing": 2_300,
+  "src/wire": 3_200,
+  test: 71_700,
+  tools: 18_200,
+};
+
+const root = fileURLToPath(new URL("../../", import.meta.url));
+
+function linesByFolder(): Map<string, number> {
+  const lines = new Map<string, number>();
+  for (const top of ["src", "tools", "test"])
+    for (const entry of readdirSync(join(root, top), { recursive: true, withFileTypes: true })) {
+      if (!entry.isFile()) continue;
+      const file = join(entry.parentPath, entry.name);
+      const folder = /^src\/[^/]+(?=\/)/.exec(relative(root, file))?.[0] ?? top;
+      lines.set(folder, (lines.get(folder) ?? 0) + readFileSync(file, "utf8").split("\n").length - 1);
+    }
+  return lines;
+}
+
+test("every folder is within its line budget", () => {
+  const lines = linesByFolder();
+  expect([...lines.keys()].sort()).toEqual(Object.keys(BUDGETS).sort());
+  expect([...lines].filter(([folder, count]) => count > (BUDGETS[folder] ?? 0))).toEqual([]);
+});

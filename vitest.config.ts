@@ -1,6 +1,7 @@
 import { availableParallelism } from "node:os";
+import { dirname, join, relative, resolve as resolvePath } from "node:path";
 import { fileURLToPath } from "node:url";
-import { defineConfig } from "vitest/config";
+import { defineConfig, type Plugin } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { SkippedReporter } from "./scripts/skipped.ts";
 import { CROWDED } from "./test/support/node-flags.ts";
@@ -53,10 +54,27 @@ class LongestFirst extends BaseSequencer {
   }
 }
 
+const ROOT = fileURLToPath(new URL(".", import.meta.url));
+
 /** Examples import the package by its name: here that is the sources. */
-const resolve = {
-  alias: [{ find: /^rollcall$/, replacement: fileURLToPath(new URL("./src/index.ts", import.meta.url)) }],
+const resolve = { alias: [{ find: /^rollcall$/, replacement: join(ROOT, "src/index.ts") }] };
+
+/**
+ * With `--mode built`, as in `npm test`, imports of `src` and `tools` get the files in `dist`. Node.js then loads them itself, which
+ * saves their transformation and the module runner's indirect calls.
+ */
+const useBuild: Plugin = {
+  name: "use-build",
+  enforce: "pre",
+  apply: () => process.argv.includes("built"),
+  resolveId(id, importer) {
+    // That test reloads its modules, which only the module runner can do.
+    if (importer === undefined || importer.endsWith("real-clock.test.ts")) return undefined;
+    const source = /^(?:src\/|(?=tools\/))(.+)\.ts$/.exec(relative(ROOT, resolvePath(dirname(importer), id)));
+    return source === null ? undefined : join(ROOT, "dist", `${source[1]}.js`);
+  },
 };
+const server = { deps: { external: [new RegExp(`^${ROOT.replaceAll(/[^\w/]/g, "\\$&")}dist/`)] } };
 
 /** Ends what hangs, and proves nothing: far above what any test takes on a busy machine. */
 const PATIENCE = { testTimeout: 600_000, hookTimeout: 600_000 };
@@ -70,7 +88,9 @@ export default defineConfig({
     projects: [
       {
         resolve,
+        plugins: [useBuild],
         test: {
+          server,
           name: "unit",
           include: unit,
           pool: "forks",
@@ -82,7 +102,9 @@ export default defineConfig({
       },
       {
         resolve,
+        plugins: [useBuild],
         test: {
+          server,
           name: "real",
           include: ["test/**/*.test.ts"],
           exclude: unit,

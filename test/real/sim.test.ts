@@ -16,9 +16,9 @@ import { shippedProgram } from "../programs/program.ts";
 import { STDERR_AS_TERMINAL } from "../support/node-flags.ts";
 import { OsProcess } from "../support/os-process.ts";
 
-/** `npm run sim`, as it was built, in an OS process of its own. */
+/** `npm run sim`, as it was built, in an OS process of its own. Unlike most programs, it is much slower unoptimized. */
 const begin = (words: readonly string[], flags: readonly string[] = []) =>
-  new OsProcess([...flags, shippedProgram("tools/sim/cli/main.js"), ...words]);
+  new OsProcess(["--opt", ...flags, shippedProgram("tools/sim/cli/main.js"), ...words]);
 
 async function run(...words: readonly string[]) {
   const simulator = begin(words);

@@ -34,7 +34,10 @@ async function harness(): Promise<LeaseHarness> {
   const storeWith = (settings: typeof SETTINGS): LeaseStore => {
     const { leases } = withLeases({ ...bus, port: proxy.port }, cluster, new RealClock(), settings);
     // Replies are addressed by client name. Nodes have unique ones, but the peers of concurrent tests do not.
-    return { ...leases, open: (options) => leases.open({ ...options, clientName: `${options.clientName} of ${cluster}` }) };
+    return {
+      ...leases,
+      open: (options) => leases.open({ ...options, clientName: `${options.clientName} of ${cluster}` }),
+    };
   };
   return {
     store: storeWith(SETTINGS),

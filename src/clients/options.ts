@@ -30,9 +30,7 @@ export function checkBusOptions<T>(
     owner: `${owner}()`,
     known: () => known,
     expected: ([option = ""]) => expectations[option],
-    // The value of an unknown option may be a password under a wrong name.
-    isSecret: ([option = ""], value) =>
-      issue.code === "unrecognized_keys" || secret.has(option) || mayHoldPassword(value),
+    isSecret: ([option = ""], value) => secret.has(option) || mayHoldPassword(value),
     pathText: ([option, ...keys]) => `${owner}.${option}${keys.map((key) => `[${key}]`).join("")}`,
   });
 }

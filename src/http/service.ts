@@ -2,6 +2,7 @@ import { createServer, type IncomingMessage, type Server, ServerResponse } from 
 import type { AddressInfo, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { getRequestListener } from "@hono/node-server";
+import { InvalidArgumentError } from "../kernel/errors.ts";
 import type { ClusterNode, Scope } from "../node/types.ts";
 import { safeLogger, warningsToStderr } from "../runtime/logger.ts";
 import { realClock } from "../runtime/real-clock.ts";
@@ -50,6 +51,8 @@ const CHECK_CLIENTS_MS = 1_000;
  * @throws InvalidArgumentError for invalid options; any error from `listen`, such as for a port that is in use
  */
 export async function startService(node: ClusterNode, options: ServiceOptions = {}): Promise<Service> {
+  if (typeof node?.spawn !== "function")
+    throw new InvalidArgumentError("node", "(hidden)", "the node that `await startNode()` returns");
   const settings = parseServiceOptions(options);
   const parts = await createParts(node, settings, safeLogger(options.logger ?? warningsToStderr));
   const service = new HttpService(parts, settings);

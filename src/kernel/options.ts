@@ -1,5 +1,6 @@
 import type { z } from "zod";
 import { InvalidArgumentError, unknownOption } from "./errors.ts";
+import { hasUrlLogin } from "./quote.ts";
 import { valueAt } from "./unknown-fields.ts";
 
 /** Replaces a possibly secret value in an error. */
@@ -45,12 +46,13 @@ export function invalidOption(
   const path = issue?.path.map(String) ?? [];
   const displayValue = (keys: readonly string[]): unknown => {
     const value = valueAt(options, keys);
-    return rules.isSecret(keys, value) ? HIDDEN : value;
+    return rules.isSecret(keys, value) || hasUrlLogin(value) ? HIDDEN : value;
   };
   const known = issue?.code === "unrecognized_keys" ? rules.known(path) : undefined;
   if (issue?.code === "unrecognized_keys" && known !== undefined) {
     const keys = [...path, issue.keys[0] ?? ""];
-    return unknownOption(pathText(keys), displayValue(keys), {
+    // The value may be a secret under a misspelled name.
+    return unknownOption(pathText(keys), HIDDEN, {
       option: keys.join("."),
       owner,
       known,

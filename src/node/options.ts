@@ -5,6 +5,7 @@ import { MAX_TIMER_MS } from "../kernel/clock.ts";
 import { type BusClosedError, InvalidArgumentError, type LimitExceededError } from "../kernel/errors.ts";
 import { checkNodeName } from "../kernel/ids.ts";
 import { invalidOption, type OptionRules } from "../kernel/options.ts";
+import { hasUrlLogin } from "../kernel/quote.ts";
 import { strictObject, withoutPollution } from "../kernel/strict-object.ts";
 import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
 import { isRecord } from "../kernel/unknown-fields.ts";
@@ -170,7 +171,7 @@ export function parseOptions(input: unknown): NodeSettings {
   if (!isRecord(input))
     throw new InvalidArgumentError(
       "options",
-      input,
+      hasUrlLogin(input) ? "(hidden)" : input,
       'an object with at least a cluster, such as { cluster: "shop" }',
     );
   const result = options.safeParse(input);

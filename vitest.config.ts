@@ -66,7 +66,7 @@ const resolve = { alias: [{ find: /^rollcall$/, replacement: join(ROOT, "src/ind
 const useBuild: Plugin = {
   name: "use-build",
   enforce: "pre",
-  apply: () => process.argv.includes("built"),
+  apply: () => /--mode[= ]built\b/.test(process.argv.join(" ")),
   resolveId(id, importer) {
     // That test reloads its modules, which only the module runner can do.
     if (importer === undefined || importer.endsWith("real-clock.test.ts")) return undefined;

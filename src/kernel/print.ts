@@ -10,8 +10,12 @@ export function printAs<T extends object>(
     configurable: true,
     writable: true,
     value(this: T, depth: number, options: InspectOptions): string {
-      if (depth < 0 || this === type.prototype) return `[${name}]`;
-      return `${name} ${inspect(fields(this), { ...options, depth })}`;
+      try {
+        return depth < 0 ? `[${name}]` : `${name} ${inspect(fields(this), { ...options, depth })}`;
+      } catch {
+        // A proxy of the instance, or an object that inherits from it, has no private fields.
+        return `[${name}]`;
+      }
     },
   });
 }

@@ -56,7 +56,7 @@ export class SingletonRun<T> {
     try {
       return Value.encode(result, this.#core.message, "what stop() returned");
     } catch (error) {
-      // A cleanup such as `() => server.close()` returns something by accident.
+      // Ignore a result that cannot be encoded: a cleanup such as `() => server.close()` does not mean to hand anything over.
       if (this.#isCleanup && error instanceof InvalidArgumentError) return undefined;
       throw error;
     }

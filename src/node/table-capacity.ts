@@ -35,6 +35,6 @@ export function checkGroupCapacity(
   throw tablesFullError(core);
 }
 
-export function tablesFullError({ machine, limitErrors: refusals }: NodeCore): Error {
-  return refusals.error("tableBytes", () => machine.budgets.tables.error(TABLES_FULL));
+export function tablesFullError({ machine, limitErrors }: NodeCore): Error {
+  return limitErrors.error("tableBytes", () => machine.budgets.tables.error(TABLES_FULL));
 }

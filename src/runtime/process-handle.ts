@@ -3,12 +3,12 @@ import type { Pid } from "../kernel/ids.ts";
 import { printAs } from "../kernel/print.ts";
 import type { Process } from "./types.ts";
 
-type Target = Pick<Process, "pid" | "signal" | "exited" | "exit"> & { readonly alive: boolean };
+type Target = Pick<Process, "pid" | "signal" | "exited" | "exit">;
 
 /** The process object that users receive. It exposes only the public interface of a `LocalProcess`. */
 export class ProcessHandle implements Process {
   static {
-    printAs(ProcessHandle, "Process", (handle) => ({ pid: handle.pid, alive: handle.#process.alive }));
+    printAs(ProcessHandle, "Process", ({ pid }) => ({ pid }));
   }
 
   readonly pid: Pid;

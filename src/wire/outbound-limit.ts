@@ -58,7 +58,7 @@ export class OutboundLimit {
   skippedByState(): readonly NodeId[] | "all" | undefined {
     if (this.#queues.queuedBytes <= this.#bytes * STATE_LIMIT_FACTOR) return undefined;
     const full = this.#fullQueues(0, STATE_LIMIT_FACTOR);
-    return full.length === 0 ? "all" : this.#listOf(full);
+    return full.length === 0 ? "all" : this.#updateSkipped(full);
   }
 
   /**
@@ -77,7 +77,7 @@ export class OutboundLimit {
     for (const peer of affected) flow.overflowed(peer);
     const areSlow = affected.every((peer) => flow.isSlow(peer) || flow.overflowing.has(peer));
     const hasOthers = hasLocalReceivers || affected.length < receivers.length;
-    if (full.length > 0 && areSlow && hasOthers) return this.#listOf(full);
+    if (full.length > 0 && areSlow && hasOthers) return this.#updateSkipped(full);
     if (areSlow && affected[0] !== undefined) throw this.#tooSlow(affected[0]);
     const disconnectedNote = this.#connection.connected ? "" : ", which is not connected";
     throw this.#error(`Too much data is waiting for the bus${disconnectedNote}: ${queuedBytes} bytes`);
@@ -100,7 +100,7 @@ export class OutboundLimit {
     return [...this.#queues.flow.overflowing].filter(({ bytes }) => bytes > this.#bytes * OVERFLOW_SHARE);
   }
 
-  #listOf(peers: readonly PeerQueue[]): readonly NodeId[] {
+  #updateSkipped(peers: readonly PeerQueue[]): readonly NodeId[] {
     const isSame =
       peers.length === this.#skipped.length && peers.every(({ node }) => this.#skipped.includes(node));
     if (!isSame) this.#skipped = peers.map(({ node }) => node);

@@ -72,7 +72,7 @@ export class Outbox {
   /** Open frames to single nodes. While any is open, no broadcast frame is. */
   #direct: OutgoingFrame[] = [];
   #broadcastFrame: OutgoingFrame | undefined;
-  /** Frames that were unconfirmed at the disconnect, then those closed since. Their state messages are removed. */
+  /** Frames to send after a reconnect: the unconfirmed ones, then those completed since. State messages are stripped from them. */
   #waiting: OutgoingFrame[] = [];
   /** True from a disconnect until the peers are likely to be back. */
   #holding = false;

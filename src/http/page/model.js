@@ -45,7 +45,7 @@ export class Model {
   /** @type {Map<string, Holdings>} */
   #holdings = new Map();
   /** The rows of snapshots that are still arriving, by table. @type {Map<string, unknown[]>} */
-  #pending = new Map();
+  #partialSnapshots = new Map();
 
   /**
    * Returns how many names, strict names and memberships a node holds in this scope.
@@ -77,7 +77,7 @@ export class Model {
    */
   #applyHello(hello, nowMs) {
     // Discard partial snapshots. The server sends them again.
-    this.#pending.clear();
+    this.#partialSnapshots.clear();
     this.skewMs = Date.parse(hello.at) - nowMs;
     // This is a different service instance, whose timeline numbers start over.
     if (this.hello?.timeline !== hello.timeline) this.timeline.restart();
@@ -91,11 +91,11 @@ export class Model {
    * @param {number} nowMs
    */
   #applySnapshot(event, table, { items, last }, nowMs) {
-    const pending = this.#pending.get(table) ?? [];
+    const pending = this.#partialSnapshots.get(table) ?? [];
     for (const item of items) pending.push(item);
-    this.#pending.set(table, pending);
+    this.#partialSnapshots.set(table, pending);
     if (!last) return;
-    this.#pending.delete(table);
+    this.#partialSnapshots.delete(table);
     if (event === "resync" && table !== "events") this.resyncedAtMs = nowMs;
     this.#clear(table);
     for (const item of pending) this.#applyChange(table, "", item);

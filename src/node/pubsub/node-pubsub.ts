@@ -30,7 +30,7 @@ export class NodePubSub implements PubSub {
   }
 
   readonly name: string;
-  readonly parts: NodeParts;
+  readonly #parts: NodeParts;
   readonly #topics: NodeTopics;
   readonly #messaging: GroupMessaging;
   readonly #validator: MessageValidator | undefined;
@@ -43,14 +43,14 @@ export class NodePubSub implements PubSub {
     validator: MessageValidator | undefined,
   ) {
     this.name = name;
-    this.parts = parts;
+    this.#parts = parts;
     this.#topics = topics;
     this.#messaging = messaging;
     this.#validator = validator;
   }
 
   subscribe(topic: string, to: PidLike | Listener, options?: SubscribeOptions): Subscription {
-    const { core } = this.parts;
+    const { core } = this.#parts;
     core.checkAcceptsWork();
     checkTopic(topic);
     const checked = checkMethodOptions(options, "subscribe", SUBSCRIBE_KEYS);
@@ -85,7 +85,7 @@ export class NodePubSub implements PubSub {
   }
 
   broadcastFrom(from: PidLike | Subscription, topic: string, message: unknown): void {
-    const { self } = this.parts.core;
+    const { self } = this.#parts.core;
     if (from instanceof TopicSubscription) {
       const sender = from.isListener ? undefined : checkFrom(self, from.process.pid);
       this.#publish(topic, message, { from: sender, except: from.process.pid });
@@ -104,7 +104,7 @@ export class NodePubSub implements PubSub {
   }
 
   #publish(topic: string, message: unknown, options: PublishOptions | undefined): void {
-    const { core } = this.parts;
+    const { core } = this.#parts;
     try {
       core.checkOpen();
       checkTopic(topic);
@@ -118,7 +118,7 @@ export class NodePubSub implements PubSub {
 
   /** @throws InvalidArgumentError, LimitExceededError, also if the schema's output cannot be encoded for delivery */
   #check(validator: MessageValidator, topic: string, message: unknown): void {
-    const { message: limit } = this.parts.core;
+    const { message: limit } = this.#parts.core;
     let original: Value | undefined;
     const result = validator.validate(topic, () => {
       original = Value.encode(message, limit, "message");
@@ -137,7 +137,7 @@ export class NodePubSub implements PubSub {
   }
 
   #spawn(topic: string, listener: Listener, mailbox: number | undefined): LocalProcess {
-    const { core } = this.parts;
+    const { core } = this.#parts;
     const settings = checkSpawnOptions(
       (message, { from, missed, self }) =>
         runCaught(
@@ -153,11 +153,11 @@ export class NodePubSub implements PubSub {
 
   /** Reports a listener's error like a handler's, but with the topic, because users do not know the listener's pid. */
   #onListenerError(topic: string, pid: Pid, error: unknown): void {
-    const { counts, processes } = this.parts.core;
+    const { counts, processes } = this.#parts.core;
     // Ignore errors that occur after the subscription has ended.
     if (processes.find(pid) === undefined) return;
     counts.messages.handlerErrors += 1;
-    this.parts.log.warn({ topic, error }, "A listener of a topic threw an error.");
+    this.#parts.log.warn({ topic, error }, "A listener of a topic threw an error.");
   }
 
   #addSubscription(
@@ -167,7 +167,7 @@ export class NodePubSub implements PubSub {
     signal: AbortSignal | undefined,
   ): Subscription {
     const subscription = new TopicSubscription(topic, process, isListener, {
-      aborts: this.parts.core.watchQuota.aborts,
+      aborts: this.#parts.core.watchQuota.aborts,
       read: this.#read,
       onEnd: (ended) => this.#topics.remove(topic, ended),
     });
@@ -182,7 +182,7 @@ export class NodePubSub implements PubSub {
     const message = inEmptyContext(() => this.#applySchema(validator, topic, original)) as
       | Payload
       | undefined;
-    if (message === undefined) this.parts.core.counts.messages.misfits += 1;
+    if (message === undefined) this.#parts.core.counts.messages.misfits += 1;
     return message;
   };
 
@@ -193,9 +193,9 @@ export class NodePubSub implements PubSub {
       if (!result.fits) return undefined;
       // Reuse the payload for an unchanged primitive. Any other output is copied: it may differ, or the schema may still hold it.
       if (Object.is(result.value, original.content)) return original;
-      return payloadOf(Value.encode(result.value, this.parts.core.message, validator.pathOf(topic)));
+      return payloadOf(Value.encode(result.value, this.#parts.core.message, validator.pathOf(topic)));
     } catch (error) {
-      this.parts.log.warn({ topic, error }, "A message schema failed. The message was dropped.");
+      this.#parts.log.warn({ topic, error }, "A message schema failed. The message was dropped.");
       return undefined;
     }
   }
@@ -226,6 +226,9 @@ class TopicSubscription implements Subscription, Subscriber {
     this.isListener = isListener;
     this.read = options.read;
     this.#options = options;
+    // Keeps them out of `JSON.stringify` and spreads.
+    for (const key of ["process", "isListener", "read"])
+      Object.defineProperty(this, key, { enumerable: false });
   }
 
   begin(signal: AbortSignal | undefined): void {

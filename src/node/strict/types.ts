@@ -68,7 +68,7 @@ export interface Lease extends AsyncDisposable {
  * Strongly consistent (CP) names. One process at a time holds a name, through a lease granted by a majority of independent
  * servers (`NodeOptions.leases`). Without a majority, names cannot be registered or looked up.
  *
- * On a node without `leases`, every method throws or rejects with `NoLeasesError`. Unless `timeoutMs` is set, methods time out
+ * On a node that has neither `leases` nor the embedded bus, every method throws or rejects with `NoLeasesError`. Unless `timeoutMs` is set, methods time out
  * after `limits.registerMs` or 1.5 times `ttlMs` (3 times for `register` with `wait`), whichever is longer.
  */
 export interface StrictNames {

@@ -46,7 +46,7 @@ interface ShardQueue {
   owner: Pid | undefined;
   /** The host that replied that it is not the owner. Cleared at the next host update or retry. */
   refusedBy: Pid | undefined;
-  /** The id by which the owner knows this queue, and how many sent-back calls have arrived here. See `Refusals`. */
+  /** The id by which the owner knows this queue, and how many sent-back calls have arrived here. See `SentBackCalls`. */
   id: number;
   returned: number;
   /** How many calls the owner says it sent back, and how many ended without a reply. The latter may be among the former. */

@@ -30,7 +30,7 @@ export interface AlarmSearchOwner {
   wake(shard: number, keys: readonly Key[]): void;
   /** Called every second, before the search decides which shards are due. */
   beforeSearch?(): void;
-  onSearchFailed(error: unknown): void;
+  onAlarmSearchFailed(error: unknown): void;
 }
 
 /** When the last search of a shard began, and its owner at that time. */
@@ -195,6 +195,6 @@ export class AlarmSearch {
     const nowMs = monotonicNow(this.#owner.clock);
     if (nowMs - this.#reportedAtMs < REPORT_MS) return;
     this.#reportedAtMs = nowMs;
-    this.#owner.onSearchFailed(error);
+    this.#owner.onAlarmSearchFailed(error);
   }
 }

@@ -229,7 +229,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     this.#checkRejoins();
   }
 
-  onSearchFailed(error: unknown): void {
+  onAlarmSearchFailed(error: unknown): void {
     this.#warn("The alarms of objects could not be read from their store. The read will be retried.", error);
   }
 
@@ -433,7 +433,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
         if (present === shard && !isElsewhere) here.push(key);
         else void this.#wakeElsewhere(present, key);
       } catch (error) {
-        this.onSearchFailed(error);
+        this.onAlarmSearchFailed(error);
       }
     }
     if (here.length > 0) this.#start(shard, here);

@@ -36,13 +36,15 @@ test("handles print a few fields", async () => {
   const print = (value: unknown) => inspect(value, { breakLength: Number.POSITIVE_INFINITY });
   const pubsub = createPubSub(node);
   expect([process, lease, host, node, pubsub, pubsub.subscribe("news", process)].map(print)).toEqual([
-    `Process { pid: '${process.pid}', alive: true }`,
+    `Process { pid: '${process.pid}' }`,
     `Lease { name: 'job', scope: 'default', pid: '${process.pid}', token: ${lease.token}n }`,
     "ObjectHost { type: 'cart', shards: 0 }",
     `ClusterNode { id: '${node.id}', name: 'a', cluster: 'test' }`,
     "PubSub { name: 'default' }",
     "Subscription { topic: 'news' }",
   ]);
-  process.exit();
-  expect(print({ process })).toBe(`{ process: Process { pid: '${process.pid}', alive: false } }`);
+  expect(print(new Proxy(node.names, {}))).toBe("[Names]");
+  expect(JSON.stringify([pubsub, pubsub.subscribe("more", process)])).toBe(
+    '[{"name":"default"},{"topic":"more"}]',
+  );
 });

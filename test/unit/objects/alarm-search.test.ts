@@ -36,7 +36,7 @@ function start(due: (shard: number) => unknown, dueShards?: () => unknown) {
       assigned: new Set(ALL),
       ownerOf: () => undefined,
       wake: (shard) => void seen.woken.add(shard),
-      onSearchFailed: (error) => void seen.errors.push(String(error)),
+      onAlarmSearchFailed: (error) => void seen.errors.push(String(error)),
     },
     "bell",
     new StoreClient(store as unknown as ObjectStore, shells.clock, new SeededRandom("alarm search"), {

@@ -3,7 +3,7 @@ import type { ObjectRecord } from "../../store.ts";
 
 /** The header of an object's file: everything except its state. */
 export interface FileHeader {
-  /** The key as JSON, from `writeId`. It cannot be recovered from the file name, which may be a hash. */
+  /** The key as JSON, from `encodeId`. It cannot be recovered from the file name, which may be a hash. */
   readonly key: string;
   readonly turn: bigint;
   readonly seq: number;

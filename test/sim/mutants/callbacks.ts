@@ -12,7 +12,6 @@ import {
   READS_LAST,
   RINGS,
   SERVED,
-  SLOW_STORE,
   SMOOTH,
   TOKENS_RISE,
 } from "../../../tools/sim/objects/rules.ts";
@@ -97,14 +96,6 @@ export const CALLBACKS: readonly Mutant[] = [
     "src/objects/stores/client/send-to-store.ts",
     "resolve({ failure, late });",
     "void late;",
-  ),
-  planted(
-    "callbacks: the deadlines of a slow store do not grow",
-    [SLOW_STORE],
-    760,
-    "src/objects/stores/client/send-to-store.ts",
-    "return exponentialBackoff(READ_MS, timeouts);",
-    "return READ_MS.first;",
   ),
   planted(
     "singletons: isHeld does not ask the lease",

@@ -116,4 +116,19 @@ export const SURVIVORS: readonly Survivor[] = [
     by: ["no clash without partition or crash"],
     seeds: 800,
   },
+  {
+    name: "the deadlines of a slow store do not grow",
+    needs:
+      "a slow store that cancels a request when its signal aborts. Otherwise the late reply completes the load",
+    tier: "objects",
+    edits: [
+      {
+        file: "src/objects/stores/client/send-to-store.ts",
+        find: "return exponentialBackoff(READ_MS, timeouts);",
+        replace: "return READ_MS.first;",
+      },
+    ],
+    by: ["a slow store gets the time it needs"],
+    seeds: 760,
+  },
 ];

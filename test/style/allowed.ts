@@ -46,6 +46,16 @@ export const ALLOWED: readonly Allowance[] = [
     ["hrtime"],
     "the clock that the processes of a machine share: that of `real-clock.ts` begins anew in each",
   ),
+  ...allow(
+    "src/socket-io.ts",
+    ["import of a program, (top) -> socket-io"],
+    "the entry point of the sub-path, which nothing in src imports",
+  ),
+  ...allow(
+    "src/socket-io/mesh.ts",
+    ["setTimeout", "performance.now"],
+    "the adapter's clock: an add-on uses only the public API, which has none",
+  ),
   ...allow("src/objects/stores/s3/bucket.ts", ["node:events"], "allows many listeners on one abort signal"),
   ...allow("tools/demo/main.ts", ["node:events"], "waits for a server of Node's own to listen and to close"),
 ];

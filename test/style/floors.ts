@@ -1,7 +1,7 @@
 /** The files that stand in `src` itself: what the package exports. */
 export const TOP = "(top)";
 
-/** The floor of the programs: the command line and the HTTP service. */
+/** The floor of the programs: the command line, the HTTP service and the Socket.IO adapter. */
 export const PROGRAMS = 11;
 
 /** Each folder of `src` and its floor. Imports go downward only. */
@@ -24,6 +24,7 @@ export const FLOORS: ReadonlyMap<string, number> = new Map([
   ["testing", 10],
   ["cli", PROGRAMS],
   ["http", PROGRAMS],
+  ["socket-io", PROGRAMS],
   [TOP, 12],
 ]);
 

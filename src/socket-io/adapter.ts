@@ -124,7 +124,7 @@ export class RollcallAdapter extends Adapter {
   override delAll(id: string): void {
     const session = this.#sessionOf(id);
     const rooms = this.sids.get(id);
-    if (session !== undefined) this.#hub.recovery?.drop(session);
+    if (session !== undefined) this.#hub.recovery?.abandon(session);
     super.delAll(id);
     for (const room of [null, ...(rooms ?? [])]) this.#hub.changed(this.#name, room);
   }
@@ -212,8 +212,7 @@ export class RollcallAdapter extends Adapter {
 
   override async restoreSession(pid: string, offset: string): Promise<RestoredSession> {
     const { recovery } = this.#hub;
-    const [session, missedPackets] =
-      (this.#hub.closed ? undefined : await recovery?.restore(this.#name, pid, offset)) ?? [];
+    const session = this.#hub.closed ? undefined : await recovery?.restore(this.#name, pid, offset);
     // A closing server starts no new session. It waits until the connection has closed, and the client then tries another server.
     if (session === undefined)
       await this.#hub.closed?.then(() => new Promise<void>((resolve) => after(0, resolve)));
@@ -224,7 +223,8 @@ export class RollcallAdapter extends Adapter {
       pid,
       rooms: recovery?.journal.roomsOf(session),
       data: session.data,
-      missedPackets,
+      // Socket.IO would send them before the middlewares have accepted the client.
+      missedPackets: [],
     } as RestoredSession;
   }
 
@@ -235,13 +235,14 @@ export class RollcallAdapter extends Adapter {
     const session = this.#sessionOf(id);
     if (session !== undefined) for (const room of rooms) recovery?.change(session, "join", room);
     if (socket?.pid === undefined || session?.state === "connected") return;
-    // Events that arrived while the middlewares ran.
-    const missed = session && recovery?.resume(session, session.resumedAt ?? "");
+    const missed = session && recovery?.resume(session);
     for (const data of missed ?? []) socket.packet({ type: EVENT, data });
-    if (session && missed) session.state = "connected";
-    // The client must not be told that it has recovered.
-    else if (socket.recovered) socket.conn.close(true);
-    else recovery?.open(this.#name, id, socket.pid, [...(this.sids.get(id) ?? []), ...rooms], "connected");
+    if (missed !== undefined) return;
+    if (socket.recovered) {
+      // The client must not be told that it has recovered. The connection does not know this socket yet, and would not close it.
+      socket.conn.close(true);
+      queueMicrotask(() => socket._onclose("forced close"));
+    } else recovery?.open(this.#name, id, socket.pid, [...(this.sids.get(id) ?? []), ...rooms], "connected");
   }
 
   /** The session of a socket that exists on this server. */

@@ -103,9 +103,14 @@ export class Hub extends Router implements RecoveryHost {
     }
   }
 
-  closeSocket({ namespace, sid }: Session): void {
-    for (const { nsp } of this.adapters.get(namespace) ?? [])
-      nsp.sockets.get(sid)?._onclose("transport close");
+  closeSocket({ namespace, sid }: Session, isReturningHere: boolean): void {
+    for (const { nsp } of this.adapters.get(namespace) ?? []) {
+      // `cleanupEmptyChildNamespaces` wraps `_remove`, and would discard the namespace that the new socket is connecting to.
+      const { _remove } = nsp;
+      if (isReturningHere) nsp._remove = Object.getPrototypeOf(nsp)._remove;
+      this.guard(() => nsp.sockets.get(sid)?._onclose("transport close"));
+      nsp._remove = _remove;
+    }
   }
 
   /** Hands the sessions over, and waits until the other servers have received everything. */

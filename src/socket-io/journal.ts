@@ -52,10 +52,10 @@ export interface Session {
   state: "connected" | "parked" | "moving" | "resuming";
   data?: unknown;
   expiresAtMs: number;
-  /** While it is moving here. Never rejects. */
-  moved?: Promise<unknown> | undefined;
-  /** While it is resuming: the offset of the last event that was replayed. */
-  resumedAt?: string;
+  /** Resolves when it has stopped moving or resuming. Never rejects. */
+  settled?: Promise<unknown> | undefined;
+  /** While its socket is in the middlewares: the client's offset, and the function that resolves `settled`. */
+  resuming?: { readonly offset: string; end(): void } | undefined;
 }
 
 /** The recent events of this server's sessions, indexed by room. It uses no clock or I/O. */
@@ -163,6 +163,19 @@ export class Journal {
     const { base, entries } = this.history(session, position <= this.position ? position : 0, Infinity);
     const index = entries.findIndex((entry) => entry.offset === offset);
     return offset === base || index >= 0 ? entries.slice(index + 1) : undefined;
+  }
+
+  /**
+   * Like `missed`, but each event is returned only once. The client buffers replayed events until the CONNECT packet behind them.
+   * If the connection breaks in between, it keeps that buffer and presents the old offset again, so a second replay would double them.
+   */
+  replay(session: Session, offset: string): readonly Entry[] | undefined {
+    const missed = this.missed(session, offset);
+    const last = missed?.at(-1);
+    if (last === undefined) return missed;
+    if (last !== session.inherited.entries.at(-1)) session.floor = last.position;
+    session.inherited = { base: last.offset, entries: [] };
+    return missed;
   }
 
   /** The session's latest events after a position, as far back as they are complete, with at most `limit` from each room. */

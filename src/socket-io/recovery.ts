@@ -3,13 +3,19 @@ import { hashText } from "../kernel/hash.ts";
 import { copyString } from "../kernel/text.ts";
 import { decode, encodableFields } from "./codec.ts";
 import { type Entry, Journal, type Session } from "./journal.ts";
-import { type Mesh, now, type Operation, type Peer, REQUEST_MS } from "./mesh.ts";
+import { after, type Mesh, now, type Operation, type Peer, REQUEST_MS } from "./mesh.ts";
 import type { Room, Target } from "./router.ts";
 
 /** Disconnected sessions on one server. Beyond this, the oldest are dropped. */
 const MAX_PARKED = 1_000_000;
 /** How many events a handover passes on for each room of a session: this many for all sessions together, but at least `min` each. */
 const HANDOVER_EVENTS = { total: 1_000_000, min: 64 } as const;
+/** How often a session is looked up, or a cut is taken, while servers come and go. */
+const ATTEMPTS = 4;
+/** Clients send these, and they are passed to other servers. Real pids and offsets have about 20 characters. */
+const MAX_TOKEN_CHARS = 256;
+/** The cut of a sender that has closed. */
+const ALL = Number.MAX_SAFE_INTEGER;
 
 type Cut = Record<string, number>;
 type SessionState = readonly [
@@ -31,7 +37,7 @@ export interface RecoveryHost {
   /** Announces a change of the room, or of the namespace if it is null. */
   changed(namespace: string, room: Room | null): void;
   /** Closes the socket of a session whose client has come back on another connection. That parks the session. */
-  closeSocket(session: Session): void;
+  closeSocket(session: Session, isReturningHere: boolean): void;
 }
 
 /**
@@ -94,11 +100,19 @@ export class Recovery {
     this.#byPid.delete(session.pid);
     this.#parked.delete(session);
     this.#inheriting.delete(session);
+    session.resuming?.end();
   }
 
   park(session: Session, data: unknown, ttlMs = this.#limits.ttlMs): void {
     Object.assign(session, { state: "parked", data, expiresAtMs: now() + ttlMs });
     this.#parked.add(session);
+    session.resuming?.end();
+  }
+
+  /** Its socket has left all rooms. A client that did not get past the middlewares was sent nothing, so it may try again. */
+  abandon(session: Session): void {
+    if (session.state === "resuming") this.park(session, session.data, session.expiresAtMs - now());
+    else this.drop(session);
   }
 
   /** Applies `socketsJoin`, `socketsLeave` or `disconnectSockets` to the sessions whose clients are away. */
@@ -121,33 +135,34 @@ export class Recovery {
     return offset;
   }
 
-  /** Returns the session with the events that its client has missed, or undefined if that is not possible without a gap. */
-  async restore(
-    namespace: string,
-    pid: string,
-    offset: string,
-  ): Promise<readonly [Session, unknown[][]] | undefined> {
-    const { mesh } = this.#host;
-    await this.#byPid.get(pid)?.moved;
-    if (!this.#byPid.has(pid)) {
-      const { replies } = await mesh.ask(mesh.liveServers(), "release", [namespace, pid]);
-      for (const [peer, state] of replies)
-        if (state && !this.#byPid.has(pid)) await this.#pull(peer, [state as SessionState], offset);
-    }
-    const session = await this.#release(namespace, pid);
-    if (session?.state !== "parked" || this.#isClosing) return undefined;
-    const missed = this.resume(session, offset);
-    this.#parked.delete(session);
+  /** Reserves the session for a new socket. Returns undefined if it cannot be recovered without a gap. */
+  async restore(namespace: string, pid: string, offset: string): Promise<Session | undefined> {
+    if (pid.length > MAX_TOKEN_CHARS || offset.length > MAX_TOKEN_CHARS) return undefined;
+    await this.#fetch(namespace, pid, offset);
+    const session = await this.#release(namespace, pid, true);
+    if (session === undefined || this.#isClosing || !this.#parked.delete(session)) return undefined;
+    if (this.journal.missed(session, offset) === undefined) return void this.drop(session);
     session.state = "resuming";
-    return missed && [session, missed];
+    // A further attempt of the client waits for the middlewares, but not so long that its request times out.
+    session.settled = new Promise<void>((resolve) => {
+      const cancel = after(REQUEST_MS / 2, resolve);
+      const end = (): void => {
+        session.resuming = undefined;
+        cancel();
+        resolve();
+      };
+      session.resuming = { offset, end };
+    });
+    return session;
   }
 
-  /** The arguments of the events after the offset. If some are unknown, it drops the session and returns undefined. */
-  resume(session: Session, offset: string): unknown[][] | undefined {
-    const missed = this.journal.missed(session, offset);
-    if (missed === undefined) this.drop(session);
-    session.resumedAt = missed?.at(-1)?.offset ?? offset;
-    return missed?.map((entry) => [...(decode<Operation>(entry.line ?? "")[4] as unknown[]), entry.offset]);
+  /** Its socket has passed the middlewares. Returns the arguments of the missed events, or drops the session if some are unknown. */
+  resume(session: Session): unknown[][] | undefined {
+    const missed = this.journal.replay(session, session.resuming?.offset ?? "");
+    if (missed === undefined) return void this.drop(session);
+    session.state = "connected";
+    session.resuming?.end();
+    return missed.map((entry) => [...(decode<Operation>(entry.line ?? "")[4] as unknown[]), entry.offset]);
   }
 
   /** Answers a request of another server. */
@@ -162,7 +177,7 @@ export class Recovery {
   /** Hands all sessions to another server. */
   async close(): Promise<void> {
     this.#isClosing = true;
-    await Promise.all([...this.bySid.values()].flatMap(({ moved }) => moved ?? []));
+    await Promise.all(Array.from(this.bySid.values(), ({ namespace, pid }) => this.#release(namespace, pid)));
     const { mesh } = this.#host;
     // The newest server is the least likely to be replaced next.
     for (const peer of mesh.liveServers().sort((a, b) => b.statusAtMs - a.statusAtMs)) {
@@ -186,12 +201,31 @@ export class Recovery {
     }
   }
 
+  /** Moves the session here if another server has it. It looks again if a handover was faster. */
+  async #fetch(namespace: string, pid: string, offset: string): Promise<void> {
+    const { mesh } = this.#host;
+    const isWanted = (): boolean => !this.#byPid.has(pid) && !this.#isClosing;
+    const isMoving = (): boolean => this.#byPid.get(pid)?.state === "moving";
+    const untilMs = now() + REQUEST_MS;
+    for (let attempt = 0; attempt < ATTEMPTS && now() < untilMs; attempt += 1) {
+      if (isMoving()) await this.#byPid.get(pid)?.settled;
+      if (!isWanted()) return;
+      const { hasLostPeer, replies } = await mesh.ask(mesh.liveServers(), "release", [namespace, pid]);
+      const offers = [...replies].filter(([, state]) => state);
+      if (offers.length === 0 && !hasLostPeer && !isMoving()) return;
+      for (const [peer, state] of offers)
+        if (isWanted()) await this.#pull(peer, [state as SessionState], offset);
+    }
+  }
+
   /** Returns the session if it is parked here, or can be. */
-  async #release(namespace: string, pid: string): Promise<Session | undefined> {
-    await this.#byPid.get(pid)?.moved;
+  async #release(namespace: string, pid: string, isReturningHere = false): Promise<Session | undefined> {
+    // A session that moves here resumes next.
+    if (this.#byPid.get(pid)?.state === "moving") await this.#byPid.get(pid)?.settled;
+    await this.#byPid.get(pid)?.settled;
     const session = this.#byPid.get(pid);
     if (session?.namespace !== namespace) return undefined;
-    if (session.state === "connected") this.#host.closeSocket(session);
+    if (session.state === "connected") this.#host.closeSocket(session, isReturningHere);
     return this.#parked.has(session) && session.expiresAtMs > now() ? session : undefined;
   }
 
@@ -211,19 +245,19 @@ export class Recovery {
     const sessions = states.map(([namespace, sid, pid, rooms]) =>
       this.open(namespace, sid, pid, rooms, "moving"),
     );
-    const move = async (): Promise<void> => {
+    const move = async (attempt: number): Promise<void> => {
       const cut: Cut = { [this.#self]: mesh.nextId() };
-      const { replies, waiting } = await mesh.ask(mesh.reachable(), "ping");
+      const { hasLostPeer, replies, waiting } = await mesh.ask(mesh.reachable(), "ping");
       if (waiting.size > 0) return;
-      for (const { pid, status } of mesh.all.values())
-        if (status === "gone") cut[pid] = Number.MAX_SAFE_INTEGER;
+      for (const { pid, status } of mesh.all.values()) if (status === "gone") cut[pid] = ALL;
       for (const [{ pid }, lastId] of replies) cut[pid] = lastId as number;
-      const exported = await mesh.ask([from], "export", [
-        states.map(([, , pid, rooms]) => [pid, rooms]),
-        cut,
-        offset,
-      ]);
-      const [events, histories] = (exported.replies.get(from) ?? [[], []]) as Export;
+      const wanted = states.map(([, , pid, rooms]) => [pid, rooms]);
+      // It is not known yet whether a lost sender has closed or is away.
+      const exported = hasLostPeer
+        ? null
+        : (await mesh.ask([from], "export", [wanted, cut, offset])).replies.get(from);
+      if (exported === null && attempt < ATTEMPTS && from.status === "up") return move(attempt + 1);
+      const [events, histories] = (exported ?? [[], []]) as Export;
       const entries = events.map(([at, line]) => this.journal.append(at, "", 0, line, now()));
       for (const [index, session] of sessions.entries()) {
         const history = histories[index];
@@ -240,21 +274,28 @@ export class Recovery {
     const dropFailed = (): void => {
       for (const session of sessions) if (session.state === "moving") this.drop(session);
     };
-    const moved = move().then(dropFailed, dropFailed);
-    for (const session of sessions) session.moved = moved;
+    const moved = move(1).then(dropFailed, dropFailed);
+    for (const session of sessions) session.settled = moved;
     return moved;
   }
 
+  /** Drops the sessions and returns their events. Returns null, and keeps them, if the cut must be taken again. */
   async #export(
     wanted: readonly [pid: string, rooms: Room[]][],
     cut: Cut,
     offset: string | null,
   ): Promise<Export | null> {
     const { mesh } = this.#host;
-    const { waiting } = await mesh.ask(mesh.reachable(), "ping");
+    const { hasLostPeer, replies, waiting } = await mesh.ask(mesh.reachable(), "ping");
+    if (waiting.size > 0) return [[], []];
     const peers = [...mesh.all.values()].filter(({ status }) => status !== "gone");
     // Both servers must have heard from the same senders.
-    if (waiting.size > 0 || peers.some(({ pid, status }) => (status === "up") !== pid in cut)) return null;
+    const isHeard = ([pid, id]: [string, number]): boolean => {
+      const peer = mesh.all.get(pid as Peer["pid"]);
+      return peer ? peer.status === "gone" || replies.has(peer) : id === ALL || pid === this.#self;
+    };
+    if (hasLostPeer || !Object.entries(cut).every(isHeard)) return null;
+    if (peers.some(({ pid, status }) => status === "up" && !(pid in cut))) return null;
     // An unreachable sender may still hold events for the sessions that it knew here.
     const awayAtMs = Math.max(
       0,

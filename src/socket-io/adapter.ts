@@ -173,9 +173,9 @@ export class RollcallAdapter extends Adapter {
       // The last count is held back until the remote answers are known, so that the clients of a dead server are not waited for.
       if (request === undefined) count(local);
       request?.done
-        .then(({ hasLostPeer, waiting }) => {
-          // A single recipient that is lost times out, since success would feign its answer.
-          if (waiting.size === 0 && !(flags?.expectSingleResponse && hasLostPeer && local + remote === 0))
+        .then(({ waiting }) => {
+          // A single recipient that is gone times out, since success would feign its answer.
+          if (waiting.size === 0 && !(flags?.expectSingleResponse && local + remote === 0))
             count(local + remote);
         })
         .catch(this.#hub.settings.onError);

@@ -57,6 +57,8 @@ export class Router implements MeshOwner {
   readonly #remote = new WeakMap<Peer, RemoteRooms>();
   #sent: SentEmit[] = [];
   #sentBytes = 0;
+  /** The emits of this tick, since its last command. */
+  readonly #fresh: SentEmit[] = [];
 
   constructor(node: ClusterNode, settings: Settings, role: Role) {
     this.settings = settings;
@@ -101,6 +103,9 @@ export class Router implements MeshOwner {
   /** Goes to all servers, so that it cannot miss a socket that has just joined the target. */
   command(kind: "join" | "leave" | "disconnect", target: Target, argument: readonly Room[] | boolean): void {
     const line = encode([kind, 0, target, argument]);
+    // So do the emits just before it. Forwarded late, they would find such a socket gone.
+    for (const sent of this.#fresh.splice(0))
+      for (const peer of this.mesh.liveServers()) this.#forward(sent, peer);
     for (const peer of this.mesh.servers()) {
       if (kind === "join") count(this.#roomsOf(peer).joining, argument as Room[], 1);
       this.mesh.send(peer, line);
@@ -223,16 +228,21 @@ export class Router implements MeshOwner {
     const joined = new Map(
       changes.map(([name, rooms]) => [name, new Map(rooms.filter(([, sockets]) => sockets >= 0))]),
     );
-    for (const { line, request, sentTo, target } of this.#sent.slice(first)) {
+    for (const sent of this.#sent.slice(first)) {
+      const { target } = sent;
       const rooms = joined.get(target[0]);
-      if (rooms === undefined || sentTo.includes(peer)) continue;
+      if (rooms === undefined) continue;
       const isRouted = (room: Room): boolean =>
         rooms.has(room) || (rooms.has(null) && !this.isAnnounced(target[0], room));
-      if (target[1].length === 0 ? !rooms.has(null) : !target[1].some(isRouted)) continue;
-      sentTo.push(peer);
-      if (request !== undefined && request.waiting.size > 0) request.waiting.add(peer);
-      this.mesh.send(peer, line);
+      if (target[1].length === 0 ? rooms.has(null) : target[1].some(isRouted)) this.#forward(sent, peer);
     }
+  }
+
+  #forward({ line, request, sentTo }: SentEmit, peer: Peer): void {
+    if (sentTo.includes(peer)) return;
+    sentTo.push(peer);
+    if (request !== undefined && request.waiting.size > 0) request.waiting.add(peer);
+    this.mesh.send(peer, line);
   }
 
   #routeRequest(target: Target): Peer[] {
@@ -244,7 +254,9 @@ export class Router implements MeshOwner {
   #send(target: Target, line: string, sentTo: Peer[], request?: Request): void {
     if (this.mesh.isClosed) return;
     for (const peer of sentTo) this.mesh.send(peer, line);
-    this.#sent.push({ atMs: now(), target, line, sentTo, request });
+    const sent = { atMs: now(), target, line, sentTo, request };
+    this.#sent.push(sent);
+    if (this.#fresh.push(sent) === 1) queueMicrotask(() => this.#fresh.splice(0));
     this.#sentBytes += sizeOf(line);
     const maxBytes = this.settings.bufferBytes * LATE_JOIN_SHARE;
     if (this.#sentBytes > maxBytes) this.#trim(0, maxBytes / 2);

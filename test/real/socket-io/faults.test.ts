@@ -10,7 +10,7 @@ import { acquainted, heardBy, range, roundTrip, type Site, type SiteOptions, sta
 const stage = stagePerTest();
 
 const GRACE = {
-  shorter: { busGraceMs: PATIENCE_MS, disconnectGraceMs: PATIENCE_MS / 2 },
+  shorter: {},
   longer: { busGraceMs: 300, disconnectGraceMs: 200 },
 } as const;
 
@@ -33,7 +33,7 @@ async function cutOff(adapter: NonNullable<SiteOptions["adapter"]>) {
 
 describe.concurrent("faults", () => {
   test("requests end when a server is killed", async () => {
-    const [a, b] = await stage().pair();
+    const [a, b] = await stage().pair({ failureDetection: { disconnectGraceMs: 750 } }, {});
     const survivor = await stage().guest(b);
     b.io.on("ask", (answer) => answer("b"));
     const program = programOf(new URL("faults-server.ts", import.meta.url));

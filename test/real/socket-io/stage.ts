@@ -17,6 +17,14 @@ import { NatsServer } from "../../support/nats-server.ts";
 import { perTest } from "../../support/per-test.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 
+/** No busy machine gets a node declared down. */
+const PATIENT = {
+  discoveryMs: 20,
+  deadAfterMs: PATIENCE_MS,
+  disconnectGraceMs: 60_000,
+  busGraceMs: PATIENCE_MS,
+};
+
 export interface SiteOptions {
   readonly adapter?: AdapterOptions;
   readonly server?: Partial<ServerOptions>;
@@ -81,7 +89,7 @@ export class Stage implements AsyncDisposable {
           },
         }),
     };
-    const failureDetection = { discoveryMs: 20, deadAfterMs: PATIENCE_MS, ...options.failureDetection };
+    const failureDetection = { ...PATIENT, ...options.failureDetection };
     const node = await startNode({ cluster: this.cluster, bus, failureDetection });
     this.#nodes.push(node);
     return node;

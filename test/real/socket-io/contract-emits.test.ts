@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import { InvalidArgumentError } from "../../../src/index.ts";
 import { adapterOf, createAdapter, createEmitter } from "../../../src/socket-io.ts";
 import { eventually } from "../../support/eventually.ts";
+import { NatsServer } from "../../support/nats-server.ts";
 import { heardBy, next, range, roundTrip, stagePerTest } from "./stage.ts";
 
 const stage = stagePerTest();
@@ -64,9 +65,10 @@ describe.concurrent("emits", () => {
   });
 
   test("messages of several megabytes arrive in order", async () => {
-    const [a, b] = await stage().pair();
+    const nats = stage().own(await NatsServer.start({ config: `max_payload: ${128 * 1024}` }));
+    const [a, b] = await stage().pair({ busPort: nats.port });
     const guest = await stage().guest(b);
-    const [text, bytes] = ["a😀".repeat(500_000), Buffer.alloc(4_000_000, "rollcall!")];
+    const [text, bytes] = ["€".repeat(100_000) + "a😀".repeat(500_000), Buffer.alloc(4_000_000, "rollcall!")];
     for (const value of [text, 1, bytes, 2]) a.io.emit("say", value);
     await heardBy(a, guest);
     const [first, second, third, fourth] = guest.heard;

@@ -62,7 +62,10 @@ export async function runContest(crew: Crew, benchmark: Benchmark, options: Cont
   const outcomeOf = (contestant: Contestant): Outcome =>
     judge(benchmark, contestant, laps.get(contestant) ?? [], items);
   const ours = outcomeOf(benchmark.ours);
-  const references = contestants.slice(1).map((other) => compare(ours, outcomeOf(other)));
+  const others = contestants.slice(1).map((other) => compare(ours, outcomeOf(other)));
+  const rivals = others.splice(0, benchmark.rivals ?? 0);
+  rivals.sort((a, b) => (a.figure.median - b.figure.median) * (better === "less" ? 1 : -1));
+  const references = [...rivals, ...others];
   return { name, what, unit, better, wanted, items, rounds, itemBytes, ours, references };
 }
 
@@ -89,7 +92,11 @@ function extrasOf(laps: readonly Lap[]): Readonly<Record<string, Summary>> {
 }
 
 function compare(ours: Outcome, other: Outcome): Reference {
-  const ratios = ours.figures.map((figure, round) => figure / (other.figures[round] ?? Number.NaN));
+  const ratios = ours.figures.map((figure, round) => {
+    const theirs = other.figures[round] ?? Number.NaN;
+    // Both can be 0.
+    return figure === theirs ? 1 : figure / theirs;
+  });
   return { ...other, ratios, ratio: summarize(ratios) };
 }
 

@@ -24,7 +24,13 @@ export interface Benchmark {
   readonly rounds?: number;
   /** Processes. Default: `PLACES`. */
   readonly places?: number;
+  /** In a quick run. Default: `places`. */
+  readonly quickPlaces?: number;
   readonly servers?: Servers;
+  /** In a quick run, the rows of a family share their processes, which then load the family's packages only once. */
+  readonly family?: string;
+  /** That many of the first references are reported best first, so that `wanted.ratio` is against the best of them. */
+  readonly rivals?: number;
   readonly ours: Contestant;
   /** What it is set beside, the raw limit first. They get the item sizes that ours was seen to send. */
   readonly references: readonly Contestant[];
@@ -45,13 +51,15 @@ export interface Servers {
   readonly natsConfig?: string;
   /** How many redis-servers, which others use too. The nodes keep their strict names there. */
   readonly redis?: number;
+  /** False: the nodes do not use the redis-servers. */
+  readonly leases?: false;
   /** A database of its own, on a PostgreSQL server that others use too. */
   readonly postgres?: boolean;
 }
 
 /** What a part has measured itself. */
 export interface Findings {
-  /** Of the sender: counts instead of the time that the round took. */
+  /** Of the sender, or else of the one receiver that has one: counts instead of the time that the round took. */
   readonly figure?: number;
   /** Further figures. Their names say their units. Of all places the highest counts. */
   readonly extras?: Readonly<Record<string, number>>;

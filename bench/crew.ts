@@ -64,7 +64,11 @@ export class Crew implements AsyncDisposable {
     await this.#askAll(command("clear"));
     const all = [sending, ...arrived];
     const endedMs = Math.max(...all.map((done) => done.endedMs));
-    const findings = { ...sending.findings, extras: highest(all.map((done) => done.findings.extras ?? {})) };
+    const measured = all.find((done) => done.findings.figure !== undefined);
+    const findings = {
+      ...measured?.findings,
+      extras: highest(all.map((done) => done.findings.extras ?? {})),
+    };
     return { beganMs: sending.beganMs, endedMs, sent, findings };
   }
 

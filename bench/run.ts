@@ -63,12 +63,14 @@ async function run(options: BenchOptions): Promise<BenchReport> {
   const lane = async (): Promise<void> => {
     // In a quick run the contests of a lane share their processes: most of the time of each would go into loading the library.
     await using spare = new SpareWorkers();
-    for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) {
-      try {
-        rows.set(next, await runBenchmark(next, stage, options.quick ? spare : undefined));
-      } catch (error) {
-        waiting.length = 0;
-        throw process.exitCode === INTERRUPTED ? error : new Error(`${next.name} failed`, { cause: error });
+    for (let batch = takeNext(waiting); batch.length > 0; batch = takeNext(waiting)) {
+      for (const next of batch) {
+        try {
+          rows.set(next, await runBenchmark(next, stage, options.quick ? spare : undefined));
+        } catch (error) {
+          waiting.length = 0;
+          throw process.exitCode === INTERRUPTED ? error : new Error(`${next.name} failed`, { cause: error });
+        }
       }
     }
   };
@@ -79,17 +81,25 @@ async function run(options: BenchOptions): Promise<BenchReport> {
   return { startedAt, machine, quick: options.quick, rows: inOrder };
 }
 
+/** Removes the next benchmark from the list, together with those of its family that follow it. */
+function takeNext(waiting: Benchmark[]): readonly Benchmark[] {
+  const family = waiting[0]?.family;
+  let count = 1;
+  while (family !== undefined && waiting[count]?.family === family) count += 1;
+  return waiting.splice(0, count);
+}
+
 /** With a nats-server and processes of its own, so that no benchmark finds what another has left in them. */
 async function runBenchmark(
   benchmark: Benchmark,
   { options, build, redis, postgres, interruption }: Stage,
   spare: SpareWorkers | undefined,
 ): Promise<Row> {
-  const { name, places = PLACES, servers = {} } = benchmark;
+  const { name, places = PLACES, quickPlaces = places, servers = {} } = benchmark;
   await using nats = await NatsServer.start({ config: servers.natsConfig ?? "" });
   await using crew = await Crew.start({
     program: build.worker,
-    places,
+    places: options.quick ? quickPlaces : places,
     spare,
     url: nats.url,
     redisUrls: redis.urls.slice(0, servers.redis ?? 0),

@@ -48,12 +48,13 @@ async function take(request: Request): Promise<void> {
 async function start(given: Setup): Promise<void> {
   setup = given;
   const name = `bench-${given.index}`;
+  const hasLeases = given.redisUrls.length > 0 && benchmarkNamed(given.benchmark).servers?.leases !== false;
   connection = await connect({ servers: given.url, name });
   node = await startNode({
     cluster: `bench-${given.benchmark}`,
     name,
     bus: countingBus(given.url, sent),
-    ...(given.redisUrls.length > 0 && {
+    ...(hasLeases && {
       leases: leasesOn(given.redisUrls, given.benchmark),
       logger: patientLogger,
     }),

@@ -26,12 +26,13 @@ test("`bench --quick --json` completes with a figure for every row, and a ratio 
   expect(machine.cores).toBeGreaterThan(0);
   expect(rows.map(({ name }) => name)).toStrictEqual(BENCHMARKS.map(({ name }) => name));
   for (const { name, ours, references, unit } of rows) {
-    // On a busy machine, a round this short may have no answer in time.
-    if (unit === "% of capacity") expect(ours.figure.min, name).toBeGreaterThanOrEqual(0);
+    // On a busy machine, a round this short may have no answer in time. For bytes, 0 is the goal.
+    if (unit === "% of capacity" || unit === "bytes per emit")
+      expect(ours.figure.min, name).toBeGreaterThanOrEqual(0);
     else expect(ours.figure.min, name).toBeGreaterThan(0);
     const expected = BENCHMARKS.find((benchmark) => benchmark.name === name)?.references;
     expect(references.length, name).toBe(expected?.length);
     for (const { name: other, ratio } of references)
-      expect(ratio.min, `${name}: ${other}`).toBeGreaterThan(0);
+      expect(ratio.min, `${name}: ${other}`).toBeGreaterThan(unit === "bytes per emit" ? -1 : 0);
   }
 });

@@ -1,0 +1,259 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { Socket } from "socket.io";
+import { Arrivals } from "../arrivals.ts";
+import type { Benchmark, Contestant, Part, Place } from "../contest.ts";
+import { oneByOne } from "../latency.ts";
+import type { AdapterKind } from "../socket-io/adapters.ts";
+import type { BenchServer } from "../socket-io/server.ts";
+
+const SERVERS = 4;
+const QUICK_SERVERS = 2;
+const ROOMS = { full: 1_000, quick: 5 } as const;
+const ROOM_SIZE = 2;
+const PER_TURN = 100;
+/** Receivers report their progress after this many emits. */
+const REPORT_EVERY = 1_000;
+/** How many emits the sender may be ahead of the slowest receiver. The Streams adapter keeps only 10,000. */
+const AHEAD = 4_000;
+/** In the row of joins: the sockets, and how many joins later a room is left. */
+const CHURN = { sockets: 10, rooms: 1_000 } as const;
+const MESSAGE = { user: "ann", sentAt: 1_700_000_000_000, text: "a".repeat(100) };
+
+const REDIS = "over ioredis, with one write per turn";
+const ADAPTERS: Readonly<Record<AdapterKind, readonly [name: string, does: string]>> = {
+  rollcall: ["rollcall", "createAdapter(node) over NATS"],
+  plain: ["Redis adapter", `createAdapter() of @socket.io/redis-adapter, ${REDIS}`],
+  sharded: ["sharded Redis adapter", `createShardedAdapter() of @socket.io/redis-adapter, ${REDIS}`],
+  streams: ["Redis Streams adapter", `@socket.io/redis-streams-adapter, ${REDIS}`],
+  memory: ["in-memory adapter", "one server that has all sockets, and no bus: the limit"],
+};
+
+/** One contestant in one process. */
+interface Site {
+  readonly server: BenchServer;
+  readonly place: Place;
+  /** Unique to the row and the contestant. */
+  readonly subject: string;
+  /** The process that has the sockets of a server. With the in-memory adapter, the sender has all. */
+  hostOf(server: number): number;
+}
+
+/** Connects sockets, and returns what a round does. The sender's `send` is followed by a marker. */
+type Workload = (site: Site) => Promise<Partial<Part>>;
+
+const IDLE: Part = { async prepare() {}, async send() {}, async arrived() {}, async clear() {} };
+
+function contestant(row: string, kind: AdapterKind, workload: Workload): Contestant {
+  const [name, does] = ADAPTERS[kind];
+  return {
+    name,
+    does,
+    async open(place) {
+      if (kind === "memory" && place.index > 0) return IDLE;
+      // Loaded late, because the workers of all other rows import this file too.
+      const { BenchServer } = await import("../socket-io/server.ts");
+      const server = await BenchServer.open(kind, place, row);
+      const hostOf = (index: number): number => (kind === "memory" ? 0 : index);
+      const part = { ...IDLE, ...(await workload({ server, place, subject: `${row}.${kind}`, hostOf })) };
+      await server.ready(place.index === 0);
+      return {
+        ...part,
+        prepare(round) {
+          server.stopGreeting();
+          return part.prepare(round);
+        },
+        async send(round) {
+          const findings = (await part.send(round)) ?? {};
+          server.mark(round.number);
+          return findings;
+        },
+        // A server without members must not still be reading during the next contestant's round.
+        clear: ({ number }) => server.marked(number),
+      };
+    },
+  };
+}
+
+/** Puts `ROOM_SIZE` sockets into each room on each of these servers. Returns the rooms, and how many of the servers are here. */
+async function fillRooms(site: Site, servers: readonly number[], count: number, onEvent: () => void) {
+  const rooms = Array.from({ length: count }, (_, index) => `room:${index}`);
+  const hosted = servers.filter((server) => site.hostOf(server) === site.place.index).length;
+  for (const room of rooms)
+    for (let member = 0; member < hosted * ROOM_SIZE; member += 1) await site.server.connect(room, onEvent);
+  return { rooms, hosted };
+}
+
+const lastServer = ({ quick }: Place): number => (quick ? QUICK_SERVERS : SERVERS) - 1;
+
+/** @param to everybody, or the server that has the rooms */
+function emits(to: "all" | number): Workload {
+  return async (site) => {
+    const { connection, index, quick } = site.place;
+    const servers = to === "all" ? [...Array(lastServer(site.place) + 1).keys()] : [to];
+    const arrivals = new Arrivals();
+    let received = 0;
+    const roomCount = to === "all" ? 1 : ROOMS[quick ? "quick" : "full"];
+    const { hosted, rooms } = await fillRooms(site, servers, roomCount, () => {
+      arrivals.add();
+      received += 1;
+      if (index > 0 && received % (REPORT_EVERY * ROOM_SIZE) === 0)
+        connection.publish(site.subject, JSON.stringify([index, received / ROOM_SIZE]));
+    });
+    // By receiver, over all rounds.
+    const progress = new Map(
+      servers.filter((server) => site.hostOf(server) > 0).map((server) => [server, 0]),
+    );
+    let onProgress = (): void => {};
+    if (index === 0) {
+      connection.subscribe(site.subject, {
+        callback(_error, message) {
+          progress.set(...message.json<[number, number]>());
+          onProgress();
+        },
+      });
+      await connection.flush();
+    }
+    const { io } = site.server;
+    let sent = 0;
+    return {
+      prepare: async ({ items }) => arrivals.expect(items * hosted * ROOM_SIZE),
+      async send({ items }) {
+        for (let item = 0; item < items; item += 1) {
+          if (to === "all") io.emit("message", MESSAGE);
+          else io.to(rooms[item % rooms.length] ?? "").emit("message", MESSAGE);
+          sent += 1;
+          if (sent % PER_TURN > 0) continue;
+          await nextTurn();
+          while (sent - Math.min(...progress.values()) >= AHEAD)
+            await new Promise<void>((resolve) => (onProgress = resolve));
+        }
+      },
+      arrived: async () => (hosted > 0 ? arrivals.completion : undefined),
+    };
+  };
+}
+
+const bytes: Workload = async (site) => {
+  const { place, server } = site;
+  const part = await emits(lastServer(place) - 1)(site);
+  if (place.index !== lastServer(place)) return part;
+  let before = 0;
+  return {
+    async prepare() {
+      before = server.backend.bytesRead();
+    },
+    async arrived({ items, number }) {
+      await server.marked(number);
+      return { figure: Math.round((server.backend.bytesRead() - before) / items) };
+    },
+  };
+};
+
+const fetches: Workload = async (site) => {
+  const { rooms } = await fillRooms(site, [1], ROOMS[site.place.quick ? "quick" : "full"], () => {});
+  const fetch = async (item: number): Promise<void> => {
+    const { length } = await site.server.io.in(rooms[item % rooms.length] ?? "").fetchSockets();
+    if (length !== ROOM_SIZE) throw new Error(`${length} sockets of ${ROOM_SIZE}`);
+  };
+  return { send: ({ items }) => oneByOne(items, fetch) };
+};
+
+const joins: Workload = async ({ place, server }) => {
+  const sockets: Socket[] = [];
+  while (place.index === 0 && sockets.length < CHURN.sockets)
+    sockets.push(await server.connect("lobby", () => {}));
+  return {
+    async send({ items, number }) {
+      // A room is left in a later turn, so that its join and leave cannot cancel out.
+      const lag = Math.min(CHURN.rooms, items);
+      for (let step = 0; step < items + lag; step += 1) {
+        const left = step - lag;
+        if (step < items) void sockets[step % sockets.length]?.join(`room:${number}:${step}`);
+        if (left >= 0) void sockets[left % sockets.length]?.leave(`room:${number}:${left}`);
+        if (step % PER_TURN === PER_TURN - 1) await nextTurn();
+      }
+      await server.backend.subscribed?.();
+    },
+    arrived: ({ number }) => server.marked(number),
+  };
+};
+
+type Description = Omit<Benchmark, "ours" | "references">;
+
+function row(
+  description: Description,
+  workload: Workload,
+  limit: readonly AdapterKind[] = ["memory"],
+): Benchmark {
+  const redis = ["plain", "sharded", "streams"] as const;
+  return {
+    ...description,
+    places: SERVERS,
+    quickPlaces: QUICK_SERVERS,
+    servers: { redis: 1, leases: false },
+    family: "socket.io",
+    rivals: redis.length,
+    ours: contestant(description.name, "rollcall", workload),
+    references: [...redis, ...limit].map((kind) => contestant(description.name, kind, workload)),
+  };
+}
+
+const EMITS = { unit: "emits a second", better: "more", wanted: { ratio: 1.3 } } as const;
+const PACING = `${PER_TURN} in a turn, and at most ${AHEAD} ahead of the slowest receiver`;
+
+export const socketIoRows: readonly Benchmark[] = [
+  row(
+    {
+      ...EMITS,
+      name: "socket-io-rooms",
+      what: `emits into ${ROOMS.full} rooms of ${ROOM_SIZE} sockets on one other of ${SERVERS} servers, ${PACING}`,
+      items: { full: 60_000, quick: 20 },
+    },
+    emits(1),
+  ),
+  row(
+    {
+      ...EMITS,
+      name: "socket-io-all",
+      what: `emits to everybody, with ${ROOM_SIZE} sockets on each of ${SERVERS} servers, ${PACING}`,
+      items: { full: 40_000, quick: 20 },
+    },
+    emits("all"),
+  ),
+  row(
+    {
+      name: "socket-io-bytes",
+      what: "what a server without members reads from NATS or Redis during emits into rooms, in whole bytes",
+      unit: "bytes per emit",
+      better: "less",
+      wanted: { figure: 0 },
+      items: { full: 30_000, quick: 20 },
+      rounds: 3,
+    },
+    bytes,
+    [],
+  ),
+  row(
+    {
+      name: "socket-io-fetch",
+      what: `fetchSockets() of a room of ${ROOM_SIZE} sockets on one other of ${SERVERS} servers, one after the other`,
+      unit: "µs (p50)",
+      better: "less",
+      wanted: { ratio: 1 },
+      items: { full: 2_000, quick: 3 },
+    },
+    fetches,
+  ),
+  row(
+    {
+      name: "socket-io-joins",
+      what: `sockets join a new room and leave it ${CHURN.rooms} joins later, without await, until an emit behind them has reached all ${SERVERS} servers`,
+      unit: "joins and leaves a second",
+      better: "more",
+      wanted: { ratio: 0.5 },
+      items: { full: 50_000, quick: 20 },
+      unitsPerItem: 2,
+    },
+    joins,
+  ),
+];

@@ -60,6 +60,8 @@ beforeAll(async () => {
     "@aws-sdk/client-s3",
     "pg",
     "@types/pg",
+    "socket.io",
+    "socket.io-adapter",
   ]);
   await cp(new URL("package", import.meta.url), program, { recursive: true });
 });
@@ -137,6 +139,15 @@ test.each([
   expect(stdout).toBe("function\n");
 });
 
+test("the main entry point needs no socket.io-adapter", async () => {
+  const bare = await install(Object.keys(manifest.dependencies));
+  const source = `const { startNode } = await import("rollcall");
+const missing = await import("rollcall/socket.io").catch((error) => error.message);
+console.log(typeof startNode, missing);`;
+  const { stdout } = await run(process.execPath, ["--input-type=module", "-e", source], { cwd: bare });
+  expect(stdout).toMatch(/^function Cannot find package 'socket.io-adapter'/);
+});
+
 test("in production, who forgot the bus is told in one line what to write", async () => {
   const source = `import { startNode } from "rollcall";
 const node = await startNode({ cluster: "forgotten" });
@@ -189,6 +200,7 @@ describe("the command", () => {
 
 describe("its types", () => {
   const USES = `
+import { createServer } from "node:http";
 import { Pool } from "pg";
 import { startNode, type ClusterNode } from "rollcall";
 import { startService } from "rollcall/http";
@@ -196,7 +208,15 @@ import { jetstreamLeases } from "rollcall/jetstream";
 import { postgresObjects } from "rollcall/postgres";
 import { redisLeases, redisObjects } from "rollcall/redis";
 import { s3Objects } from "rollcall/s3";
+import { adapterOf, createAdapter, createEmitter } from "rollcall/socket.io";
 import { simulate } from "rollcall/testing";
+import { Server } from "socket.io";
+
+export function chat(node: ClusterNode): number {
+  const io = new Server(createServer(), { adapter: createAdapter(node) });
+  createEmitter(node).to("lobby").emit("said", "hi");
+  return adapterOf(io).socketCount("lobby") + adapterOf(io.of("/orders")).stats().servers;
+}
 
 export async function start(): Promise<string> {
   const node: ClusterNode = await startNode({ cluster: "types", leases: redisLeases(["redis://a"]) });
@@ -301,6 +321,10 @@ describe.concurrent("in use", () => {
 
   test("rollcall/http serves names and its page", async () => {
     expect(await node("http.mjs", nats.url)).toEqual({ meta: { floor: 2 }, page: 200 });
+  });
+
+  test("rollcall/socket.io connects two servers", async () => {
+    expect(await node("socket-io.mjs", nats.url)).toEqual({ answers: [42], servers: 1 });
   });
 
   test("rollcall/testing simulates a cluster", async () => {

@@ -8,8 +8,13 @@ import type { Room, Target } from "./router.ts";
 
 /** Disconnected sessions on one server. Beyond this, the oldest are dropped. */
 const MAX_PARKED = 1_000_000;
-/** How many events a handover passes on for each room of a session: this many for all sessions together, but at least `min` each. */
-const HANDOVER_EVENTS = { total: 1_000_000, min: 64 } as const;
+/**
+ * How many events a handover passes on for each room of a session: `total` for all sessions together, but at least `min` each. That is
+ * about 10 s of what a server can deliver. Sessions whose clients have been away for `awayMs` need more, and share a second `total`.
+ */
+const HANDOVER_EVENTS = { total: 1_000_000, min: 64, awayMs: 1_000 } as const;
+/** How long a handover may take. It may move the whole journal, and should end within the 30 s that Kubernetes grants. */
+const HANDOVER_MS = 20_000;
 /** How often a session is looked up, or a cut is taken, while servers come and go. */
 const ATTEMPTS = 4;
 /** Clients send these, and they are passed to other servers. Real pids and offsets have about 20 characters. */
@@ -59,6 +64,7 @@ export class Recovery {
   readonly #limits: { readonly ttlMs: number; readonly keepMs: number; readonly bytes: number };
   readonly #self: string;
   #isClosing = false;
+  #closingAtMs = 0;
 
   constructor(host: RecoveryHost, limits: { ttlMs: number; keepMs: number; bytes: number }) {
     this.#host = host;
@@ -177,13 +183,14 @@ export class Recovery {
   /** Hands all sessions to another server. */
   async close(): Promise<void> {
     this.#isClosing = true;
+    this.#closingAtMs = now();
     await Promise.all(Array.from(this.bySid.values(), ({ namespace, pid }) => this.#release(namespace, pid)));
     const { mesh } = this.#host;
     // The newest server is the least likely to be replaced next.
     for (const peer of mesh.liveServers().sort((a, b) => b.statusAtMs - a.statusAtMs)) {
       if (this.#parked.size === 0) return;
       const states = Array.from(this.#parked, (session) => this.#stateOf(session));
-      if ((await mesh.ask([peer], "adopt", [states], 2 * REQUEST_MS)).waiting.size > 0) return;
+      if ((await mesh.ask([peer], "adopt", [states], HANDOVER_MS)).waiting.size > 0) return;
     }
   }
 
@@ -245,6 +252,7 @@ export class Recovery {
     const sessions = states.map(([namespace, sid, pid, rooms]) =>
       this.open(namespace, sid, pid, rooms, "moving"),
     );
+    const timeoutMs = offset === null ? HANDOVER_MS : REQUEST_MS;
     const move = async (attempt: number): Promise<void> => {
       const cut: Cut = { [this.#self]: mesh.nextId() };
       const { hasLostPeer, replies, waiting } = await mesh.ask(mesh.reachable(), "ping");
@@ -255,7 +263,7 @@ export class Recovery {
       // It is not known yet whether a lost sender has closed or is away.
       const exported = hasLostPeer
         ? null
-        : (await mesh.ask([from], "export", [wanted, cut, offset])).replies.get(from);
+        : (await mesh.ask([from], "export", [wanted, cut, offset], timeoutMs)).replies.get(from);
       if (exported === null && attempt < ATTEMPTS && from.status === "up") return move(attempt + 1);
       const [events, histories] = (exported ?? [[], []]) as Export;
       const entries = events.map(([at, line]) => this.journal.append(at, "", 0, line, now()));
@@ -301,14 +309,26 @@ export class Recovery {
       0,
       ...peers.map(({ status, statusAtMs }) => (status === "away" ? statusAtMs : 0)),
     );
-    const limit = Math.max(HANDOVER_EVENTS.min, HANDOVER_EVENTS.total / wanted.length);
+    const { awayMs, min, total } = HANDOVER_EVENTS;
+    const away = new Set(
+      wanted.flatMap(([pid]) => {
+        const session = this.#byPid.get(pid);
+        return session && session.expiresAtMs - this.#limits.ttlMs < this.#closingAtMs - awayMs
+          ? [session]
+          : [];
+      }),
+    );
     const indexes = new Map<Entry, number>();
     const histories = wanted.map(([pid, rooms]): Export[1][number] => {
       const session = this.#byPid.get(pid);
       if (session?.state !== "parked") return null;
       const { base, entries } =
         offset === null
-          ? this.journal.history(session, 0, limit)
+          ? this.journal.history(
+              session,
+              0,
+              Math.max(min, total / (away.has(session) ? away.size : wanted.length)),
+            )
           : { base: offset, entries: this.journal.missed(session, offset) };
       // A `socketsJoin` or `socketsLeave` may have come since the other server got the rooms.
       const isOutdated = JSON.stringify(rooms) !== JSON.stringify(this.#movableRooms(session));

@@ -7,7 +7,10 @@ import { type Socket as ClientSocket, io as connect } from "socket.io-client";
 import { expect } from "vitest";
 import { type ClusterNode, natsBus, startNode } from "../../../src/index.ts";
 import { type AdapterOptions, adapterOf, createAdapter, createEmitter } from "../../../src/socket-io.ts";
-import { eventually } from "../../support/eventually.ts";
+import { eventually, PATIENCE_MS } from "../../support/eventually.ts";
+
+/** No busy machine gets a node declared down. */
+const PATIENT = { deadAfterMs: PATIENCE_MS, disconnectGraceMs: 60_000, busGraceMs: PATIENCE_MS };
 
 export interface Host {
   readonly io: Server;
@@ -179,7 +182,11 @@ export class Stage implements AsyncDisposable {
   }
 
   async #node(): Promise<ClusterNode> {
-    const node = await startNode({ cluster: this.#cluster, bus: natsBus({ servers: this.#url }) });
+    const node = await startNode({
+      cluster: this.#cluster,
+      bus: natsBus({ servers: this.#url }),
+      failureDetection: PATIENT,
+    });
     this.#nodes.push(node);
     return node;
   }

@@ -108,8 +108,11 @@ export class Hub extends Router implements RecoveryHost {
       // `cleanupEmptyChildNamespaces` wraps `_remove`, and would discard the namespace that the new socket is connecting to.
       const { _remove } = nsp;
       if (isReturningHere) nsp._remove = Object.getPrototypeOf(nsp)._remove;
-      this.guard(() => nsp.sockets.get(sid)?._onclose("transport close"));
+      const socket = nsp.sockets.get(sid);
+      this.guard(() => socket?._onclose("transport close"));
       nsp._remove = _remove;
+      // The connection may be alive, if an attempt that its client gave up arrives late. Its other namespaces get time to recover first.
+      if (socket !== undefined) after(1_000, () => socket.conn.close());
     }
   }
 

@@ -58,6 +58,19 @@ describe.concurrent("a client recovers", () => {
     expect(a.io.sockets.sockets.size).toBe(0);
   });
 
+  test("and a live old connection is closed", async () => {
+    await using stage = new Stage(nats.url);
+    const host = await stage.server();
+    const [first, second] = [await stage.client(host), await stage.client(host)];
+    second.socket.auth = {
+      pid: Reflect.get(first.socket, "_pid"),
+      offset: Reflect.get(first.socket, "_lastOffset"),
+    };
+    await second.drop();
+    second.dial(host);
+    await eventually(() => second.socket.id === first.id && first.socket.disconnected);
+  });
+
   test("exactly the events that were meant for it", async () => {
     await using stage = new Stage(nats.url);
     const [a, b] = await stage.pair();

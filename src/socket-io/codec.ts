@@ -28,11 +28,13 @@ export function decode<T extends readonly unknown[]>(line: string): T {
 
 function hasBinary(value: unknown, isConverted = false): boolean {
   if (typeof value !== "object" || value === null) return false;
-  if (Array.isArray(value)) return value.some((item) => hasBinary(item));
+  if (Array.isArray(value)) {
+    for (const item of value) if (hasBinary(item)) return true;
+    return false;
+  }
   if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) return true;
   if (!isConverted && hasToJson(value)) return hasBinary(value.toJSON(), true);
-  for (const key in value)
-    if (Object.hasOwn(value, key) && hasBinary((value as Record<string, unknown>)[key])) return true;
+  for (const key in value) if (hasBinary((value as Record<string, unknown>)[key])) return true;
   return false;
 }
 

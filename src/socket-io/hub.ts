@@ -11,6 +11,9 @@ import { count, type Flags, type Room, type RoomCounts, Router, STALLED_MS, type
 /** Socket.IO's packet type of an event. */
 export const EVENT = 2;
 
+/** While rooms change often, their announcements are collected for this long. An emit or an awaited join sends them at once. */
+const BATCH_MS = 3;
+
 /** The options of a Socket.IO server that recovery depends on. */
 export interface ServerOptions {
   readonly connectionStateRecovery?: { readonly maxDisconnectionDuration: number };
@@ -47,9 +50,13 @@ export class Hub extends Router implements RecoveryHost {
 
   changed(namespace: string, room: Room | null): void {
     if (this.mesh.isClosed || (room !== null && !this.isAnnounced(namespace, room))) return;
-    if (this.#changed.size === 0) this.#changedAtMs = now();
+    if (this.#changed.size === 0) {
+      const previousMs = this.#changedAtMs;
+      this.#changedAtMs = now();
+      if (this.#changedAtMs - previousMs > 2 * BATCH_MS) this.mesh.flushSoon();
+      else after(BATCH_MS, () => this.mesh.flush());
+    }
     getOrCreate(this.#changed, namespace, () => new Set()).add(room);
-    this.mesh.flushSoon();
   }
 
   /** Resolves when the other servers know the rooms as they are now, or after `STALLED_MS`. All joins of one tick share it. */

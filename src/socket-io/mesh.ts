@@ -5,6 +5,7 @@ import { decode, encode } from "./codec.ts";
 import { type Frame, Link, type LinkOwner } from "./link.ts";
 import type { Settings } from "./options.ts";
 
+const TIME_ORIGIN_MS = performance.timeOrigin;
 const TICK_MS = 100;
 /** Socket.IO's default timeout for requests between servers. */
 export const REQUEST_MS = 5_000;
@@ -68,7 +69,7 @@ export interface Request {
 }
 
 /** Milliseconds on a clock that never steps, and starts near the wall clock. */
-export const now = (): number => performance.timeOrigin + performance.now();
+export const now = (): number => TIME_ORIGIN_MS + performance.now();
 
 /** Returns a function that cancels the timer. */
 export function after(ms: number, run: () => void): () => void {

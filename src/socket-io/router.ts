@@ -1,5 +1,5 @@
 import type { ClusterNode } from "../index.ts";
-import { encode } from "./codec.ts";
+import { decode, encode } from "./codec.ts";
 import {
   Mesh,
   type MeshOwner,
@@ -44,9 +44,11 @@ interface RemoteRooms {
 
 interface SentEmit {
   readonly atMs: number;
-  readonly target: Target;
   readonly line: string;
-  readonly sentTo: Peer[];
+  /** Shared between emits with the same route. */
+  sentTo: readonly Peer[];
+  /** Decoded from `line` on demand, because keeping it for every emit costs much garbage collection. */
+  target: Target | undefined;
   readonly request: Request | undefined;
 }
 
@@ -74,12 +76,9 @@ export class Router implements MeshOwner {
   ): readonly [id: number, line: string] {
     const id = this.mesh.nextId();
     const line = encode(["emit", id, target, flags, data]);
-    if (!isLocal)
-      this.#send(
-        target,
-        line,
-        this.route(target).filter(({ status }) => status === "up" || !flags.volatile),
-      );
+    if (isLocal) return [id, line];
+    const peers = this.route(target);
+    this.#send(line, flags.volatile ? peers.filter(({ status }) => status === "up") : peers);
     return [id, line];
   }
 
@@ -96,7 +95,7 @@ export class Router implements MeshOwner {
     const request = Object.assign(this.mesh.open(peers, flags.timeout ?? 0, id), {
       onPart: (values: unknown) => onAck((values as unknown[])[0]),
     });
-    this.#send(target, line, peers, request);
+    this.#send(line, peers, request);
     return request;
   }
 
@@ -229,6 +228,8 @@ export class Router implements MeshOwner {
       changes.map(([name, rooms]) => [name, new Map(rooms.filter(([, sockets]) => sockets >= 0))]),
     );
     for (const sent of this.#sent.slice(first)) {
+      if (sent.sentTo.includes(peer)) continue;
+      sent.target ??= decode<Operation>(sent.line)[2] as Target;
       const { target } = sent;
       const rooms = joined.get(target[0]);
       if (rooms === undefined) continue;
@@ -238,9 +239,10 @@ export class Router implements MeshOwner {
     }
   }
 
-  #forward({ line, request, sentTo }: SentEmit, peer: Peer): void {
+  #forward(sent: SentEmit, peer: Peer): void {
+    const { line, request, sentTo } = sent;
     if (sentTo.includes(peer)) return;
-    sentTo.push(peer);
+    sent.sentTo = [...sentTo, peer];
     if (request !== undefined && request.waiting.size > 0) request.waiting.add(peer);
     this.mesh.send(peer, line);
   }
@@ -251,10 +253,13 @@ export class Router implements MeshOwner {
     return isKnown ? this.route(target).filter(({ status }) => status === "up") : this.mesh.liveServers();
   }
 
-  #send(target: Target, line: string, sentTo: Peer[], request?: Request): void {
+  #send(line: string, peers: readonly Peer[], request?: Request): void {
     if (this.mesh.isClosed) return;
-    for (const peer of sentTo) this.mesh.send(peer, line);
-    const sent = { atMs: now(), target, line, sentTo, request };
+    for (const peer of peers) this.mesh.send(peer, line);
+    const last = this.#sent.at(-1)?.sentTo;
+    const sentTo =
+      last?.length === peers.length && peers.every((peer, index) => peer === last[index]) ? last : peers;
+    const sent = { atMs: now(), line, sentTo, request, target: undefined };
     this.#sent.push(sent);
     if (this.#fresh.push(sent) === 1) queueMicrotask(() => this.#fresh.splice(0));
     this.#sentBytes += sizeOf(line);
@@ -273,8 +278,11 @@ export class Router implements MeshOwner {
   }
 
   #roomsOf(peer: Peer): RemoteRooms {
-    const remote = this.#remote.get(peer) ?? { namespaces: undefined, joining: new Map() };
-    if (!this.#remote.has(peer)) this.#remote.set(peer, remote);
+    let remote = this.#remote.get(peer);
+    if (remote === undefined) {
+      remote = { namespaces: undefined, joining: new Map() };
+      this.#remote.set(peer, remote);
+    }
     return remote;
   }
 }

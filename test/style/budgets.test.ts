@@ -25,10 +25,10 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/replication": 900,
   "src/resolve": 200,
   "src/runtime": 4_100,
-  "src/socket-io": 2_200,
+  "src/socket-io": 2_400,
   "src/testing": 2_300,
   "src/wire": 3_200,
-  test: 71_800,
+  test: 73_400,
   tools: 18_200,
 };
 

@@ -13,6 +13,9 @@ const RESERVED_EVENTS = new Set([
   "removeListener",
 ]);
 
+const NO_SERVERS =
+  "The emitter knows no Socket.IO server. Check that it has the same cluster, bus and key as the servers.";
+
 type Rooms = string | readonly string[];
 
 /** A socket on some server. */
@@ -138,7 +141,7 @@ export class EmitterTarget {
   #send(send: () => void): void {
     if (this.#router.mesh.isClosed)
       this.#router.settings.onError(new Error("The emitter or its node is closed, so nothing was sent."));
-    this.#router.guard(send);
+    else this.#router.guard(send);
     // At once, in case the program stops its node in this tick.
     this.#router.mesh.flush();
   }
@@ -157,12 +160,13 @@ export class Emitter extends EmitterTarget implements AsyncDisposable {
   async flushed(): Promise<void> {
     const { mesh } = this.#router;
     const { waiting } = await mesh.ask(mesh.liveServers(), "ping");
-    if (waiting.size > 0) throw new TimeoutError("emitter.flushed", REQUEST_MS);
+    if (mesh.servers().length === 0 && !mesh.isClosed) this.#router.settings.onError(new Error(NO_SERVERS));
+    if (waiting.size > 0) throw new TimeoutError("Sending the emits to the Socket.IO servers", REQUEST_MS);
   }
 
-  /** Waits like `flushed()`, and leaves the application's group. @throws TimeoutError if a server may have missed emits */
+  /** Waits like `flushed()`, and leaves the application's group. Unreachable servers are reported to `onError`. @throws TimeoutError */
   close(): Promise<void> {
-    return this.flushed().finally(() => this.#router.mesh.close());
+    return this.flushed().finally(() => this.#router.leave());
   }
 
   [Symbol.asyncDispose](): Promise<void> {

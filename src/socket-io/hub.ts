@@ -14,6 +14,9 @@ export const EVENT = 2;
 /** While rooms change often, their announcements are collected for this long. An emit or an awaited join sends them at once. */
 const BATCH_MS = 3;
 
+/** A closing server waits for a round of this length without emits or requests, for at most this many rounds. */
+const LINGER = { ms: 100, rounds: 10 } as const;
+
 /** The options of a Socket.IO server that recovery depends on. */
 export interface ServerOptions {
   readonly connectionStateRecovery?: { readonly maxDisconnectionDuration: number };
@@ -129,8 +132,18 @@ export class Hub extends Router implements RecoveryHost {
       // `io.close()` closes the sockets of the other namespaces after it has called this.
       await Promise.resolve();
       await this.recovery?.close().catch(this.settings.onError);
+      // Async listeners of "disconnect" often emit after a query.
+      for (
+        let round = 0, lastId = -1;
+        round < LINGER.rounds && this.mesh.liveServers().length > 0;
+        round += 1
+      ) {
+        if (this.mesh.nextId() === lastId + 1) break;
+        lastId = this.mesh.nextId();
+        await new Promise<void>((resolve) => after(LINGER.ms, resolve));
+      }
       await this.mesh.ask(this.mesh.liveServers(), "ping").catch(this.settings.onError);
-      this.mesh.close();
+      this.leave();
     })();
     return this.closed;
   }
@@ -177,7 +190,7 @@ export class Hub extends Router implements RecoveryHost {
     else if (kind === "serverEmit") {
       const [adapter] = [...(this.adapters.get(first as string) ?? [])].reverse();
       if (adapter === undefined && id > 0) reply([]);
-      const ack = id > 0 ? [(answer: unknown) => this.guard(() => reply([answer]))] : [];
+      const ack = id > 0 ? [(...values: unknown[]) => this.guard(() => reply([values.slice(0, 1)]))] : [];
       adapter?.nsp._onServerSideEmit([...(second as unknown[]), ...ack]);
     } else if (kind === "join" || kind === "leave" || kind === "disconnect") {
       this.guard(() => this.apply(kind, target, second as Room[]));
@@ -186,6 +199,14 @@ export class Hub extends Router implements RecoveryHost {
     } else if (kind === "release" || kind === "export" || kind === "adopt")
       Promise.resolve(this.recovery?.answer(peer, operation)).then(reply).catch(this.settings.onError);
     else super.onOperation(peer, operation, line);
+  }
+
+  override onDraining(): Promise<unknown> {
+    if (this.closed === undefined && (this.recovery?.bySid.size ?? 0) > 0)
+      this.settings.onError(
+        new Error("The node drains before io.close(), so its clients cannot recover. Call io.close() first."),
+      );
+    return this.closed ?? super.onDraining();
   }
 
   override onLoss(): void {

@@ -59,6 +59,10 @@ export class Link {
     this.bytes += line.length + OVERHEAD_BYTES;
   }
 
+  get hasUnsent(): boolean {
+    return this.#out.lines.length > 0 || this.#out.rest !== "";
+  }
+
   /** True if sent data has gone unacknowledged for that long. */
   isStalled(nowMs: number, ms: number): boolean {
     return this.#out.chunks.length > 0 && nowMs - this.#out.progressAtMs > ms;

@@ -7,6 +7,8 @@ import type { Settings } from "./options.ts";
 
 const TIME_ORIGIN_MS = performance.timeOrigin;
 const TICK_MS = 100;
+const STOPPED_EARLY =
+  "The node stopped before all emits were sent. Await io.close() or emitter.close() first.";
 /** Socket.IO's default timeout for requests between servers. */
 export const REQUEST_MS = 5_000;
 const MAX_REQUESTS = 1_000_000;
@@ -53,6 +55,8 @@ export interface MeshOwner {
   /** The last chance to queue operations before frames are sent. */
   beforeFlush(): void;
   onTick(nowMs: number): void;
+  /** `node.drain()` waits for the result. */
+  onDraining(): Promise<unknown>;
 }
 
 export interface Request {
@@ -105,9 +109,10 @@ export class Mesh {
     try {
       this.process = node.spawn((frame, { from }) => from && this.#receive(from, frame as Frame), {
         mailbox: 1_000_000,
+        onNotice: ({ kind }) => kind === "draining" && owner.onDraining(),
       });
       node.groups.join(this.#group, this.process, { meta: role });
-      this.process.signal.addEventListener("abort", () => this.close());
+      this.process.signal.addEventListener("abort", () => this.#stopped());
       void this.#watch(this.process.signal).catch((error) => this.isClosed || settings.onError(error));
       after(0, () => this.#tick());
     } catch (error) {
@@ -235,6 +240,12 @@ export class Mesh {
     this.process?.exit();
   }
 
+  #stopped(): void {
+    if (!this.isClosed && this.#servers.some(({ link, status }) => status === "up" && link.hasUnsent))
+      this.#settings.onError(new Error(STOPPED_EARLY));
+    this.close();
+  }
+
   #bufferedBytes(): number {
     return [...this.all.values()].reduce((sum, { link }) => sum + link.bytes, 0);
   }
@@ -243,8 +254,7 @@ export class Mesh {
     try {
       return this.isClosed ? undefined : this.#node.groups.sharedMembers<Role>(this.#group);
     } catch {
-      // The node is stopping.
-      this.close();
+      this.#stopped();
       return undefined;
     }
   }

@@ -19,6 +19,9 @@ const LATE_JOIN_SHARE = 1 / 8;
 /** An awaited join or a flush does not wait for a peer that has been silent this long. */
 export const STALLED_MS = 500;
 
+const CLOSED =
+  "An emit did not reach other servers, because the Socket.IO server, the emitter or their node has closed.";
+
 /** Socket.IO's types say string, but any value works. Only strings and numbers are announced. */
 export type Room = string | number;
 /** Socket counts by room; `null` stands for the namespace itself. A count of 0 keeps a room routed, and -1 removes it. */
@@ -95,7 +98,8 @@ export class Router implements MeshOwner {
     const request = Object.assign(this.mesh.open(peers, flags.timeout ?? 0, id), {
       onPart: (values: unknown) => onAck((values as unknown[])[0]),
     });
-    this.#send(line, peers, request);
+    // A server that is away gets the event when it returns, but is not waited for.
+    this.#send(line, [...peers, ...this.route(target).filter(({ status }) => status === "away")], request);
     return request;
   }
 
@@ -128,8 +132,8 @@ export class Router implements MeshOwner {
     }
     const peers = this.mesh.liveServers();
     const answered = (request: Request): void => {
-      // A server without the namespace replies with an empty list.
-      const answers = ([...request.replies.values()] as unknown[][]).flat();
+      // A reply lists one list of values, or none if the server does not have the namespace.
+      const answers = ([...request.replies.values()] as unknown[][][]).flat().map(([answer]) => answer);
       ack(request.waiting.size > 0 ? timeoutError(answers.length, request) : null, answers);
     };
     const asked = this.mesh.ask(peers, "serverEmit", [namespace, args.slice(0, -1)]);
@@ -172,11 +176,21 @@ export class Router implements MeshOwner {
   isAnnounced(namespace: string, room: unknown): boolean {
     if (typeof room !== "string" && !Number.isFinite(room)) return false;
     try {
-      return this.settings.announce?.(room as string, namespace) !== false;
+      return this.settings.announce?.(`${room}`, namespace) !== false;
     } catch (error) {
       this.settings.onError(error);
       return true;
     }
+  }
+
+  /** Leaves the group, and reports the servers that may never get what was queued for them. */
+  leave(): void {
+    for (const { link, pid, status } of this.mesh.servers())
+      if (link.isStalled(now(), STALLED_MS) || (status === "away" && link.bytes > 0))
+        this.settings.onError(
+          new Error(`Closed while ${pid} was unreachable. If it is still running, it may have missed emits.`),
+        );
+    this.mesh.close();
   }
 
   /** Reports what the function throws, so that it does not reach the caller of `emit`. */
@@ -206,6 +220,10 @@ export class Router implements MeshOwner {
       else remote.namespaces.set(namespace, known);
     }
     this.#forwardLate(peer, (first as number) + peer.link.peerToLocalMs, second as RoomCounts);
+  }
+
+  onDraining(): Promise<unknown> {
+    return this.mesh.ask(this.mesh.liveServers(), "ping");
   }
 
   onLoss(): void {}
@@ -254,7 +272,10 @@ export class Router implements MeshOwner {
   }
 
   #send(line: string, peers: readonly Peer[], request?: Request): void {
-    if (this.mesh.isClosed) return;
+    if (this.mesh.isClosed) {
+      this.settings.onError(new Error(CLOSED));
+      return;
+    }
     for (const peer of peers) this.mesh.send(peer, line);
     const last = this.#sent.at(-1)?.sentTo;
     const sentTo =

@@ -28,7 +28,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/socket-io": 2_400,
   "src/testing": 2_300,
   "src/wire": 3_200,
-  test: 73_400,
+  test: 73_500,
   tools: 18_200,
 };
 

@@ -114,6 +114,16 @@ describe.concurrent("emits", () => {
     expect(guest.heard).toEqual(["during", "after"]);
   });
 
+  test("io.close() waits for async disconnect listeners, and reports later emits", async () => {
+    const [a, b] = await stage().pair();
+    const [leaving, staying] = [await stage().guest(a), await stage().guest(b)];
+    leaving.socket.on("disconnect", async () => a.io.emit("say", (await a.io.fetchSockets()).length));
+    await a.io.close();
+    expect(await heardBy(b, staying)).toEqual([[1]]);
+    a.io.emit("say", "late");
+    expect(String(a.errors)).toContain("did not reach other servers");
+  });
+
   test("io.close() delivers the last emits first", async () => {
     const [a, b] = await stage().pair();
     const guest = await stage().guest(b);

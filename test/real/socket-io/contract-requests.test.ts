@@ -81,6 +81,8 @@ describe.concurrent("requests", () => {
     expect(await a.io.of("/some").serverSideEmitWithAck("ask")).toEqual(["b"]);
     expect(await adapterOf(a.io.of("/some")).serverCount()).toBe(2);
     expect(String(b.errors)).toContain("from a listener");
+    b.io.of("/some").on("silent", (answer) => answer());
+    expect(await a.io.of("/some").serverSideEmitWithAck("silent")).toEqual([undefined]);
   });
 
   test("counts follow joins, leaves and disconnects", async () => {

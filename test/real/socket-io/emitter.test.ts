@@ -27,6 +27,19 @@ describe.concurrent("an emitter", () => {
     expect(x.socket.connected).toBe(true);
   });
 
+  test("sends a burst before a drain, and reports one that a stop cuts off", async () => {
+    const guest = await stage().guest(await stage().site());
+    const burst = async (ending: "drain" | "stop") => {
+      const { emitter, errors, node } = await stage().emitter();
+      for (const _ of range(60)) emitter.emit("say", "x".repeat(100_000));
+      await node[ending]();
+      return String(errors);
+    };
+    expect(await burst("drain")).toBe("");
+    await eventually(() => guest.heard.length === 60);
+    expect(await burst("stop")).toContain("stopped before all emits were sent");
+  });
+
   test("gets answers without counting as a server", async () => {
     const site = await stage().site();
     const { id } = (await stage().guest(site, ["x"])).socket;
@@ -54,7 +67,7 @@ describe.concurrent("an emitter", () => {
     expect(guest.heard).toEqual(range(50));
   });
 
-  test("reports bad values and use after close", async () => {
+  test("reports bad values, missing servers and use after close", async () => {
     const { emitter, errors } = await stage().emitter();
     expect(() => emitter.emit("disconnect")).toThrow(InvalidArgumentError);
     expect(() => emitter.emit("say", () => undefined)).toThrow("emitWithAck");
@@ -63,6 +76,7 @@ describe.concurrent("an emitter", () => {
     emitter.emit("say", 1);
     expect(errors.map(String)).toEqual([
       expect.stringContaining("BigInt"),
+      expect.stringContaining("knows no Socket.IO server"),
       expect.stringContaining("closed"),
     ]);
   });

@@ -106,6 +106,20 @@ describe.concurrent("faults", () => {
     expect(await heardBy(a, guest)).toEqual([["kept"]]);
   });
 
+  test("emitWithAck is buffered for an absent server", async () => {
+    const { a, guest, heal } = await cutOff({});
+    expect(await a.io.timeout(PATIENCE_MS).emitWithAck("say", "asked")).toEqual([]);
+    await heal();
+    expect((await heardBy(a, guest)).flat()[0]).toBe("asked");
+  });
+
+  test("closing reports a server that is unreachable", async () => {
+    const { a } = await cutOff({});
+    a.io.emit("say", "lost");
+    await a.io.close();
+    expect(String(a.errors)).toContain("may have missed emits");
+  });
+
   test("an overflow is reported and delivery resumes", async () => {
     const bufferBytes = 20_000;
     const { a, guest, heal } = await cutOff({ bufferBytes });

@@ -66,7 +66,7 @@ function startWithLeases(options: NatsBusOptions, warnings: string[] = []) {
 async function tryLeases(options: NatsBusOptions): Promise<string> {
   const warnings: string[] = [];
   await using node = await startWithLeases(options, warnings);
-  const failure = () => warnings.find((warning) => warning.includes("Cannot use the log"));
+  const failure = () => warnings.find((warning) => warning.includes("Cannot use the lease log"));
   await eventually(() => failure() !== undefined || node.stats().leases.reached === 1);
   return failure() ?? "connected";
 }

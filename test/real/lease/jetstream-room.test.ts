@@ -185,7 +185,7 @@ test.concurrent("whoever deletes all that is in the log closes strict names for 
   await withManager(server.url, (manager) => manager.streams.purge(STREAM));
   const late = ownPeer(options, "b");
   await late.connected(0);
-  expect(late.warnings.join()).toMatch(/beginning of the log .* is missing/);
+  expect(late.warnings.join()).toMatch(/beginning of the lease log is missing/);
   await eventually(async () => (await late.askAgain(0, { kind: "status" })).kind === "ready");
   const b = new Member(late, 0);
   expect(await b.open()).toMatchObject({ kind: "kept" });

@@ -99,7 +99,7 @@ export interface ObjectCallOptions extends WaitingOptions {
 /** Any object type, whatever its state and methods. */
 export interface AnyObjectType {
   readonly name: string;
-  // biome-ignore lint/suspicious/noExplicitAny: their parameters may be anything
+  // biome-ignore lint/suspicious/noExplicitAny: with unknown, methods with typed parameters would not match
   readonly definition: { readonly calls: any; readonly reads?: any };
 }
 

@@ -35,7 +35,7 @@ export type Handler<Message = unknown, Answer = unknown> = (
  * A handler with an untyped message. It returns `any` because with `unknown`, TypeScript would infer the handler's result before
  * the type of the process, and reject a handler that refers to its own process: `const worker = node.spawn(() => worker.exit())`.
  */
-// biome-ignore lint/suspicious/noExplicitAny: see above
+// biome-ignore lint/suspicious/noExplicitAny: with unknown, a handler that uses its own process does not compile
 export type AnyHandler = (message: unknown, context: HandlerContext) => any;
 
 export interface HandlerContext {

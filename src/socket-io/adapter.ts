@@ -55,7 +55,7 @@ export class RollcallAdapter extends Adapter {
     this.#register();
     // A lazy promise: a join costs a round trip only if it is awaited.
     this.#joined = {
-      // biome-ignore lint/suspicious/noThenProperty: it is meant to be awaited
+      // biome-ignore lint/suspicious/noThenProperty: a native promise cannot tell whether it is awaited
       then: (resolved, rejected) => hub.announced().then(resolved, rejected),
       catch: (rejected) => hub.announced().catch(rejected),
       finally: (settled) => hub.announced().finally(settled),

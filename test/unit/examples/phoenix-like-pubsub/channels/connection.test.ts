@@ -190,7 +190,7 @@ describe("the channels of a client", () => {
 
   test("wait for whatever has a then, as await does", async () => {
     const later = {
-      // biome-ignore lint/suspicious/noThenProperty: the point of it
+      // biome-ignore lint/suspicious/noThenProperty: the test needs a thenable that is not a promise
       then: (resolve: (answer: Answer) => void) => void shells.clock.after(5, () => resolve(ok("later"))),
     };
     const channel: Channel = { join: () => ok(), handleIn: () => later as unknown as PromiseLike<Answer> };

@@ -1,0 +1,19 @@
+/** One client in one topic, as a feed sees it. */
+export interface Subscriber {
+  /**
+   * Sends an event with the `join_ref` of this join, so that the client drops it after a rejoin.
+   *
+   * @param json the payload, encoded once for all subscribers
+   */
+  push(event: string, json: string): void;
+}
+
+/** A subscription to the messages or values of a topic. */
+export interface FeedSubscription {
+  /** The join reply waits for this. Never rejects. Undefined if there is nothing to wait for. */
+  readonly ready: Promise<void> | undefined;
+  /** Starts the delivery. Call it right after the join reply, in the same synchronous step. */
+  start(): void;
+  /** Idempotent. */
+  leave(): void;
+}

@@ -99,6 +99,7 @@ export { fileObjects } from "./objects/stores/file.ts";
 export { memoryObjects } from "./objects/stores/memory.ts";
 export type {
   AnyObjectType,
+  Args,
   Calls,
   EndOptions,
   HostOptions,
@@ -106,8 +107,13 @@ export type {
   ObjectDefinition,
   ObjectHost,
   ObjectType,
+  ObjectWatch,
+  ObjectWatchOptions,
+  Read,
   Reads,
   Remote,
+  Result,
+  Seen,
   Self,
   StopReason,
 } from "./objects/types.ts";

@@ -35,6 +35,7 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
     storeLimits: limits,
     answerBytes: limits.answerBytes,
     mailboxBytes: limits.mailboxBytes,
+    maxWatches: limits.objectWatches,
     pending: core.waits.budget,
     callbacks: core.callbacks,
     runQueue: core.runQueue,

@@ -131,6 +131,7 @@ const limits = strictObject({
   scopes: intRange(1, MAX_SCOPES, "scopes").default(MAX_SCOPES),
   monitors: intRange(1, 100_000_000, "monitors").default(1_000_000),
   watches: intRange(1, 10_000_000, "watches").default(10_000),
+  objectWatches: intRange(1, 10_000_000, "watches").default(50_000),
   subscriptions: intRange(1, 100_000_000, "subscriptions").default(1_000_000),
 });
 
@@ -327,6 +328,8 @@ export interface Limits {
   readonly monitors: number;
   /** The maximum number of open iterators from `watch` and `watchNodes`. */
   readonly watches: number;
+  /** Distinct reads of objects that this node watches. Each also takes one of `pendingCalls`. */
+  readonly objectWatches: number;
   /** The maximum number of topic subscriptions of one node. */
   readonly subscriptions: number;
 }

@@ -7,7 +7,18 @@ import { checkText } from "../kernel/text.ts";
 import type { NodeEvent, NodeView } from "../monitor/types.ts";
 import type { Objects } from "../objects/objects.ts";
 import type { Key } from "../objects/store.ts";
-import type { AnyObjectType, HostOptions, ObjectCallOptions, ObjectHost, Remote } from "../objects/types.ts";
+import type {
+  AnyObjectType,
+  Args,
+  HostOptions,
+  ObjectCallOptions,
+  ObjectHost,
+  ObjectWatch,
+  ObjectWatchOptions,
+  Read,
+  Remote,
+  Result,
+} from "../objects/types.ts";
 import { checkFunction, checkSignal, toWaitOptions } from "../runtime/option-checks.ts";
 import type {
   Handler,
@@ -152,6 +163,16 @@ export class RunningNode implements ClusterNode {
   object<D extends AnyObjectType>(type: D, key: Key, options?: ObjectCallOptions): Remote<D> {
     this.#shell.checkOpen();
     return this.#objects.object(type, key, options);
+  }
+
+  watch<D extends AnyObjectType, R extends Read<D>>(
+    type: D,
+    key: Key,
+    read: R,
+    options?: ObjectWatchOptions<Args<Remote<D>[R]>>,
+  ): ObjectWatch<Result<Remote<D>[R]>> {
+    this.#shell.checkOpen();
+    return this.#objects.watch(type, key, read as string, options) as ObjectWatch<Result<Remote<D>[R]>>;
   }
 
   monitor(target: MonitorTarget): Monitor {

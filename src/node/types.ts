@@ -4,7 +4,18 @@ import type { RollcallError } from "../kernel/errors.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Down, NodeEvent, NodeView } from "../monitor/types.ts";
 import type { Key } from "../objects/store.ts";
-import type { AnyObjectType, HostOptions, ObjectCallOptions, ObjectHost, Remote } from "../objects/types.ts";
+import type {
+  AnyObjectType,
+  Args,
+  HostOptions,
+  ObjectCallOptions,
+  ObjectHost,
+  ObjectWatch,
+  ObjectWatchOptions,
+  Read,
+  Remote,
+  Result,
+} from "../objects/types.ts";
 import type { Registration, Resolver } from "../resolve/types.ts";
 import type {
   AnyHandler,
@@ -141,6 +152,19 @@ export interface ClusterNode extends AsyncDisposable {
    * thrown error. An error's `outcome` says whether the state changed.
    */
   object<D extends AnyObjectType>(type: D, key: Key, options?: ObjectCallOptions): Remote<D>;
+
+  /**
+   * Yields the value of an object's read, then each new value, also across moves and crashes of its owner. It shows only saved
+   * states. It starts the object, and keeps it active until the watch ends.
+   *
+   * @throws LimitExceededError over `limits.objectWatches`
+   */
+  watch<D extends AnyObjectType, R extends Read<D>>(
+    type: D,
+    key: Key,
+    read: R,
+    options?: ObjectWatchOptions<Args<Remote<D>[R]>>,
+  ): ObjectWatch<Result<Remote<D>[R]>>;
 
   /**
    * Reports once when the target dies. It reports immediately if the target is already dead, the name has no holder, or the

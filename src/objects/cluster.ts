@@ -64,6 +64,7 @@ export interface Cluster {
   readonly storeLimits: StoreLimits;
   readonly answerBytes: number;
   readonly mailboxBytes: number;
+  readonly maxWatches: number;
   /** Memory budget for this node's outgoing calls. */
   readonly pending: ByteBudget;
   readonly callbacks: Callbacks;

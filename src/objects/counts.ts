@@ -24,4 +24,6 @@ export interface ObjectStats extends Readonly<ObjectCounts> {
   readonly active: number;
   /** Bytes that this node's objects count against `limits.objectBytes`. */
   readonly bytes: number;
+  /** Distinct reads that this node is watching. */
+  readonly watches: number;
 }

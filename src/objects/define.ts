@@ -1,3 +1,4 @@
+import { CHECKED } from "../kernel/checked.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { quote } from "../kernel/quote.ts";
 import { checkText } from "../kernel/text.ts";
@@ -75,22 +76,24 @@ function checkMethods(
 
 /**
  * Wraps a call so that a schema (zod, valibot, arktype) validates its input before `run` gets it. Use it for untrusted input,
- * such as from browsers. Invalid input makes the call throw `InvalidArgumentError`.
+ * such as from browsers. Invalid input makes the call throw `InvalidArgumentError`. Further arguments are passed on unchecked.
  */
-export function checked<S, In, Value, Out>(
+export function checked<S, In, Value, Out, Rest extends unknown[] = []>(
   schema: StandardSchema<In, Value>,
-  run: (self: Self<S>, input: Value) => Out,
-): (self: Self<S>, input: In) => Out {
+  run: (self: Self<S>, input: Value, ...rest: Rest) => Out,
+): (self: Self<S>, input: In, ...rest: Rest) => Out {
   const validator = createValidator(schema as StandardSchema);
-  return (self, input) => {
+  const call = (self: Self<S>, input: In, ...rest: Rest): Out => {
     const judgement = validator?.validate("input", () => input);
-    if (judgement === undefined || judgement.fits) return run(self, (judgement?.value ?? input) as Value);
+    if (judgement === undefined || judgement.fits)
+      return run(self, (judgement === undefined ? input : judgement.value) as Value, ...rest);
     const { expected, keys } = judgement;
     const part = valueAtPath(input, keys);
     const path = `input${formatPath(keys)}`;
     const message = `${path} is ${quote(part)}. The call's schema does not accept it: ${expected}`;
     throw new InvalidArgumentError(path, part, expected, message);
   };
+  return validator === undefined ? call : Object.defineProperty(call, CHECKED, { value: true });
 }
 
 /**

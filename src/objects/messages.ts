@@ -2,6 +2,7 @@ import type { Outcome } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import type { Key, ObjectRecord } from "./store.ts";
+import type { Version } from "./version.ts";
 
 /**
  * One link of a call chain: an object waiting for a reply. `call` numbers its outgoing calls. `isStopping` marks calls from
@@ -22,7 +23,14 @@ export type CallRequest = readonly [
   /** The id of the caller's per-shard queue, and how many calls from that queue the caller knows were sent back. */
   line?: number | undefined,
   heard?: number | undefined,
+  /** Only in a repeat of a call with an `id`: how long ago it was first sent. */
+  ageMs?: number | undefined,
+  /** Makes a read wait for a change. Earlier releases ignore it, and reply at once. */
+  watch?: WatchRequest | undefined,
 ];
+
+/** Asks to run a read once the object's version differs from `known`. After `waitMs`, the reply has no value. */
+export type WatchRequest = readonly [id: string, known: Version | undefined, waitMs: number];
 
 /** A request to the host of an object type. Newer versions may append elements to each tuple. */
 export type HostRequest =
@@ -38,13 +46,16 @@ export type HostRequest =
   /** Requests the host's status. The reply's value is a `HostReport`. */
   | readonly [kind: typeof REPORT]
   /** Continues a search for call cycles from an object. */
-  | readonly [kind: typeof PROBE, key: Key, search: CycleSearch];
+  | readonly [kind: typeof PROBE, key: Key, search: CycleSearch]
+  /** Releases the waiting read of a watch that has ended. */
+  | readonly [kind: typeof UNWATCH, key: Key, id: string];
 
 export const CALL = 0;
 export const HANDOVER = 1;
 export const FIND = 2;
 export const REPORT = 3;
 export const PROBE = 4;
+export const UNWATCH = 5;
 
 /** Special method name that only starts the object. Hosts that do not know it reply that there is no such method. */
 export const WAKE = "";
@@ -75,7 +86,9 @@ export type HostReply =
   /** The call's return value, encoded as a `Value`. */
   | readonly [kind: typeof RETURNED, answer: Uint8Array]
   /** The call threw after it had saved some of its changes. */
-  | readonly [kind: typeof PARTLY_SAVED, cause: unknown];
+  | readonly [kind: typeof PARTLY_SAVED, cause: unknown]
+  /** The reply to a watch: the read's encoded value, unless the version is the known one or older. */
+  | readonly [kind: typeof WATCHED, version: Version, value?: Uint8Array];
 
 export const VALUE = 0;
 export const NOT_OWNER = 1;
@@ -86,6 +99,7 @@ export const MOVED = 5;
 export const NO_METHOD = 6;
 export const RETURNED = 7;
 export const PARTLY_SAVED = 8;
+export const WATCHED = 9;
 
 /**
  * Validates the outer shape of a request. Its contents are a matter between the caller and the object.
@@ -102,7 +116,7 @@ export function readRequest(message: unknown): HostRequest {
     const isCall = kind === CALL && isMethod && Array.isArray(chain) && hasValidId && hasValidQueue;
     if (isCall && (typeof key === "string" || Array.isArray(key))) return message as unknown as HostRequest;
     if (kind === REPORT) return [REPORT];
-    if (kind === FIND && (typeof key === "string" || Array.isArray(key)))
+    if ((kind === FIND || kind === UNWATCH) && (typeof key === "string" || Array.isArray(key)))
       return message as unknown as HostRequest;
     const isProbe = kind === PROBE && typeof method === "object" && method !== null;
     if (isProbe && (typeof key === "string" || Array.isArray(key))) return message as unknown as HostRequest;

@@ -2,13 +2,14 @@ import { InvalidArgumentError, NoLeasesError } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { checkText } from "../kernel/text.ts";
 import type { Value } from "../kernel/value.ts";
-import { checkMethodOptions, keysOf, toWaitOptions } from "../runtime/option-checks.ts";
+import { checkMethodOptions, checkSignal, keysOf, toWaitOptions } from "../runtime/option-checks.ts";
 import { copyArguments } from "./arguments.ts";
 import { CallRouter } from "./caller/call-router.ts";
 import { makeHandle } from "./caller/handle.ts";
 import { type CallSettings, nameOfCall, ObjectCall } from "./caller/object-call.ts";
 import { PidLookup } from "./caller/pid-lookup.ts";
 import { UnhostedTypes } from "./caller/unhosted-types.ts";
+import { Watches } from "./caller/watches.ts";
 import type { Cluster } from "./cluster.ts";
 import type { ObjectStats } from "./counts.ts";
 import type { CycleProbe } from "./deadlock-detector.ts";
@@ -26,13 +27,16 @@ import type {
   HostOptions,
   ObjectCallOptions,
   ObjectHost,
+  ObjectWatch,
+  ObjectWatchOptions,
   Remote,
 } from "./types.ts";
 
 const MAX_OBJECTS = 10_000_000;
 const DEFAULT_OBJECTS = 1_000_000;
 const HOST_OPTIONS = keysOf<HostOptions>({ store: true, maxObjects: true, deployment: true });
-const CALL_OPTIONS = keysOf<ObjectCallOptions>({ timeoutMs: true, signal: true, id: true });
+const CALL_OPTIONS = keysOf<ObjectCallOptions>({ timeoutMs: true, signal: true, id: true, ageMs: true });
+const WATCH_OPTIONS = keysOf<ObjectWatchOptions<unknown>>({ args: true, signal: true });
 /** Timeout for one probe of the deadlock detection. */
 const PROBE_MS = 2_000;
 
@@ -43,10 +47,12 @@ export class Objects {
   readonly #routes = new Map<string, CallRouter>();
   readonly #clients = new WeakMap<ObjectStore, StoreClient>();
   readonly #unhosted: UnhostedTypes;
+  readonly #watches: Watches;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
     this.#unhosted = new UnhostedTypes(cluster);
+    this.#watches = new Watches(cluster, (type, shard) => this.#routerFor(type).liveOwnerOf(shard));
   }
 
   /**
@@ -55,6 +61,7 @@ export class Objects {
    * @param fail creates a new error for each call, because each error gets that call's `outcome`
    */
   close(fail: () => unknown): void {
+    this.#watches.close();
     for (const routes of this.#routes.values()) routes.close(fail);
   }
 
@@ -97,10 +104,11 @@ export class Objects {
     caller?: Caller,
   ): Remote<D> {
     const { definition, name } = checkType(type);
-    // Copy the key, because both the caller and `together` could mutate the array.
-    const key = typeof checkKey(givenKey) === "string" ? givenKey : Object.freeze([...givenKey]);
-    const { id } = checkMethodOptions(options, "object", CALL_OPTIONS) ?? {};
+    const key = copyKey(givenKey);
+    const { ageMs, id } = checkMethodOptions(options, "object", CALL_OPTIONS) ?? {};
     if (id !== undefined) checkText(id, "id");
+    if (ageMs !== undefined && !(id !== undefined && Number.isFinite(ageMs) && ageMs >= 0))
+      throw new InvalidArgumentError("ageMs", ageMs, "milliseconds from 0, in a call that has an `id`");
     const { signal, timeoutMs } = toWaitOptions("object", options, this.#cluster.callMs);
     const call = async (method: string, args: readonly unknown[]): Promise<unknown> => {
       signal?.throwIfAborted();
@@ -111,7 +119,7 @@ export class Objects {
       );
       await caller?.ready();
       const shard = shardOfObject(name, definition as Partial<AnyDefinition>, key);
-      const settings = { type: name, key, method, id, signal, timeoutMs };
+      const settings = { type: name, key, method, id, ageMs, signal, timeoutMs };
       const waits = caller?.begin({ type: name, key });
       try {
         return await this.call(settings, encodedArgs, shard, waits?.chain);
@@ -120,6 +128,31 @@ export class Objects {
       }
     };
     return makeHandle(type, key, call) as Remote<D>;
+  }
+
+  /** @throws InvalidArgumentError, LimitExceededError */
+  watch(
+    type: AnyObjectType,
+    givenKey: Key,
+    read: string,
+    options?: ObjectWatchOptions<unknown>,
+  ): ObjectWatch<unknown> {
+    const { definition, name } = checkType(type);
+    const key = copyKey(givenKey);
+    const { args = [], signal } = checkMethodOptions(options, "watch", WATCH_OPTIONS) ?? {};
+    const reads = Object.keys(definition.reads ?? {});
+    checkText(read, "read");
+    if ("state" in definition && !reads.includes(read))
+      throw new InvalidArgumentError(
+        "read",
+        read,
+        `one of the type's reads (${reads.join(", ") || "it has none"})`,
+      );
+    if (!Array.isArray(args)) throw new InvalidArgumentError("args", args, "an array");
+    const call = nameOfCall({ type: name, key, method: read });
+    const { bytes } = copyArguments(args, this.#cluster.messageLimit, call).ownedCopy();
+    const shard = shardOfObject(name, definition as Partial<AnyDefinition>, key);
+    return this.#watches.open({ type: name, key, read, args: bytes, shard }, checkSignal(signal));
   }
 
   /**
@@ -182,6 +215,7 @@ export class Objects {
       shards: hosts.reduce((sum, { owned }) => sum + owned.length, 0),
       active: hosts.reduce((sum, { table }) => sum + table.active, 0),
       bytes: this.#cluster.memory.used,
+      watches: this.#watches.size,
       ...this.#cluster.counts,
     };
   }
@@ -226,6 +260,11 @@ export class Objects {
       );
     }
   }
+}
+
+/** Copies a key, because both the caller and `together` could mutate the array. */
+function copyKey(key: Key): Key {
+  return typeof checkKey(key) === "string" ? key : Object.freeze([...key]);
 }
 
 function checkType(type: unknown): AnyObjectType {

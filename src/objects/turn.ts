@@ -14,6 +14,8 @@ export interface Turn {
   readonly caller?: BlockedCall | undefined;
   /** The call's idempotency key. Its result is saved with the state under this id. */
   readonly id?: string | undefined;
+  /** For a repeat of a call with an `id`: when it was first sent, on this node's wall clock. */
+  readonly firstSentMs?: number | undefined;
   /** The size of the encoded arguments. */
   readonly bytes?: number;
   /** The objects that are waiting for this call's result. */

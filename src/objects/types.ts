@@ -1,6 +1,6 @@
 import type { Pid } from "../kernel/ids.ts";
 import type { StandardSchema } from "../pubsub/schema.ts";
-import type { WaitingOptions } from "../runtime/types.ts";
+import type { WaitingOptions, WatchIterator } from "../runtime/types.ts";
 import type { Key, ObjectStore } from "./store.ts";
 
 /** The first argument of every call and hook: the object itself. Valid only while the call runs. */
@@ -91,9 +91,14 @@ export interface ObjectType<S, C extends Calls<S>, R extends Reads<S>> {
 export interface ObjectCallOptions extends WaitingOptions {
   /**
    * An idempotency key. A call with an `id` is retried until its timeout, and changes the state only once. The object saves the
-   * results of its last 64 such calls with its state.
+   * results of such calls with its state: those of the last 15 s, at least 64 and at most 1,024.
    */
   readonly id?: string | undefined;
+  /**
+   * Marks a call with an `id` as a repeat, and says how many milliseconds ago it was first sent. If the object may have forgotten
+   * the `id` since, the call fails with the outcome `unknown` and does not run.
+   */
+  readonly ageMs?: number | undefined;
 }
 
 /** Any object type, whatever its state and methods. */
@@ -112,6 +117,36 @@ type Method<F> = F extends (first: never, ...args: infer Args) => infer Out
 /** A handle to an object: its calls and reads as async methods, without their first parameter. */
 export type Remote<D extends AnyObjectType> = Methods<D["definition"]["calls"]> &
   Methods<Defined<D["definition"]["reads"]>>;
+
+/** The names of an object type's reads. */
+export type Read<D extends AnyObjectType> = keyof NonNullable<D["definition"]["reads"]> & keyof Remote<D>;
+/** The parameters of a method. */
+export type Args<F> = F extends (...args: infer A) => unknown ? A : never;
+/** The awaited result of a method. */
+export type Result<F> = F extends (...args: never) => infer R ? Awaited<R> : never;
+
+/** A watched value. `stale` has the last known value, if any. `refused` is final: the read threw an error with `code: "REFUSED"`. */
+export type Seen<T> = { status: "live"; value: T } | { status: "stale" | "refused"; value?: T };
+
+export interface ObjectWatchOptions<A> {
+  /** The arguments of the read. */
+  readonly args?: A | undefined;
+  /** Aborting this signal ends the watch. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Returned by `node.watch()`. It yields each new value or status. A slow reader skips to the latest one. */
+export interface ObjectWatch<T> extends WatchIterator<Seen<T>> {
+  /** The latest value and status, whether or not it has been yielded. */
+  readonly current: Seen<T>;
+  /**
+   * The version of the state that gave `current`, as `<epoch>.<seq>`. With a store, both parts are numbers, and later states have
+   * higher ones. Undefined before the first value, and while a node of an earlier release owns the object.
+   */
+  readonly version: string | undefined;
+  /** Resolves with `current` once it includes all calls that have returned so far, or is not live. Takes at most 2 s. */
+  refresh(): Promise<Seen<T>>;
+}
 
 export interface HostOptions {
   /** Where states are kept. Default: in memory only, so that they are handed over when a node drains but lost in a crash. */

@@ -265,9 +265,9 @@ function findDisagreement(present: readonly NodeInstance[]): string | undefined 
     const seen = node.nodes().map(({ id, state }) => `${id} ${state}`);
     if (seen.sort().join() !== ids.join())
       return `${node.name} sees ${seen.join(", ")} instead of ${ids.join(", ")}`;
-    const { awaitingNames, mailboxes, pendingCalls, pendingRequests } = node.stats();
-    // Ignore requests that wait for a name, because they may wait forever.
-    if (pendingCalls + pendingRequests - awaitingNames + mailboxes > 0)
+    const { awaitingNames, mailboxes, objects, pendingCalls, pendingRequests } = node.stats();
+    // Ignore requests that wait for a name or a watched object, because they may wait forever.
+    if (Math.max(0, pendingCalls - objects.watches) + pendingRequests - awaitingNames + mailboxes > 0)
       return `${node.name} still has unfinished work`;
     if (namesOf(node) !== names)
       return `${first.name} has the names ${names}; ${node.name} has ${namesOf(node)}`;

@@ -26,6 +26,8 @@ export interface RoutedCall {
   /** True if the caller has given up or already has a reply. */
   isDone(): boolean;
   remainingMs(): number;
+  /** How long ago the call was first sent, if an earlier attempt may have been saved. */
+  ageMs?(): number | undefined;
   readonly signal: AbortSignal | undefined;
   /** Called when the call is sent. From then on it may have started. */
   onSent(): void;
@@ -94,6 +96,13 @@ export class CallRouter {
   /** Returns the host that should get calls for a shard. */
   ownerOf(shard: number): Pid | undefined {
     return this.#placement.ownerOf(shard)?.pid;
+  }
+
+  /** Like `ownerOf`, for requests that bypass the queues. Undefined also if the host's node is down. */
+  liveOwnerOf(shard: number): Pid | undefined {
+    const owner = this.#placement.ownerOf(shard);
+    if (owner === undefined) this.#sweepLater();
+    return owner !== undefined && this.#cluster.isUp(owner.node) ? owner.pid : undefined;
   }
 
   /** Reports that a call timed out. @returns true if the reason is that no node hosts the type */
@@ -195,7 +204,9 @@ export class CallRouter {
     call.onSent();
     const { request: question, shard } = call;
     const returned = Math.max(queue.returned, Math.min(queue.reported, queue.returned + queue.unanswered));
-    const request = question[0] === CALL ? [...question.slice(0, 6), queue.id, returned] : question;
+    const request = question[0] === CALL ? [...question.slice(0, 6), queue.id, returned] : [...question];
+    const ageMs = call.ageMs?.();
+    if (ageMs !== undefined) request.push(ageMs);
     const options = { timeoutMs: call.remainingMs(), signal: call.signal };
     this.#cluster.call(owner, request, options).then(
       (answer) => {

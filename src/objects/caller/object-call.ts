@@ -42,6 +42,7 @@ export interface CallSettings {
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
   readonly id: string | undefined;
+  readonly ageMs?: number | undefined;
 }
 
 /** Estimated memory of a call besides its arguments: promises, closures and its queue entry. */
@@ -81,6 +82,8 @@ export class ObjectCall implements RoutedCall {
   #wasSent = false;
   /** True if an earlier attempt may have started. Only calls with an `id` are retried in that case. */
   #wasRepeated = false;
+  /** True if an earlier attempt may have been saved, so the object must remember it or refuse the repeat. */
+  #mayBeSaved = false;
   #cancelTimer: Cancel | undefined;
 
   constructor(
@@ -117,6 +120,12 @@ export class ObjectCall implements RoutedCall {
 
   remainingMs(): number {
     return Math.max(1, this.#endsAtMs - monotonicNow(this.#cluster.clock));
+  }
+
+  ageMs(): number | undefined {
+    const { ageMs, timeoutMs } = this.#settings;
+    if (ageMs === undefined && !this.#mayBeSaved) return undefined;
+    return (ageMs ?? 0) + monotonicNow(this.#cluster.clock) - (this.#endsAtMs - timeoutMs);
   }
 
   onSent(): void {
@@ -165,7 +174,7 @@ export class ObjectCall implements RoutedCall {
       case MOVED:
         if (id === undefined || answer[2] === true)
           this.fail(new ObjectMovedError(type, key, answer[1]), answer[1]);
-        else this.#resend();
+        else this.#resend(answer[1]);
         break;
       case NO_METHOD: {
         const { method } = this.#settings;
@@ -183,6 +192,7 @@ export class ObjectCall implements RoutedCall {
     const isGone = error instanceof NodeDownError || error instanceof NoSuchProcessError;
     if (isGone && this.#settings.id !== undefined && !this.#isDone) {
       this.#wasRepeated = true;
+      this.#mayBeSaved = true;
       this.#wait();
       return true;
     }
@@ -219,13 +229,15 @@ export class ObjectCall implements RoutedCall {
     if (this.#isDone) return;
     this.#end();
     // A host that refuses the call does not know about earlier attempts, which may have run.
-    const value = outcome === "none" && this.#wasRepeated ? "unknown" : outcome;
+    const isUnknown = this.#settings.ageMs !== undefined || (outcome === "none" && this.#wasRepeated);
+    const value = isUnknown ? "unknown" : outcome;
     if (error instanceof RollcallError) Object.defineProperty(error, "outcome", { value, enumerable: true });
     this.#reject(error);
   }
 
   /** Sends the call again. It has an `id`, so it changes the state only once. */
-  #resend(): void {
+  #resend(outcome: Outcome): void {
+    this.#mayBeSaved ||= outcome === "unknown";
     this.#wasRepeated = true;
     this.#wait();
     this.#routes.submit(this);

@@ -23,6 +23,7 @@ import {
   PROBE,
   REPORT,
   readRequest,
+  UNWATCH,
   VALUE,
   WAKE,
 } from "../messages.ts";
@@ -362,6 +363,10 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
       }
       return new Promise((resolve) => this.table.find({ type, key, shard }, (pid) => resolve([VALUE, pid])));
     }
+    if (request[0] === UNWATCH) {
+      this.table.unwatch({ type, key, shard }, request[2]);
+      return [VALUE, undefined];
+    }
     this.#checkRejoins();
     if (request[2] === WAKE) {
       this.#start(shard, [key]);
@@ -392,7 +397,8 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
           resolve([FULL, "mailbox", mailbox]);
       });
     }
-    const isCall = Object.hasOwn(calls, method);
+    // A watch must never run a call.
+    const isCall = request[9] === undefined && Object.hasOwn(calls, method);
     if (!isCall && !Object.hasOwn(reads, method))
       return [NO_METHOD, [...Object.keys(calls), ...Object.keys(reads)]];
     const text = textOfKey(key);

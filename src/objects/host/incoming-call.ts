@@ -1,5 +1,5 @@
 import { monotonicNow } from "../../kernel/clock.ts";
-import { Envelope, type Value } from "../../kernel/value.ts";
+import { Envelope, Value } from "../../kernel/value.ts";
 import type { BlockedCall } from "../../runtime/callbacks.ts";
 import { callerOf, discardMessage } from "../../runtime/handler-context.ts";
 import type { HandlerContext } from "../../runtime/types.ts";
@@ -15,11 +15,14 @@ import {
   PARTLY_SAVED,
   RETURNED,
   VALUE,
+  WATCHED,
+  type WatchRequest,
 } from "../messages.ts";
 import type { Turn } from "../turn.ts";
 import type { AnyDefinition, Self } from "../types.ts";
 import type { Activation } from "./activation/activation.ts";
 import { refusalOf, timeoutRefusal } from "./activation/turn-backlog.ts";
+import { WaitingReads } from "./activation/waiting-reads.ts";
 import { type PendingRequest, replyDeadline } from "./starting-object.ts";
 
 /** Bytes of the array header and reply kind that precede a read's result. The size limit is checked on the whole reply. */
@@ -32,6 +35,7 @@ export class IncomingCall implements PendingRequest, Turn {
   readonly name: string;
   readonly caller: BlockedCall | undefined;
   readonly id: string | undefined;
+  readonly firstSentMs: number | undefined;
   readonly chain: readonly CallLink[];
   readonly isAwaited: () => boolean;
   readonly answerByMs: number | undefined;
@@ -39,6 +43,7 @@ export class IncomingCall implements PendingRequest, Turn {
   readonly answered: Promise<HostReply | Envelope<HostReply>>;
   readonly #definition: AnyDefinition;
   readonly #context: HandlerContext;
+  readonly #watch: WatchRequest | undefined;
   #args: Uint8Array;
   #onSentBack: (() => void) | undefined;
   readonly #cluster: Cluster;
@@ -49,13 +54,15 @@ export class IncomingCall implements PendingRequest, Turn {
 
   constructor(
     { cluster, definition }: { readonly cluster: Cluster; readonly definition: AnyDefinition },
-    [, , method, args, id, chain]: CallRequest,
+    [, , method, args, id, chain, , , ageMs, watch]: CallRequest,
     context: HandlerContext,
     type: string,
     onSentBack: () => void,
   ) {
     // Include the method, because two steps of one job, such as `pay` and `refund`, may share an id.
     this.id = id === undefined ? undefined : `${method} ${id}`;
+    this.firstSentMs = typeof ageMs === "number" ? cluster.clock.now().wallMs - ageMs : undefined;
+    this.#watch = watch;
     this.chain = chain;
     const caller = callerOf(context);
     this.#context = context;
@@ -84,8 +91,16 @@ export class IncomingCall implements PendingRequest, Turn {
     // A read of a deleted state is queued, so that the next activation handles it.
     if (Object.hasOwn(this.#definition.calls, this.name) || activation.state.isDeleted)
       this.#queue(activation);
-    else if (runQueue.tryTake()) this.#read(activation);
-    else runQueue.addOnce(() => this.#readLater(activation));
+    else if (this.#watch !== undefined) {
+      activation.waitingReads ??= new WaitingReads(this.#cluster, activation);
+      activation.waitingReads.add(this, this.#watch);
+    } else if (runQueue.tryTake()) this.#read(activation);
+    else this.readSoon();
+  }
+
+  readSoon(): void {
+    const activation = this.#activation;
+    if (activation !== undefined) this.#cluster.runQueue.addOnce(() => this.#readLater(activation));
   }
 
   run(self: Self<unknown>): unknown {
@@ -142,8 +157,16 @@ export class IncomingCall implements PendingRequest, Turn {
     const { saver, state } = activation;
     const sendBack = (): void => this.refuse([NOT_OWNER, activation.id.shard]);
     const { readsUnsaved } = state;
+    const version = this.#watch && activation.waitingReads?.version;
     const answer = (value: unknown): void => {
-      const reply = new Envelope<HostReply>([VALUE, value], READ_OVERHEAD_BYTES);
+      const reply =
+        version === undefined
+          ? new Envelope<HostReply>([VALUE, value], READ_OVERHEAD_BYTES)
+          : new Envelope<HostReply>([
+              WATCHED,
+              version,
+              Value.encode(value, this.#cluster.messageLimit, "answer").bytes,
+            ]);
       if (!readsUnsaved) {
         this.#resolve(reply);
         return;
@@ -159,7 +182,7 @@ export class IncomingCall implements PendingRequest, Turn {
         () => read?.(state.forReads() as never, ...args),
         this.caller,
       );
-      if (result instanceof Promise) result.then(answer, this.#reject);
+      if (result instanceof Promise) result.then(answer).catch(this.#reject);
       else answer(result);
     } catch (error) {
       this.#reject(error);

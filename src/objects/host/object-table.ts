@@ -119,6 +119,11 @@ export class ObjectTable {
     else found.turns.push({ chain: [], isAwaited: () => false, perform, refuse: () => reply(undefined) });
   }
 
+  unwatch(id: ObjectId, watchId: string): void {
+    const found = this.slotOf(id);
+    if (found instanceof Activation) found.waitingReads?.release(watchId);
+  }
+
   /** Returns the objects whose last start failed recently. */
   failing(): readonly FailingObject[] {
     return this.#failures.report();

@@ -92,8 +92,8 @@ export const OBJECTS: readonly Mutant[] = [
     [ONCE],
     600,
     "host/activation/answers.ts",
-    "const MAX_ANSWERS = 64;",
-    "const MAX_ANSWERS = 1;",
+    "const MIN_CALLS = 64;\nconst MAX_CALLS = 1_024;",
+    "const MIN_CALLS = 1;\nconst MAX_CALLS = 1;",
   ),
   planted(
     "a call that throws leaves what it has changed",

@@ -64,7 +64,7 @@ test("the newest answer is kept whatever its size, and a dropped one is stored a
   expect(await add("two", 70_000)).toBe(await add("two", 70_000));
   const [state, [dropped]] = unpack(lastSave()) as [Uint8Array, unknown[]];
   expect(unpack(state)).toEqual({ count: 2 });
-  expect(dropped).toEqual(["add one", new Uint8Array(), true]);
+  expect((dropped as unknown[]).slice(0, 3)).toEqual(["add one", new Uint8Array(), true]);
 });
 
 test("a record with more answers than the limit is read whole, and shrinks at its next save", async () => {

@@ -26,6 +26,7 @@ import { callerFor } from "./outgoing-calls.ts";
 import { NotSavedError, Saver, type SaverOwner } from "./saver.ts";
 import { ObjectSelf } from "./self.ts";
 import { nextTurn, type TurnBacklog } from "./turn-backlog.ts";
+import type { WaitingReads } from "./waiting-reads.ts";
 import { ABANDONED, DAMAGED, NO_ON_ALARM } from "./warnings.ts";
 
 /** How long a stopping object waits for its running call, and how much longer after aborting `self.signal`. */
@@ -61,6 +62,8 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
   readonly state: ObjectState;
   /** Outgoing calls to other objects that the running call is waiting for. */
   outgoingCalls: Map<CallLink, readonly [type: string, key: string]> | undefined;
+  /** Created by the first watch. */
+  waitingReads: WaitingReads | undefined;
   callsMade = 0;
   deferredEffects = 0;
   readonly #host: ActivationHost<Activation>;
@@ -118,6 +121,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
   onSaved(): void {
     this.state.onSaved();
     this.account.onSaved();
+    this.waitingReads?.onSaved();
   }
 
   evict(): boolean {
@@ -149,11 +153,10 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     return this.#controller.signal;
   }
 
-  /** True if no call is running or waiting and all changes are saved, so the object can stop safely. */
+  /** True if no call is running, no call or watch is waiting, and all changes are saved, so the object can stop safely. */
   get isIdle(): boolean {
-    return (
-      this.#phase === "running" && this.#running === undefined && this.waiting === 0 && this.saver.isSaved
-    );
+    const isWaitedFor = this.waiting > 0 || (this.waitingReads?.size ?? 0) > 0;
+    return this.#phase === "running" && this.#running === undefined && !isWaitedFor && this.saver.isSaved;
   }
 
   /** True if the activation is stopping or has stopped. */
@@ -252,6 +255,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     this.#running?.turn.reportUnsaved("unknown");
     this.saver.end();
     this.account.close();
+    this.waitingReads?.close();
     this.abort();
     this.#process?.exit();
     this.#turnEnd?.resolve();
@@ -364,7 +368,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       turn.refuse(this.#host.cluster.memory.refusal);
       return;
     }
-    const known = turn.id === undefined ? undefined : this.state.answerTo(turn.id);
+    const known = turn.id === undefined ? undefined : this.state.answerTo(turn.id, turn.firstSentMs);
     if (known !== undefined) {
       const [, bytes, isDropped] = known;
       if (isDropped === true) turn.fail(droppedAnswerError(this.#host.cluster.answerBytes), true);

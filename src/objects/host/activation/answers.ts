@@ -2,14 +2,34 @@ import { LimitExceededError } from "../../../kernel/errors.ts";
 import { MalformedError } from "../../../kernel/malformed.ts";
 import { pack, unpack } from "../../../kernel/msgpack.ts";
 
-/** How many calls with an `id` an object remembers. */
-const MAX_ANSWERS = 64;
+/** An object remembers its calls with an `id` for `KEEP_MS`: at least the last `MIN_CALLS`, and at most `MAX_CALLS`. */
+const KEEP_MS = 15_000;
+const MIN_CALLS = 64;
+const MAX_CALLS = 1_024;
+/** Above `MIN_CALLS`, old calls are removed only this often, because that decodes all of them. */
+const TRIM_EVERY = 32;
+/** Every save includes the answers, so those before the last `MIN_CALLS` are kept only up to this total. Their ids stay. */
+const OLD_ANSWER_BYTES = 65_536;
+/** Allowance for the clocks of two owners, and for the time that a repeat takes to arrive. */
+const CLOCK_MARGIN_MS = 5_000;
+
+/** MessagePack's type byte for an array with a 16-bit length. */
+const ARRAY_16 = 0xdc;
 
 /** Placeholder for the result of a call that has used `self.save()` but is not known to have finished. */
 export const STARTED_MARKER = new Uint8Array(0);
 
-/** A dropped answer is stored as `STARTED_MARKER` plus a flag. Releases that do not know the flag also refuse to run the call again. */
-export type RememberedCall = readonly [id: string, answer: Uint8Array, isDropped?: boolean];
+/**
+ * A dropped answer is stored as `STARTED_MARKER` plus a flag. Releases that do not know the flag also refuse to run the call again.
+ * `atMs` is the wall clock when it was answered. The oldest call also has that time of the newest forgotten one, or 0.
+ */
+export type RememberedCall = readonly [
+  id: string,
+  answer: Uint8Array,
+  isDropped?: boolean | undefined,
+  atMs?: number | undefined,
+  forgottenMs?: number,
+];
 
 /** The latest calls with an `id`, oldest first, or undefined if none. Kept as MessagePack, because 64 decoded entries take 10 KB. */
 export type Answers = Buffer | undefined;
@@ -29,6 +49,17 @@ export function findAnswer(answers: Answers, id: string): RememberedCall | undef
   return decode(answers).findLast(([known]) => known === id);
 }
 
+/** True if a call that was first sent at that time may have run and been forgotten. */
+export function mayBeForgotten(answers: Answers, firstSentMs: number, nowMs: number): boolean {
+  const forgottenMs = answers === undefined ? 0 : newestForgottenMs(decode(answers), nowMs);
+  return forgottenMs > 0 && firstSentMs <= forgottenMs + CLOCK_MARGIN_MS;
+}
+
+function newestForgottenMs(calls: readonly RememberedCall[], nowMs: number): number {
+  // Earlier releases keep `MIN_CALLS` and record no times.
+  return calls[0]?.[4] ?? (calls.length < MIN_CALLS ? 0 : nowMs);
+}
+
 /**
  * Remembers a call's result, if one is given. Keeps the newest result, and as many older ones as fit in `maxBytes`. Their ids
  * stay.
@@ -37,18 +68,49 @@ export function withAnswer(
   answers: Answers,
   added: RememberedCall | undefined,
   maxBytes: number,
+  nowMs: number,
 ): Uint8Array | undefined {
   if (added === undefined && (answers === undefined || answers.length <= maxBytes)) return answers;
-  const others = answers === undefined ? [] : decode(answers).filter(([id]) => id !== added?.[0]);
-  const calls = (added === undefined ? others : [...others, added]).slice(-MAX_ANSWERS);
+  const newest: RememberedCall | undefined = added && [added[0], added[1], false, nowMs];
+  const appended = answers && newest && append(answers, newest, maxBytes);
+  if (appended !== undefined) return appended;
+  const known = answers === undefined ? [] : decode(answers);
+  const calls = known.filter(([id]) => id !== newest?.[0]);
+  if (newest !== undefined) calls.push(newest);
+  let forgottenMs = newestForgottenMs(known, nowMs);
+  let first = 0;
+  for (; calls.length - first > MIN_CALLS; first += 1) {
+    const atMs = calls[first]?.[3];
+    if (atMs !== undefined && atMs > nowMs - KEEP_MS && calls.length - first <= MAX_CALLS - TRIM_EVERY + 1)
+      break;
+    forgottenMs = Math.max(forgottenMs, atMs ?? nowMs);
+  }
+  const [[id, answer, isDropped, atMs], ...rest] = withinBytes(calls.slice(first), maxBytes) as [
+    RememberedCall,
+  ];
+  return pack([[id, answer, isDropped, atMs, forgottenMs], ...rest]);
+}
+
+/** Adds a call without decoding the others. Returns undefined if they have to be trimmed. */
+function append(answers: Buffer, call: RememberedCall, maxBytes: number): Buffer | undefined {
+  const count = answers[0] === ARRAY_16 ? answers.readUInt16BE(1) : 0;
+  const isDue = count % TRIM_EVERY === 0 || answers.length + call[1].length > maxBytes;
+  if (isDue || answers.includes(call[0])) return undefined;
+  const bytes = Buffer.concat([answers, pack(call)]);
+  bytes.writeUInt16BE(count + 1, 1);
+  return bytes;
+}
+
+function withinBytes(calls: RememberedCall[], maxBytes: number): RememberedCall[] {
   let bytes = 0;
   const newestFirst = calls.reverse().map((call, age): RememberedCall => {
-    const [id, { length }] = call;
-    if (age > 0 && length > 0 && bytes + length > maxBytes) return [id, STARTED_MARKER, true];
+    const [id, { length }, , atMs] = call;
+    const limit = age < MIN_CALLS ? maxBytes : Math.min(maxBytes, OLD_ANSWER_BYTES);
+    if (age > 0 && length > 0 && bytes + length > limit) return [id, STARTED_MARKER, true, atMs];
     bytes += length;
     return call;
   });
-  return pack(newestFirst.reverse());
+  return newestFirst.reverse();
 }
 
 export function droppedAnswerError(maxBytes: number): LimitExceededError {

@@ -1,8 +1,16 @@
+import type { Clock } from "../../../kernel/clock.ts";
 import { inEmptyContext } from "../../../kernel/user-code.ts";
 import type { Value } from "../../../kernel/value.ts";
 import type { Key, ObjectRecord } from "../../store.ts";
 import type { AnyDefinition } from "../../types.ts";
-import { type Answers, findAnswer, type RememberedCall, withAnswer } from "./answers.ts";
+import {
+  type Answers,
+  findAnswer,
+  mayBeForgotten,
+  type RememberedCall,
+  STARTED_MARKER,
+  withAnswer,
+} from "./answers.ts";
 import { applySchema, type LoadedState } from "./load-state.ts";
 import type { MemoryAccount } from "./memory-account.ts";
 import { encodeState, isSameState, packState, unpackState } from "./record.ts";
@@ -13,7 +21,7 @@ const NOT_DECODED: unique symbol = Symbol("not decoded");
 
 interface StateHost {
   readonly definition: AnyDefinition;
-  readonly cluster: { readonly answerBytes: number };
+  readonly cluster: { readonly answerBytes: number; readonly clock: Clock };
 }
 
 /** The state that reads see while `record` is the last saved record. */
@@ -104,8 +112,12 @@ export class ObjectState {
     this.#value = NOT_DECODED;
   }
 
-  answerTo(id: string): RememberedCall | undefined {
-    return findAnswer(this.#answers, id);
+  /** Returns what the object remembers of a call. A repeat that it may have forgotten counts as started. */
+  answerTo(id: string, firstSentMs: number | undefined): RememberedCall | undefined {
+    const known = findAnswer(this.#answers, id);
+    if (known !== undefined || firstSentMs === undefined) return known;
+    const { wallMs } = this.#host.cluster.clock.now();
+    return mayBeForgotten(this.#answers, firstSentMs, wallMs) ? [id, STARTED_MARKER] : undefined;
   }
 
   /**
@@ -200,7 +212,10 @@ export class ObjectState {
 
   #save(alarmMs: number | undefined, answer: RememberedCall | undefined, changed?: Value): void {
     const { cluster, definition } = this.#host;
-    const answers = withAnswer(this.#answers, answer, cluster.answerBytes);
+    const hasAnswers = answer !== undefined || this.#answers !== undefined;
+    const answers = hasAnswers
+      ? withAnswer(this.#answers, answer, cluster.answerBytes, cluster.clock.now().wallMs)
+      : undefined;
     const isSame = changed === undefined && answers === this.#answers && this.#extraBytes === 0;
     // If only the alarm has changed, the bytes are saved again without a copy.
     const state = (isSame ? this.#saver.latest?.state : undefined) ?? this.#pack(changed, answers);

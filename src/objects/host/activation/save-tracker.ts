@@ -21,6 +21,8 @@ export class SaveTracker {
   /** The record after the last change, and the last one that the store confirmed. Only the latter may be revealed to others. */
   latest: ObjectRecord | undefined;
   saved: ObjectRecord | undefined;
+  /** The number of the last save that the store confirmed, or 0. */
+  savedSeq = 0;
   #version = 0;
   #savedVersion = 0;
   #seq = 0;
@@ -85,6 +87,7 @@ export class SaveTracker {
     const { save, version } = this.#inFlight;
     this.#inFlight = undefined;
     this.saved = save.record;
+    this.savedSeq = save.seq;
     this.#savedVersion = version;
     const first = this.#waiting.findIndex((waiting) => waiting.version > version);
     const ready = this.#waiting.splice(0, first === -1 ? this.#waiting.length : first);

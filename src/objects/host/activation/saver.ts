@@ -64,6 +64,15 @@ export class Saver {
     return this.#tracker.saved;
   }
 
+  get savedSeq(): number {
+    return this.#tracker.savedSeq;
+  }
+
+  /** The store's claim number. Undefined without a store. */
+  get turn(): bigint | undefined {
+    return this.#owner.store && this.#turn;
+  }
+
   get isSaved(): boolean {
     return this.#tracker.isSaved;
   }

@@ -1,0 +1,2 @@
+/** Marks the calls that `checked` returns. All copies of this package share the symbol. */
+export const CHECKED = Symbol.for("rollcall.checked");

@@ -1,3 +1,6 @@
+import type { ClusterNode, Logger } from "../index.ts";
+import type { Clock } from "../kernel/clock.ts";
+
 /** One client in one topic, as a feed sees it. */
 export interface Subscriber {
   /**
@@ -16,4 +19,11 @@ export interface FeedSubscription {
   start(): void;
   /** Idempotent. */
   leave(): void;
+}
+
+/** What history and live objects need of their environment. A simulation passes its virtual clock. */
+export interface FeedParts {
+  readonly node: ClusterNode;
+  readonly clock: Clock;
+  readonly logger: Logger;
 }

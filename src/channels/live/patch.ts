@@ -1,0 +1,21 @@
+import jsonPatch from "fast-json-patch";
+import { immutableJSONPatch, type JSONPatchDocument } from "immutable-json-patch";
+
+/**
+ * Returns an RFC 6902 patch as JSON, or undefined if the whole value should be sent. The patch is tried with the client's library,
+ * because some keys, such as `-`, break patches, and a patch can change the order of keys.
+ *
+ * @param afterJson `after` as JSON
+ */
+export function patchBetween(before: unknown, after: unknown, afterJson: string): string | undefined {
+  if (typeof before !== "object" || before === null || typeof after !== "object" || after === null)
+    return undefined;
+  try {
+    const json = JSON.stringify(jsonPatch.compare(before, after));
+    if (json.length >= afterJson.length) return undefined;
+    const patched: unknown = immutableJSONPatch(before, JSON.parse(json) as JSONPatchDocument);
+    return JSON.stringify(patched) === afterJson ? json : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -327,6 +327,10 @@ describe.concurrent("in use", () => {
     expect(await node("socket-io.mjs", nats.url)).toEqual({ answers: [42], servers: 1 });
   });
 
+  test("rollcall/channels/client loads without a page", async () => {
+    expect(await node("channels-client.mjs")).toEqual({ status: "stale" });
+  });
+
   test("rollcall/testing simulates a cluster", async () => {
     expect(await node("testing.mjs")).toEqual({ answer: 42, seeds: 1 });
   });

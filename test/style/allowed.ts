@@ -56,6 +56,17 @@ export const ALLOWED: readonly Allowance[] = [
     ["setTimeout", "performance.now"],
     "the adapter's clock: an add-on uses only the public API, which has none",
   ),
+  ...allow(
+    "src/channels-client.ts",
+    ["import of a program, (top) -> channels"],
+    "the entry point of the sub-path, which nothing in src imports",
+  ),
+  ...allow(
+    "src/channels/client/timing.ts",
+    ["setTimeout", "performance.now", "Date.now", "Math.random"],
+    "the browser client's clock and jitter: it cannot import the real clock, which needs Node.js",
+  ),
+  ...allow("src/channels/client/live-topic.ts", ["getRandomValues"], "call ids that differ between pages"),
   ...allow("src/objects/stores/s3/bucket.ts", ["node:events"], "allows many listeners on one abort signal"),
   ...allow("tools/demo/main.ts", ["node:events"], "waits for a server of Node's own to listen and to close"),
 ];

@@ -10,6 +10,7 @@ import { expect, test } from "vitest";
 const BUDGETS: Readonly<Record<string, number>> = {
   src: 200,
   "src/bus": 3_500,
+  "src/channels": 2_000,
   "src/cli": 4_100,
   "src/clients": 1_300,
   "src/global": 5_000,
@@ -28,7 +29,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/socket-io": 2_400,
   "src/testing": 2_300,
   "src/wire": 3_200,
-  test: 73_500,
+  test: 74_100,
   tools: 18_200,
 };
 

@@ -22,6 +22,7 @@ export const FLOORS: ReadonlyMap<string, number> = new Map([
   ["objects", 8],
   ["node", 9],
   ["testing", 10],
+  ["channels", PROGRAMS],
   ["cli", PROGRAMS],
   ["http", PROGRAMS],
   ["socket-io", PROGRAMS],

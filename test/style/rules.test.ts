@@ -60,7 +60,7 @@ describe("the code keeps its rules", () => {
     const always = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
     const optional = Object.keys(manifest.optionalDependencies ?? {});
     const missing = library.flatMap(({ file, source }) => {
-      const isProgram = /^(?:src\/cli|src\/http|tools)\//.test(file);
+      const isProgram = /^(?:src\/channels|src\/cli|src\/http|tools)\//.test(file);
       const declared = new Set([...always, ...(isProgram ? optional : [])]);
       return packagesImported(file, source)
         .filter((name) => !declared.has(name))

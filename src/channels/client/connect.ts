@@ -1,0 +1,43 @@
+import { Connection } from "./connection.ts";
+import { LiveTopic } from "./live-topic.ts";
+import { RoomTopic } from "./room-topic.ts";
+import type { Client, ConnectOptions, UntypedApp } from "./types.ts";
+
+/** Collected topics are removed from the table once it has doubled, plus this many entries. */
+const SWEEP_SLACK = 64;
+
+/**
+ * Creates a client of a `rollcall/channels` server. It connects when a handle gets its first user, and reconnects until `close()`.
+ *
+ * @typeParam App `typeof app`, where `app` is the server's result of `createChannels`
+ * @param url the socket's path, such as `/socket`, or its http(s) or ws(s) URL. Several URLs are tried in turn.
+ * @throws TypeError if a URL is invalid
+ */
+export function connect<App extends { routes: { topic: string } } = UntypedApp>(
+  url: string | readonly string[],
+  options: ConnectOptions = {},
+): Client<App> {
+  const connection = new Connection([url].flat(), options);
+  // Weak, so that a page that visits many topics does not keep all their values. The connection holds the topics in use.
+  const topics = new Map<string, WeakRef<RoomTopic | LiveTopic>>();
+  let sweepAtSize = SWEEP_SLACK;
+
+  const handleOf =
+    (Kind: typeof RoomTopic | typeof LiveTopic) => (name: string, params?: Record<string, unknown>) => {
+      let topic = topics.get(name)?.deref();
+      if (topic === undefined) {
+        topic = new Kind(connection, name);
+        topics.set(name, new WeakRef(topic));
+      }
+      if (!(topic instanceof Kind))
+        throw new TypeError(`The topic "${name}" is used with both channel() and live(). Use only one.`);
+      if (params !== undefined) topic.params = JSON.parse(JSON.stringify(params));
+      if (topics.size >= sweepAtSize) {
+        for (const [key, entry] of topics) if (entry.deref() === undefined) topics.delete(key);
+        sweepAtSize = 2 * topics.size + SWEEP_SLACK;
+      }
+      return topic.handle as never;
+    };
+
+  return { channel: handleOf(RoomTopic), live: handleOf(LiveTopic), close: () => connection.close() };
+}

@@ -1,0 +1,84 @@
+import type { Connection } from "./connection.ts";
+import { applyPatch, type Operation } from "./patch.ts";
+import { Requests } from "./requests.ts";
+import { HOLD_BACK_MS } from "./timing.ts";
+import { Topic } from "./topic.ts";
+
+/** The topic of a `live` route: a value that patches change, and the object's calls. */
+export class LiveTopic extends Topic<unknown> {
+  readonly handle = {
+    ...this.store,
+    calls: new Proxy({} as Record<string | symbol, unknown>, {
+      get: (calls, name) => {
+        // `await` and `JSON.stringify` look for these two, and must not call the object.
+        if (typeof name === "string" && !(name in calls) && name !== "then" && name !== "toJSON")
+          calls[name] = (input: unknown) => this.request("call", { name, input, id: randomId() });
+        return calls[name];
+      },
+    }),
+  };
+  /** The server's last value in this join, to which its next patch applies. It may be held back. */
+  #base: { readonly value: unknown } | undefined;
+  /** The version of the last value shown. */
+  #version: string | undefined;
+  #isHoldingBack = false;
+
+  constructor(connection: Connection, name: string) {
+    super(connection, name, new Requests(true));
+  }
+
+  protected joinParams(): object {
+    return {};
+  }
+
+  protected joined(): void {
+    this.#base = undefined;
+    this.#isHoldingBack = false;
+  }
+
+  protected message(event: string, { value, ops, version }: Record<string, unknown>): void {
+    if (event === "value") this.#accept(value, String(version));
+    else if (event === "patch") this.#patch(ops as Operation[], String(version));
+    else if (event === "stale") this.showStale();
+    else if (event === "refused") this.refuse();
+  }
+
+  #patch(operations: Operation[], version: string): void {
+    let patched: { value: unknown } | undefined;
+    try {
+      patched = this.#base && { value: applyPatch(this.#base.value, operations) };
+    } catch {
+      // The rejoin brings the whole value.
+    }
+    if (patched === undefined) this.rejoinLater();
+    else this.#accept(patched.value, version);
+  }
+
+  #accept(value: unknown, version: string): void {
+    this.#base = { value };
+    if (this.#version !== undefined && isOlder(version, this.#version)) {
+      // A former owner answered. The new owner's value may be equal, and then no patch follows, so only a rejoin ends the wait.
+      if (!this.#isHoldingBack) this.joinTimer.set(HOLD_BACK_MS, () => this.join());
+      this.#isHoldingBack = true;
+      this.showStale();
+      return;
+    }
+    this.joinTimer.clear();
+    this.#isHoldingBack = false;
+    this.#version = version;
+    this.show({ status: "live", value });
+  }
+}
+
+/** Versions are `<epoch>.<seq>`. Numeric epochs are a store's turns. Other epochs are random, and have no order. */
+function isOlder(version: string, than: string): boolean {
+  const [epoch = "", seq] = version.split(".");
+  const [otherEpoch = "", otherSeq] = than.split(".");
+  if (epoch === otherEpoch) return Number(seq) < Number(otherSeq);
+  return /^\d+$/.test(epoch) && /^\d+$/.test(otherEpoch) && BigInt(epoch) < BigInt(otherEpoch);
+}
+
+/** Returns 128 random bits. `crypto.randomUUID` is missing on pages served without TLS. */
+function randomId(): string {
+  return Array.from(crypto.getRandomValues(new Uint32Array(4)), (part) => part.toString(36)).join("-");
+}

@@ -1,0 +1,86 @@
+// These declarations import nothing, so that a page compiles without the types of Node.js and of `phoenix`.
+
+/** The state of a handle. While it is `stale`, `value` is the last known value, if there is one. */
+export type Seen<T> = { status: "live"; value: T } | { status: "stale" | "refused"; value?: T };
+
+/** The users in a topic, by id. Each has one entry in `metas` per connection, with the metadata given to `track`. */
+export type Presences = Record<string, { metas: { phx_ref: string; [key: string]: unknown }[] }>;
+
+/** A value that changes. Both functions are stable, work unbound, and fit React's `useSyncExternalStore`. */
+export type Store<T> = {
+  /** Returns the same object until the state changes. Does not join the topic. */
+  get(): Seen<T>;
+  /** Calls the listener at each change, and at once unless the state is `stale`. Returns a function that unsubscribes. */
+  subscribe(listener: (seen: Seen<T>) => void): () => void;
+};
+
+/** The routes of the union `A` whose pattern matches the topic `T`. */
+export type Route<A, T> = A extends { topic: infer P } ? (T extends P ? A : never) : never;
+
+type Args<F> = F extends (...args: infer A) => unknown ? A : never;
+type Result<F> = F extends (...args: never) => infer R ? Awaited<R> : never;
+// biome-ignore lint/complexity/noBannedTypes: the payload of `reset` has no properties
+type Reset = { reset: {} };
+
+/** The handle of a `channel` route. Its value is the presence list, which is empty without `presence: true`. */
+export type Room<R> = R extends { input: infer I; emits: infer O; on: infer H }
+  ? Store<Presences> & {
+      /**
+       * Listens to an event, and returns a function that stops listening. With `history: true`, the event `reset` means that
+       * earlier messages are not available: load your data now.
+       */
+      on<E extends keyof O | "reset">(event: E, listener: (payload: (O & Reset)[E]) => void): () => void;
+      /** Sends an event at most once. Resolves with the handler's result, or rejects with a `ChannelError`, within 10 s. */
+      push<E extends keyof I & keyof H>(event: E, input: I[E]): Promise<Result<H[E]>>;
+    }
+  : never;
+
+/** The handle of a `live` route. Its value is the result of the object's read. */
+export type Live<R> = R extends { value: infer V; calls: infer C }
+  ? Store<V> & {
+      /** The object's calls. Each takes effect at most once, and resolves or rejects with a `ChannelError` within 10 s. */
+      calls: { [K in keyof C]: (input: Args<C[K]>[0]) => Promise<Result<C[K]>> };
+    }
+  : never;
+
+export interface ConnectOptions {
+  /** Called before each connection attempt. If it throws or hangs, it is called again later. */
+  token?(): string | undefined | Promise<string | undefined>;
+  /** Sent in the URL. The server's `connect` gets them as `params`. */
+  params?: Record<string, string> | undefined;
+  /** The WebSocket class, such as that of `ws`. Default: the global one, or long polling if there is none. */
+  transport?: (new (url: string, protocols?: string[]) => object) | undefined;
+}
+
+/** One connection to a channels server, shared by all its handles. */
+export interface Client<App extends { routes: { topic: string } }> {
+  /**
+   * Returns the handle of a topic, the same one each time. It joins with its first listener or push, and leaves a second after
+   * the last.
+   *
+   * @param params given to the server's `join`, from the next join on
+   */
+  channel<T extends App["routes"]["topic"]>(
+    topic: T,
+    params?: Record<string, unknown>,
+  ): Room<Route<App["routes"], T>>;
+  /** Like `channel`, for a live object. */
+  live<T extends App["routes"]["topic"]>(
+    topic: T,
+    params?: Record<string, unknown>,
+  ): Live<Route<App["routes"], T>>;
+  /** Disconnects permanently. Handles turn `stale`, and pending pushes and calls reject. */
+  close(): void;
+}
+
+/** The type of the server when `connect` gets no type argument: every topic, event and call is allowed. */
+export interface UntypedApp {
+  routes: {
+    topic: string;
+    input: Record<string, object>;
+    emits: Record<string, Record<string, unknown>>;
+    on: Record<string, () => unknown>;
+    value: unknown;
+    calls: Record<string, (input: unknown) => unknown>;
+  };
+}

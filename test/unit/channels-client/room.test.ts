@@ -1,0 +1,134 @@
+import { expect, test, vi } from "vitest";
+import { advance, failure, scripted } from "./scripted-server.ts";
+
+const ignore = () => {};
+
+test("a shared handle joins once and leaves a second after its last user", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a", { colour: "red" });
+  expect(client.channel("a")).toBe(room);
+  expect(() => client.live("a")).toThrow(/both/);
+  const { subscribe, get } = room;
+  const first = subscribe(ignore);
+  const socket = await accept();
+  first();
+  first();
+  await advance(900);
+  const second = room.on("said", ignore);
+  await advance(2_000);
+  expect(get()).toEqual({ status: "live", value: {} });
+  second();
+  await advance(1_000);
+  expect(socket.frames).toMatchObject([
+    { event: "phx_join", payload: { colour: "red" } },
+    { event: "phx_leave" },
+  ]);
+  expect(get().status).toBe("stale");
+});
+
+test("only messages and resets of the current join advance the cursor", async () => {
+  const { client, accept, logged } = scripted();
+  const heard: unknown[] = [];
+  const room = client.channel("a");
+  room.on("said", () => {
+    throw new Error("a bug in the page");
+  });
+  for (const event of ["said", "reset"]) room.on(event, (payload) => heard.push([event, payload]));
+  const first = await accept();
+  first.push("reset", { _cursor: "c0" });
+  first.push("said", { line: 1, _cursor: "c1" });
+  first.close();
+  const socket = await accept();
+  socket.push("phx_error");
+  await advance(500);
+  await advance(11_000);
+  socket.admit({ _cursor: "reply" });
+  socket.push("said", { line: 2, _cursor: "c2" }, socket.sent("phx_join")[1]);
+  socket.push("said", { line: 2, _cursor: "c2" });
+  socket.push("unheard", { _cursor: "c3" });
+  socket.close();
+  const joins = [first, socket, await accept()].flatMap((each) => each.sent("phx_join"));
+  expect(joins.map(({ payload }) => payload["since"])).toEqual([undefined, "c1", "c1", "c1", "c3"]);
+  expect(heard).toEqual([
+    ["reset", {}],
+    ["said", { line: 1 }],
+    ["said", { line: 2 }],
+  ]);
+  expect(logged).toHaveBeenCalledTimes(2);
+});
+
+test("a message between two listeners is fetched again", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  const stop = room.on("said", ignore);
+  const socket = await accept();
+  socket.push("reset", { _cursor: "c0" });
+  stop();
+  socket.push("said", { _cursor: "c1" });
+  room.on("said", ignore)();
+  await advance(1_000);
+  room.on("said", ignore);
+  expect(socket.sent("phx_join").map(({ payload }) => payload)).toEqual([{}, { since: "c0" }, {}]);
+});
+
+test("presence changes make new values and leave old ones alone", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  room.subscribe(ignore);
+  const socket = await accept();
+  const entry = (ref: string) => ({ metas: [{ phx_ref: ref }] });
+  socket.push("presence_diff", { joins: { bob: entry("2") }, leaves: {} });
+  socket.push("presence_state", { ann: entry("1") });
+  const before = room.get();
+  socket.push("presence_diff", { joins: {}, leaves: { ann: entry("1") } });
+  expect(before).toEqual({ status: "live", value: { ann: entry("1"), bob: entry("2") } });
+  socket.close();
+  const next = await accept();
+  expect(room.get()).toEqual({ status: "stale", value: { bob: entry("2") } });
+  next.push("presence_state", {});
+  expect(room.get()).toEqual({ status: "live", value: {} });
+});
+
+test.each(["refused", "unmatched topic"])("a join answered %s is not repeated", async (reason) => {
+  const { client, attempt, accept } = scripted();
+  const room = client.channel("a");
+  const stop = room.subscribe(ignore);
+  const pushed = failure(room.push("say", {}));
+  const socket = await attempt();
+  socket.open();
+  socket.admit({ reason: "join crashed" }, "error");
+  await advance(500);
+  socket.admit({ reason }, "error");
+  expect(await pushed).toMatchObject({ outcome: "none", code: "REFUSED" });
+  socket.close();
+  const next = await accept();
+  await advance(5_000);
+  const late = vi.fn();
+  room.subscribe(late)();
+  expect([late.mock.calls, next.frames]).toEqual([[[{ status: "refused" }]], []]);
+  stop();
+  await advance(1_000);
+  room.subscribe(ignore);
+  expect([room.get().status, next.frames.length]).toEqual(["stale", 1]);
+});
+
+test("pushes report their outcome and are never repeated", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  room.subscribe(ignore);
+  const results = [0, 1, 2, 3].map((index) => failure(room.push("say", { index })));
+  const socket = await accept();
+  const [good, bad, crashed] = socket.sent("say");
+  socket.reply(good, { value: 7 });
+  socket.reply(bad, { outcome: "none", code: "INVALID_ARGUMENT", message: "Too long." }, "error");
+  socket.reply(crashed, { outcome: "unknown" }, "error");
+  socket.close();
+  expect(await Promise.all([...results, failure(room.push("say", { big: 1n }))])).toMatchObject([
+    7,
+    { outcome: "none", code: "INVALID_ARGUMENT", message: "Too long." },
+    { outcome: "unknown", code: undefined },
+    { outcome: "unknown", code: "DISCONNECTED" },
+    { outcome: "none", code: "INVALID_ARGUMENT" },
+  ]);
+  expect((await accept()).sent("say")).toEqual([]);
+});

@@ -1,5 +1,7 @@
 import { readFileSync } from "node:fs";
-import { type Authenticator, credsAuthenticator } from "nats";
+import type { Authenticator } from "nats";
+// The bus has its own client. The rest of the package would add a third to the time that importing Rollcall takes.
+import { credsAuthenticator } from "nats/lib/nats-base-client/authenticator.js";
 import { decodeSettingsFile } from "../../kernel/decode-text.ts";
 
 const BLOCK = /(-{3,}\s*BEGIN[A-Z\s]*-{3,})(.*?)(-{3,}\s*END[A-Z\s]*-{3,})/gs;

@@ -1,4 +1,5 @@
-import { type Authenticator, nkeyAuthenticator, type TlsOptions } from "nats";
+import type { Authenticator, TlsOptions } from "nats";
+import { nkeyAuthenticator } from "nats/lib/nats-base-client/authenticator.js";
 import { z } from "zod";
 import { stripBomAndNewline } from "../../kernel/bom-and-newline.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";

@@ -3,6 +3,7 @@ import { dirname, join, relative, resolve as resolvePath } from "node:path";
 import { fileURLToPath } from "node:url";
 import { defineConfig, type Plugin } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
+import manifest from "./package.json" with { type: "json" };
 import { SkippedReporter } from "./scripts/skipped.ts";
 import { CROWDED } from "./test/support/node-flags.ts";
 
@@ -56,11 +57,20 @@ class LongestFirst extends BaseSequencer {
 
 const ROOT = fileURLToPath(new URL(".", import.meta.url));
 
-/** Examples import the package by its name: here that is the sources. */
-const resolve = { alias: [{ find: /^rollcall$/, replacement: join(ROOT, "src/index.ts") }] };
+/** Examples import the package by its name: here that is the sources. The bundle in `dist` has other copies of the classes. */
+const resolve = {
+  alias: Object.entries(manifest.exports).flatMap(([path, target]) =>
+    typeof target === "string"
+      ? []
+      : {
+          find: new RegExp(`^rollcall${path.slice(1)}$`),
+          replacement: join(ROOT, target.default.replace(/dist(.+)\.js$/, "src$1.ts")),
+        },
+  ),
+};
 
 /**
- * With `--mode built`, as in `npm test`, imports of `src` and `tools` get the files in `dist`. Node.js then loads them itself, which
+ * With `--mode built`, as in `npm test`, imports of `src` and `tools` get the files in `build`. Node.js then loads them itself, which
  * saves their transformation and the module runner's indirect calls.
  */
 const useBuild: Plugin = {
@@ -71,10 +81,10 @@ const useBuild: Plugin = {
     // That test reloads its modules, which only the module runner can do.
     if (importer === undefined || importer.endsWith("real-clock.test.ts")) return undefined;
     const source = /^(?:src\/|(?=tools\/))(.+)\.ts$/.exec(relative(ROOT, resolvePath(dirname(importer), id)));
-    return source === null ? undefined : join(ROOT, "dist", `${source[1]}.js`);
+    return source === null ? undefined : join(ROOT, "build", `${source[1]}.js`);
   },
 };
-const server = { deps: { external: [new RegExp(`^${ROOT.replaceAll(/[^\w/]/g, "\\$&")}dist/`)] } };
+const server = { deps: { external: [new RegExp(`^${ROOT.replaceAll(/[^\w/]/g, "\\$&")}(build|dist)/`)] } };
 
 /** Ends what hangs, and proves nothing: far above what any test takes on a busy machine. */
 const PATIENCE = { testTimeout: 600_000, hookTimeout: 600_000 };

@@ -4,8 +4,8 @@ import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "no
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
-// Compiles `src` into `dist` and `tools` into `dist/tools`, unless they are up to date. It compares contents, because a checkout
-// changes all modification times.
+// Compiles `src` into `build` and `tools` into `build/tools`, and bundles both into `dist`, unless they are up to date. It compares
+// contents, because a checkout changes all modification times.
 const ROOT = fileURLToPath(new URL("..", import.meta.url));
 /** Beside what was built, and gone with it. Not published. */
 const BUILT_OF = join(ROOT, "dist", ".built-of");
@@ -15,19 +15,21 @@ const AROUND = [
   "package-lock.json",
   "tsconfig.json",
   "tsconfig.build.json",
+  "scripts/bundle.js",
   "scripts/embed.js",
 ];
 
 const sources = fingerprint();
-if (!existsSync(BUILT_OF) || readFileSync(BUILT_OF, "utf8") !== sources) {
-  rmSync(BUILT_OF, { force: true });
+if (!existsSync(BUILT_OF) || !existsSync(join(ROOT, "build")) || readFileSync(BUILT_OF, "utf8") !== sources) {
+  for (const folder of ["dist", "build"]) rmSync(join(ROOT, folder), { recursive: true, force: true });
   const compiler = join("node_modules", "typescript", "bin", "tsc");
   run(compiler, "-p", "tsconfig.build.json");
   run(compiler, "-p", join("tools", "tsconfig.json"));
-  // The contents of `src` are at the top of `dist`.
-  for (const file of filesIn(join("dist", "tools")))
+  // The contents of `src` are at the top of `build`.
+  for (const file of filesIn(join("build", "tools")))
     writeFileSync(file, readFileSync(file, "utf8").replaceAll(/("(?:\.\.\/)+)src\//g, "$1"));
   run(join("scripts", "embed.js"));
+  run(join("scripts", "bundle.js"));
   writeFileSync(BUILT_OF, sources);
 }
 

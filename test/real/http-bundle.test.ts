@@ -32,8 +32,6 @@ void main();
 let folder: string;
 
 beforeAll(async () => {
-  // The last step of a build.
-  await run(process.execPath, ["scripts/embed.js"], { cwd: ROOT });
   folder = await mkdtemp(join(tmpdir(), "rollcall-bundle-"));
   await writeFile(join(folder, "program.js"), PROGRAM);
   // That of the program around it, whose version is not meant.

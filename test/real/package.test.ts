@@ -106,7 +106,6 @@ const GENERATED = "js export this const try catch finally void true false if awa
 // TypeScript 7.0.2 turns the property in `{ Bucket: name }` into `_a` if it stands in a private method of `class Bucket`. Other tests
 // run the sources through another compiler.
 test("the compiled code has no name that its source lacks", async () => {
-  const dist = join(program, "node_modules", "rollcall", "dist");
   const namesIn = (code: string): readonly string[] => code.match(/\b[A-Za-z_]\w*/g) ?? [];
   // The build writes other files into this one.
   const isCompiled = (file: string): boolean =>
@@ -115,7 +114,7 @@ test("the compiled code has no name that its source lacks", async () => {
   const invented: string[] = [];
   for (const file of files) {
     const source = await readFile(join(ROOT, "src", file), "utf8");
-    const code = await readFile(join(dist, file.replace(/\.ts$/, ".js")), "utf8");
+    const code = await readFile(join(ROOT, "build", file.replace(/\.ts$/, ".js")), "utf8");
     // What the compiler writes for `using`: two functions at the top of the file, and numbered variables.
     const helpers = /^var __addDisposableResource.*?^\}\);$/ms.exec(code)?.[0] ?? "";
     const known = new Set([...GENERATED, ...namesIn(source), ...namesIn(helpers)]);
@@ -146,6 +145,27 @@ const missing = await import("rollcall/socket.io").catch((error) => error.messag
 console.log(typeof startNode, missing);`;
   const { stdout } = await run(process.execPath, ["--input-type=module", "-e", source], { cwd: bare });
   expect(stdout).toMatch(/^function Cannot find package 'socket.io-adapter'/);
+});
+
+test("importing the package loads few files, and neither zod nor the client of nats", async () => {
+  const { stdout } = await run(process.execPath, ["loaded.mjs"], { cwd: program });
+  const files = (JSON.parse(stdout) as string[]).map((url) => url.split("/node_modules/").at(-1) ?? "");
+  const filesOf = (name: string) => files.filter((file) => file.startsWith(`${name}/`));
+  expect(filesOf("rollcall")).toContain("rollcall/dist/index.js");
+  expect(filesOf("rollcall").length).toBeLessThan(60);
+  expect(filesOf("nats").length).toBeLessThan(10);
+  const others = files.filter((file) => !/^(rollcall|nats|nkeys\.js|tweetnacl)\//.test(file));
+  // msgpackr, and what finds its native addon.
+  expect(others.filter((file) => !/msgpackr|^node-gyp-build|^detect-libc/.test(file))).toEqual([]);
+});
+
+test("the bundle keeps the names of classes and functions, also in stack traces", async () => {
+  const source = `const library = await import("rollcall");
+const renamed = Object.entries(library).filter(([name, value]) => name.endsWith("Error") && value.name !== name);
+const { stack } = await library.startNode({}).catch((error) => error);
+console.log(JSON.stringify({ renamed, stack }));`;
+  const { stdout } = await run(process.execPath, ["--input-type=module", "-e", source], { cwd: program });
+  expect(JSON.parse(stdout)).toEqual({ renamed: [], stack: expect.stringContaining("at parseOptions ") });
 });
 
 test("in production, who forgot the bus is told in one line what to write", async () => {

@@ -1,7 +1,8 @@
 import { cp, mkdtemp, rm, symlink } from "node:fs/promises";
+import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { freePort } from "../support/free-port.ts";
 
@@ -17,16 +18,17 @@ let other: Library & Http & Testing;
 /** As a monorepo has them, or a program that is bundled and loads an installed package that uses Rollcall too. */
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), "rollcall-copy-"));
-  for (const part of ["dist", "src", "package.json"])
+  for (const part of ["dist", "package.json"])
     await cp(join(root, part), join(directory, part), { recursive: true });
   await symlink(join(root, "node_modules"), join(directory, "node_modules"));
-  const load = async (folder: string, file: string): Promise<object> =>
-    import(/* @vite-ignore */ pathToFileURL(join(folder, "dist", file)).href);
-  one = (await load(root, "index.js")) as Library;
+  // With `import()`, Vitest would transform the copy first.
+  const require = createRequire(import.meta.url);
+  const load = (folder: string, file: string): unknown => require(join(folder, "dist", file));
+  one = load(root, "index.js") as Library;
   other = {
-    ...((await load(directory, "index.js")) as Library),
-    ...((await load(directory, "http.js")) as Http),
-    ...((await load(directory, "testing.js")) as Testing),
+    ...(load(directory, "index.js") as Library),
+    ...(load(directory, "http.js") as Http),
+    ...(load(directory, "testing.js") as Testing),
   };
 });
 afterAll(() => rm(directory, { recursive: true, force: true }));

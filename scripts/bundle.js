@@ -1,0 +1,64 @@
+import { readFileSync, writeFileSync } from "node:fs";
+import { dirname, join, posix, relative, sep } from "node:path";
+import { fileURLToPath } from "node:url";
+import { build } from "rolldown";
+
+// Bundles the modules in `build` into `dist`, because Node.js needs far longer to find and link hundreds of modules than to run them.
+// All entry points are bundled together, so each module is in exactly one file, and all sub-paths share its classes.
+const ROOT = fileURLToPath(new URL("..", import.meta.url));
+const MODULES = join(ROOT, "build");
+const DIST = join(ROOT, "dist");
+
+/** Started as OS processes, by their path. */
+const PROGRAMS = ["cli/main", "cli/watchdog", "tools/sim/cli/main", "tools/demo/main", "tools/demo/node"];
+
+/** Loading all of this package takes as long as loading Rollcall. Options are checked synchronously, so it cannot be loaded later. */
+const INLINED = "zod";
+
+/** @type {{ exports: Record<string, string | { default: string }> }} */
+const manifest = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8"));
+const subPaths = Object.values(manifest.exports).flatMap((target) =>
+  typeof target === "string" ? [] : target.default.replace(/^\.\/dist\/(.+)\.js$/, "$1"),
+);
+
+await build({
+  cwd: ROOT,
+  input: Object.fromEntries([...subPaths, ...PROGRAMS].map((name) => [name, join(MODULES, `${name}.js`)])),
+  external: (id, _importer, isResolved) => !isResolved && id !== INLINED && /^(node:|[\w@][^:]*$)/.test(id),
+  platform: "neutral",
+  tsconfig: false,
+  plugins: [keepModuleUrls()],
+  output: {
+    dir: DIST,
+    chunkFileNames: "chunks/[name].js",
+    // Stack traces and `constructor.name` show the names of the sources.
+    keepNames: true,
+    // Also keeps the comment that names the module above each part of a file.
+    minify: false,
+    minifyInternalExports: false,
+    comments: { jsdoc: false },
+  },
+});
+writeFileSync(join(DIST, `${INLINED}.LICENSE`), readFileSync(join(ROOT, "node_modules", INLINED, "LICENSE")));
+
+/**
+ * Modules find files and programs relative to their own URL. This gives each the URL that it would have in `dist` without bundling.
+ *
+ * @returns {import("rolldown").Plugin}
+ */
+function keepModuleUrls() {
+  const slashed = (/** @type {string} */ path) => path.replaceAll(sep, posix.sep);
+  return {
+    name: "keep-module-urls",
+    transform: {
+      filter: { code: "import.meta.url" },
+      handler: (code, id) =>
+        code.replaceAll(
+          "import.meta.url",
+          `new URL("MODULE_URL:${slashed(relative(MODULES, id))}", import.meta.url).href`,
+        ),
+    },
+    renderChunk: (code, { fileName }) =>
+      code.replaceAll(/MODULE_URL:([^"]+)/g, (_, path) => slashed(relative(dirname(fileName), path))),
+  };
+}

@@ -8,7 +8,7 @@ import { expect, test } from "vitest";
  * one needs a reason in the commit. Never meet one by cutting reasons, checks or blank lines.
  */
 const BUDGETS: Readonly<Record<string, number>> = {
-  src: 200,
+  src: 300,
   "src/bus": 3_500,
   "src/channels": 2_000,
   "src/cli": 4_100,

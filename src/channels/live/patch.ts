@@ -1,4 +1,5 @@
-import jsonPatch from "fast-json-patch";
+// Not the main module: tsx resolves that to an `index.ts` that the package ships without its imports.
+import { compare } from "fast-json-patch/commonjs/duplex.js";
 import { immutableJSONPatch, type JSONPatchDocument } from "immutable-json-patch";
 
 /**
@@ -11,7 +12,7 @@ export function patchBetween(before: unknown, after: unknown, afterJson: string)
   if (typeof before !== "object" || before === null || typeof after !== "object" || after === null)
     return undefined;
   try {
-    const json = JSON.stringify(jsonPatch.compare(before, after));
+    const json = JSON.stringify(compare(before, after));
     if (json.length >= afterJson.length) return undefined;
     const patched: unknown = immutableJSONPatch(before, JSON.parse(json) as JSONPatchDocument);
     return JSON.stringify(patched) === afterJson ? json : undefined;

@@ -1,4 +1,4 @@
-import { type Cancel, pause } from "../../kernel/clock.ts";
+import { type Cancel, monotonicNow, pause } from "../../kernel/clock.ts";
 import { CallFailedError, messageOf } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { quote } from "../../kernel/quote.ts";
@@ -75,6 +75,8 @@ export class WatchLoop {
   /** Callbacks that wait for the answer to the next request, and to the one in flight. */
   #queued: (() => void)[] = [];
   #asked: (() => void)[] = [];
+  /** When the oldest callback in `#queued` came. */
+  #queuedAtMs = 0;
   #cancelStale: Cancel | undefined;
   /** The last answer with an older version than the known one. */
   #behind: { readonly owner: Pid; readonly version: Version } | undefined;
@@ -95,6 +97,7 @@ export class WatchLoop {
   refresh(done: () => void): void {
     if (this.isClosed) done();
     else {
+      if (this.#queued.length === 0) this.#queuedAtMs = monotonicNow(this.#parts.cluster.clock);
       this.#queued.push(done);
       this.#confirmSoon();
       if (this.#request?.isWaiting === true) this.#request.controller.abort();
@@ -238,7 +241,9 @@ export class WatchLoop {
 
   #confirmSoon(): void {
     this.#mayWait = false;
-    this.#cancelStale ??= this.#parts.cluster.clock.after(STALE_MS, () => {
+    const { clock } = this.#parts.cluster;
+    const waitedMs = this.#queued.length === 0 ? 0 : monotonicNow(clock) - this.#queuedAtMs;
+    this.#cancelStale ??= clock.after(Math.max(0, STALE_MS - waitedMs), () => {
       // The request in flight is older than the queued refreshes, so its answer must not make the watch live again.
       if (this.#queued.length > 0) this.#request?.controller.abort();
       this.#turnStale();

@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import { type AnyObjectType, CallFailedError, InvalidArgumentError, RollcallError } from "../../index.ts";
 import { CHECKED } from "../../kernel/checked.ts";
+import { monotonicNow } from "../../kernel/clock.ts";
 import { Value } from "../../kernel/value.ts";
 import type { FeedParts, FeedSubscription } from "../feed.ts";
 import { isPlainObject } from "../json.ts";
@@ -31,6 +32,14 @@ interface Call {
   readonly input: unknown;
   readonly id: string | undefined;
   readonly ageMs: number | undefined;
+}
+
+interface OpenCall {
+  /** Counts the calls of one subscription. */
+  readonly number: number;
+  readonly arrivedAtMs: number;
+  readonly controller: AbortController;
+  answered?: Promise<Reply>;
 }
 
 /** @throws InvalidArgumentError unless the read exists and all calls validate their input */
@@ -83,6 +92,16 @@ export class LiveObjects {
     let hasLeft = false;
     /** Settles when the last repeat has, and the calls behind it have started. */
     let repeats: Promise<unknown> | undefined;
+    /** The calls that are waiting for the object, oldest first. */
+    const open = new Set<OpenCall>();
+    let calls = 0;
+    const answer = async (call: OpenCall, reply: Promise<Reply> | Reply): Promise<Reply> => {
+      const result = await reply;
+      open.delete(call);
+      if (!hasLeft) await value.refresh();
+      if (result.status === "ok") await giveUpEarlier(open, call.number);
+      return result;
+    };
     return {
       ready: undefined,
       start: () => {
@@ -97,19 +116,23 @@ export class LiveObjects {
         value.close();
         if (this.#values.get(name) === value) this.#values.delete(name);
       },
-      call: async (payload, user) => {
+      call: (payload, user) => {
         const call = parseCall(payload, target.calls);
-        if (call instanceof Error) return errorReply(call, "none");
+        if (call instanceof Error) return Promise.resolve(errorReply(call, "none"));
+        calls += 1;
+        const entry: OpenCall = {
+          number: calls,
+          arrivedAtMs: monotonicNow(this.#parts.clock),
+          controller: new AbortController(),
+        };
+        open.add(entry);
         const run = (): Promise<Reply> | Reply =>
-          hasLeft
-            ? errorReply(undefined, call.ageMs === undefined ? "none" : "unknown")
-            : this.#call(target, call, user);
+          hasLeft ? notSent(call) : this.#call(target, call, user, entry);
         const reply = repeats === undefined ? run() : repeats.then(run);
         // A repeat's first attempt may still be on its way from another node, so later calls wait until the repeat is answered.
         if (call.ageMs !== undefined) repeats = Promise.resolve(reply);
-        const result = await reply;
-        if (!hasLeft) await value.refresh();
-        return result;
+        entry.answered = answer(entry, reply);
+        return entry.answered;
       },
     };
   }
@@ -125,9 +148,18 @@ export class LiveObjects {
     );
   }
 
-  async #call({ key, type }: LiveTarget, call: Call, user: { readonly id: string }): Promise<Reply> {
-    const { logger, node } = this.#parts;
-    const { ageMs, input, name } = call;
+  async #call(
+    { key, type }: LiveTarget,
+    call: Call,
+    user: { readonly id: string },
+    { arrivedAtMs, controller: { signal } }: OpenCall,
+  ): Promise<Reply> {
+    const { clock, logger, node } = this.#parts;
+    const { input, name } = call;
+    // The time behind earlier repeats counts. With too low an age, a repeat that the object has forgotten would run again.
+    const waitedMs = Math.floor(monotonicNow(clock) - arrivedAtMs);
+    if (waitedMs >= CALL_MS) return notSent(call);
+    const ageMs = call.ageMs === undefined ? undefined : call.ageMs + waitedMs;
     // With the user's id in it, a client cannot get the remembered answer of another user's call.
     const id =
       call.id &&
@@ -137,7 +169,7 @@ export class LiveObjects {
         .slice(0, 22);
     let hasRun = false;
     try {
-      const object = node.object(type, key, { id, ageMs, timeoutMs: CALL_MS });
+      const object = node.object(type, key, { id, ageMs, signal, timeoutMs: CALL_MS - waitedMs });
       const result = await (object as Record<string, (...args: unknown[]) => Promise<unknown>>)[name]?.(
         input,
         user,
@@ -153,6 +185,24 @@ export class LiveObjects {
       return errorReply(thrown, isKnown ? (error.outcome ?? "none") : "unknown");
     }
   }
+}
+
+/**
+ * Ends the calls before one that has succeeded, and resolves when they are answered. If one of them is still waiting for the object,
+ * the bus has lost its request or its reply. It fails as `unknown`, because a repeat could run it after the later call.
+ */
+async function giveUpEarlier(open: ReadonlySet<OpenCall>, succeeded: number): Promise<void> {
+  const replies: unknown[] = [];
+  for (const { answered, controller, number } of open) {
+    if (number > succeeded) break;
+    controller.abort();
+    replies.push(answered);
+  }
+  await Promise.all(replies);
+}
+
+function notSent({ ageMs }: Call): Reply {
+  return errorReply(undefined, ageMs === undefined ? "none" : "unknown");
 }
 
 function parseCall(payload: unknown, calls: readonly string[]): Call | InvalidArgumentError {

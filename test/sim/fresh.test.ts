@@ -17,6 +17,7 @@ const TRIED: readonly Tried[] = [
   { name: "leases", folder: "./regressions/leases/", fresh: 40 },
   { name: "shell", folder: "./regressions/shell/", fresh: 8 },
   { name: "objects", folder: "./regressions/objects/", fresh: 16 },
+  { name: "channels", folder: "./regressions/channels/", fresh: 10 },
 ];
 
 /** Other sources get other seeds, and the same sources the same: a failure is no matter of chance, and comes again. */

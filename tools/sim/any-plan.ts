@@ -18,7 +18,8 @@ export interface AnyPlan {
 export const CLUSTER = "cluster";
 export const LEASES = "leases";
 export const OBJECTS = "objects";
-export const WORKLOADS = [CLUSTER, LEASES, OBJECTS] as const;
+export const CHANNELS = "channels";
+export const WORKLOADS = [CLUSTER, LEASES, OBJECTS, CHANNELS] as const;
 /** What plans are about. A plan that does not say so is about the cluster. */
 export type Workload = (typeof WORKLOADS)[number];
 

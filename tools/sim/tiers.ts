@@ -1,4 +1,7 @@
 import type { AnyPlan } from "./any-plan.ts";
+import { type ChannelPlan, generateChannels, parseChannelPlan, SIMPLER_CHANNELS } from "./channels/plan.ts";
+import { EXPECTED_CHANNEL_MARKS } from "./channels/rules.ts";
+import { runChannels } from "./channels/run.ts";
 import { CLUSTER_LEGEND } from "./cluster-legend.ts";
 import { generateLeases } from "./leases/generate.ts";
 import { LEASE_LEGEND } from "./leases/legend.ts";
@@ -25,7 +28,7 @@ import type { Tier } from "./tier.ts";
 
 /** How deep into the product a plan for the cluster goes. */
 export const DEPTHS = ["machine", "shell"] as const;
-export type TierName = (typeof DEPTHS)[number] | "leases" | "objects";
+export type TierName = (typeof DEPTHS)[number] | "leases" | "objects" | "channels";
 
 interface Tiers extends Readonly<Record<TierName, unknown>> {
   /** The rules alone, without a promise. */
@@ -36,6 +39,8 @@ interface Tiers extends Readonly<Record<TierName, unknown>> {
   readonly leases: Tier<LeasePlan>;
   /** Objects with one owner per key, on whole nodes. */
   readonly objects: Tier<ObjectPlan>;
+  /** Watches, history and live objects, on whole nodes with model clients. */
+  readonly channels: Tier<ChannelPlan>;
 }
 
 const OF_CLUSTER = { parse: parsePlan, simpler: SIMPLER, legend: CLUSTER_LEGEND } as const;
@@ -81,10 +86,22 @@ export const TIERS: Tiers = {
     expectedMarks: EXPECTED_OBJECT_MARKS,
     seedsForAllMarks: 1_000,
   },
+  channels: {
+    name: "channels",
+    options: ["--workload", "channels"],
+    run: runChannels,
+    generate: generateChannels,
+    parse: parseChannelPlan,
+    simpler: SIMPLER_CHANNELS,
+    legend: { ...OBJECT_LEGEND, isNoise: () => false },
+    expectedMarks: EXPECTED_CHANNEL_MARKS,
+    seedsForAllMarks: 1_000,
+  },
 };
 
 /** Does something with a tier, whatever kind of plan it runs. */
 export function onTier<T>(name: TierName, use: <P extends AnyPlan>(tier: Tier<P>) => T): T {
+  if (name === "channels") return use(TIERS.channels);
   if (name === "objects") return use(TIERS.objects);
   return name === "leases" ? use(TIERS.leases) : use(TIERS[name]);
 }

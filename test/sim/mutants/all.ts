@@ -1,4 +1,5 @@
 import { CALLBACKS } from "./callbacks.ts";
+import { CHANNELS } from "./channels.ts";
 import { CLASHES } from "./clashes.ts";
 import { DETECTION } from "./detection.ts";
 import { GROUPS } from "./groups.ts";
@@ -45,4 +46,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...LEASES,
   ...OBJECTS,
   ...CALLBACKS,
+  ...CHANNELS,
 ];

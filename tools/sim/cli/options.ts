@@ -1,13 +1,13 @@
 import { parseArgs } from "node:util";
 import { messageOf } from "../../../src/kernel/errors.ts";
-import { CLUSTER, LEASES, WORKLOADS } from "../any-plan.ts";
+import { CLUSTER, WORKLOADS } from "../any-plan.ts";
 import { DEPTHS, type TierName } from "../tiers.ts";
 
 export const USAGE = `npm run sim -- [options]
 
   --seeds N      how many seeds to run (default 1000)
   --from N       the number of the first (default 0)
-  --workload W   cluster, leases (what strict names stand on) or objects (default cluster)
+  --workload W   cluster, leases (what strict names stand on), objects or channels (default cluster)
   --tier NAME    of the cluster: ${DEPTHS.join(" or ")} (default ${DEPTHS[0]})
   --seed S       runs one seed, by its name (s8399), and reports on it if it fails
   --plan FILE    runs one plan, and reports on it if it fails
@@ -96,12 +96,13 @@ function parse(argv: readonly string[]) {
   }
 }
 
-function readTier(workload: string, depth: string | undefined): TierName {
-  if (!WORKLOADS.some((known) => known === workload))
-    throw usage(`--workload is ${JSON.stringify(workload)}. It must be cluster, leases or objects.`);
+function readTier(given: string, depth: string | undefined): TierName {
+  const workload = WORKLOADS.find((known) => known === given);
+  if (workload === undefined)
+    throw usage(`--workload is ${JSON.stringify(given)}. It must be cluster, leases, objects or channels.`);
   if (workload !== CLUSTER && depth !== undefined)
     throw usage(`--tier cannot be used with --workload ${workload}.`);
-  if (workload !== CLUSTER) return workload === LEASES ? "leases" : "objects";
+  if (workload !== CLUSTER) return workload;
   const tier = DEPTHS.find((known) => known === (depth ?? DEPTHS[0]));
   if (tier === undefined)
     throw usage(`--tier is ${JSON.stringify(depth)}. It must be ${DEPTHS.join(" or ")}.`);

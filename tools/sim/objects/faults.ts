@@ -65,6 +65,8 @@ export class ObjectFaults {
         return lasts(() => network.reconnect(name));
       case "clog":
         return lasts(network.clog(name, `n${fault.to}`, fault.byMs));
+      case "deaf":
+        return lasts(network.deafen(name, `n${fault.to}`, fault.share));
       case "cut": {
         const id = member?.node?.id;
         if (fault.leases && id !== undefined) {

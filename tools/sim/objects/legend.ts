@@ -1,8 +1,8 @@
+import type { AnyPlan } from "../any-plan.ts";
 import type { Legend } from "../diagram.ts";
-import type { ObjectPlan } from "./plan.ts";
 
 /** A lane for each node. */
-export const OBJECT_LEGEND: Legend<ObjectPlan> = {
+export const OBJECT_LEGEND: Legend<AnyPlan> = {
   headOf: (place) => `n${place}`,
   lanesOf: () => ({ stateAt: () => "up" }),
   isLife: ({ kind, place }) => kind !== "seen" || place === -1,

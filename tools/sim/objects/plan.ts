@@ -58,7 +58,7 @@ export type Callback = (typeof CALLBACKS)[number];
 const lasting = { atMs: ms, forMs: ms };
 
 /** Something that goes wrong, and ends after a while. */
-const fault = z.discriminatedUnion("kind", [
+export const faultSchema = z.discriminatedUnion("kind", [
   /** The OS process ends, and another of the same name begins after that time. */
   z.object({ kind: z.literal("crash"), ...lasting, node: place }),
   /** The same in good order. */
@@ -73,6 +73,8 @@ const fault = z.discriminatedUnion("kind", [
   /** The node is alone; with `leases` it does not reach the lease servers either. */
   z.object({ kind: z.literal("cut"), ...lasting, node: place, leases: z.boolean() }),
   z.object({ kind: z.literal("clog"), ...lasting, node: place, to: place, byMs: ms }),
+  /** The link from `node` to `to` loses this share of its frames. */
+  z.object({ kind: z.literal("deaf"), ...lasting, node: place, to: place, share: z.number().min(0).max(1) }),
   /** Its clocks run at another rate, and its calendar steps at the beginning. Leases allow for a rate of 1 percent. */
   z.object({
     kind: z.literal("clock"),
@@ -92,7 +94,7 @@ const fault = z.discriminatedUnion("kind", [
     what: z.enum(["stall", "refuse", "loseAnswers", "slow", "double", "rob", "hang", "crawl"]),
   }),
 ]);
-export type ObjectFault = z.infer<typeof fault>;
+export type ObjectFault = z.infer<typeof faultSchema>;
 
 export const objectPlanSchema = z
   .object({
@@ -113,7 +115,7 @@ export const objectPlanSchema = z
     /** From here on nothing goes wrong, and nothing new is asked. */
     restAtMs: ms,
     operations: z.array(operation),
-    faults: z.array(fault),
+    faults: z.array(faultSchema),
   })
   .superRefine(({ faults, nodes, operations }, context) => {
     for (const [list, all] of Object.entries({ operations, faults }))

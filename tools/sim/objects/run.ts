@@ -10,15 +10,22 @@ import { checkAtRest, REST_MS } from "./rest.ts";
 import { ObjectWorld } from "./world.ts";
 
 /** Carries one plan out, on real nodes. One at a time in one OS process: it takes real time's place. */
-export async function runObjects(plan: ObjectPlan, tell?: Tell): Promise<RunResult> {
-  const world = new ObjectWorld(plan, tell);
+export function runObjects(plan: ObjectPlan, tell?: Tell): Promise<RunResult> {
+  return runWorld(new ObjectWorld(plan, tell), carryOut);
+}
+
+/** Runs `play` under the determinism guard, and reports the first violation. */
+export async function runWorld<W extends ObjectWorld>(
+  world: W,
+  play: (world: W, faults: ObjectFaults) => Promise<void>,
+): Promise<RunResult> {
   const faults = new ObjectFaults(world);
   const guard = new DeterminismGuard((problem, cause) =>
     world.fail(NOTHING_THROWS, `${problem}: ${stackOf(cause)}`),
   );
   guard.install();
   try {
-    await carryOut(world, faults);
+    await play(world, faults);
   } catch (error) {
     if (!(error instanceof Violation)) world.fail(NOTHING_THROWS, stackOf(error));
   } finally {
@@ -28,7 +35,7 @@ export async function runObjects(plan: ObjectPlan, tell?: Tell): Promise<RunResu
   const { marks, nodes, trace, violation } = world;
   const { injected } = faults;
   return {
-    seed: plan.seed,
+    seed: world.plan.seed,
     events: nodes.events,
     hash: trace.value,
     marks: [...marks].sort(),

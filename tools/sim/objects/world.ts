@@ -1,5 +1,6 @@
 import { pause } from "../../../src/kernel/clock.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
+import type { ClusterNode } from "../../../src/node/types.ts";
 import { CuttableLeases } from "../../../src/testing/memory-leases.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import type { Tell } from "../machine/trace-lines.ts";
@@ -106,11 +107,7 @@ export class ObjectWorld implements RunContext {
     try {
       const node = await member.started;
       if (member.state !== "running") return;
-      const deployment = this.#deployments.get(place) ?? 0;
-      node.host(
-        this.#define(member),
-        variant === "memory" ? { deployment } : { deployment, store: this.store },
-      );
+      this.host(member, node, this.#deployments.get(place) ?? 0);
       this.#hostedAtMs.set(member, this.nodes.nowMs);
       this.singletons?.join(member);
     } catch (error) {
@@ -119,6 +116,12 @@ export class ObjectWorld implements RunContext {
       if (member.state === "gone" && this.nodes.at(member.name) === undefined)
         this.nodes.clock.after(500, () => void this.startAgain(place));
     }
+  }
+
+  /** Sets up a node that has just joined. */
+  protected host(member: NodeInstance, node: ClusterNode, deployment: number): void {
+    const isStored = this.plan.variant !== "memory";
+    node.host(this.#define(member), isStored ? { deployment, store: this.store } : { deployment });
   }
 
   startAgain(place: number): Promise<void> | undefined {

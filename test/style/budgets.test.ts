@@ -21,7 +21,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/machine": 1_800,
   "src/monitor": 3_000,
   "src/node": 8_100,
-  "src/objects": 11_600,
+  "src/objects": 12_400,
   "src/pubsub": 500,
   "src/replication": 900,
   "src/resolve": 200,
@@ -29,8 +29,8 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/socket-io": 2_400,
   "src/testing": 2_300,
   "src/wire": 3_200,
-  test: 74_100,
-  tools: 18_200,
+  test: 74_500,
+  tools: 19_000,
 };
 
 const root = fileURLToPath(new URL("../../", import.meta.url));

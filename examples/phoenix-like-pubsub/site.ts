@@ -1,11 +1,11 @@
 import type { Server } from "node:http";
-import { type Bus, type NodeClosed, startNode } from "rollcall";
+import { type Bus, createPresence, createPubSub, type NodeClosed, startNode } from "rollcall";
+import { createChannels } from "rollcall/channels";
 import { z } from "zod";
-import { defineSocket, refuse } from "./channels/index.ts";
 import { hostsOf } from "./hosts.ts";
-import { announce, NODES, nodesChannel } from "./nodes.ts";
+import { addNodes } from "./nodes.ts";
 import { readPage, servePage } from "./page-files.ts";
-import { TALK, talkChannel, type Visitor } from "./talk.ts";
+import { addTalk, type Visitor } from "./talk.ts";
 
 export interface SiteOptions {
   readonly name: string;
@@ -26,6 +26,9 @@ export interface Site extends AsyncDisposable {
   readonly closed: Promise<NodeClosed>;
 }
 
+/** The name of the channels, and so of the pub-sub that holds their presences. */
+const NAME = "talk";
+
 /** A visitor's id is made by its page, and tells it from the others; it lets nobody in anywhere. */
 const Id = z.string().regex(/^[a-z0-9]{8,32}$/);
 
@@ -39,26 +42,25 @@ export async function openSite(options: SiteOptions): Promise<Site> {
   const page = readPage();
   const origins = hostsOf(host).flatMap((each) => ports.map((at) => `http://${each}:${at}`));
   const node = await startNode({ cluster, name, bus });
-  const socket = defineSocket<Visitor>({
-    node,
-    channels: { [TALK]: talkChannel(nowMs), [NODES]: nodesChannel },
+  const app = createChannels<Visitor>(node, {
+    name: NAME,
     connect: ({ params }) => {
       const id = Id.safeParse(params["id"]);
-      return id.success ? { id: id.data } : refuse("who are you?");
+      return id.success ? { id: id.data } : undefined;
     },
-    id: (visitor) => visitor.id,
-    // A page of one node goes on at another, when its own is gone.
-    checkOrigin: origins,
+    // A page moves to another node when its own is gone.
+    origins,
   });
+  const presence = createPresence(createPubSub(node, { name: NAME }));
+  addTalk(app, { nodeName: name, presence, nowMs });
+  addNodes(app, node, presence);
   server.on("request", servePage(page, { node: name, ports, origins }));
-  socket.attach(server);
-  announce(node, socket);
+  app.attach(server);
   let closed: Promise<void> | undefined;
   const close = async (): Promise<void> => {
     server.close();
-    // Its visitors go to the others, and are there before it is gone.
-    await socket.drain();
-    await socket.stop();
+    // Move the visitors to the other nodes before this one stops.
+    await app.drain();
     await node.stop();
     server.closeAllConnections();
   };

@@ -1,108 +1,100 @@
+import type { Presence } from "rollcall";
+import type { Channels } from "rollcall/channels";
 import { z } from "zod";
 import { Allowances } from "./allowances.ts";
 import type { Allowance } from "./bucket.ts";
-import { type Channel, type ChannelContext, ok, refuse } from "./channels/index.ts";
 import { VisitorName } from "./visitor-name.ts";
 
-/** The topic. There is one talk: if visitors named it, each could open as many as they like. */
+/** The only talk. If visitors chose the topic, each could open any number of talks. */
 export const TALK = "talk:main";
 
-/** What the audience can send up. */
+/** The emoji that the audience can send. */
 export const EMOJI = ["👏", "❤️", "😂", "🤯", "🤔"] as const;
 
-/** What is known of a visitor: which one it is. */
-export type Visitor = { readonly id: string };
+/** One connection. `shown` is what the others see of it, once it has joined. */
+export interface Visitor {
+  readonly id: string;
+  shown?: { readonly name?: string; readonly rating?: number | null };
+}
 
-/** Everything that a visitor can do. All of it comes from outside, and nothing else is taken. */
-const Rating = z.number().min(0).max(10);
-const Joining = z.object({ name: VisitorName, rating: Rating.nullable() });
-const Rate = z.object({ rating: Rating });
-const Rename = z.object({ name: VisitorName });
-const Emoji = z.object({ emoji: z.enum(EMOJI) });
-
-/** How much of it one visitor can do at one node: everybody else is told of each. */
+/** Rate limits per visitor and node. Each of these actions is sent to all other visitors. */
 export const ALLOWANCES = {
-  // Reloads, copies of the tab, and the client's own new attempts, which come less often the longer it takes.
+  // Reloads, duplicated tabs, and the client's own retries, which back off.
   join: { burst: 10, refillMs: 1_000 },
-  // The page says where its slider stands at most ten times a second, for as long as it is moved.
+  // The page reports its slider at most ten times a second.
   rate: { burst: 20, refillMs: 80 },
   rename: { burst: 5, refillMs: 1_000 },
   emoji: { burst: 12, refillMs: 150 },
 } as const satisfies Record<string, Allowance>;
 
-type Input = keyof typeof ALLOWANCES;
+type Action = keyof typeof ALLOWANCES;
 
-/** The page knows this reason. */
-export const SLOW_DOWN = "slow down";
+const Rating = z.number().min(0).max(10);
+const Emoji = z.object({ emoji: z.enum(EMOJI) });
+
+export interface TalkParts {
+  readonly nodeName: string;
+  /** The presences of the application's channels. */
+  readonly presence: Presence;
+  /** A monotonic clock, in milliseconds. */
+  readonly nowMs: () => number;
+}
 
 /**
- * One talk. Who is there, under which name and with which rating, is presence: so it is the same on all nodes, the average is
- * whatever the ratings of those who are there come to, and what a visitor said goes with it. The server keeps nothing besides.
- *
- * @param nowMs any clock that does not go back, in milliseconds
+ * Adds the talk. Names and ratings are presence metadata, so all nodes know them and they disappear with their visitor. The server
+ * stores nothing else.
  */
-export function talkChannel(nowMs: () => number): Channel<Visitor> {
-  // By visitor: if each join had some of its own, who leaves and joins again would never run out.
-  const allowances = new Allowances<Input>(ALLOWANCES);
-  const mayDo = (input: Input, { assigns }: ChannelContext<Visitor>): boolean =>
-    allowances.take(assigns.id, input, nowMs());
-  return {
-    presence: true,
-
-    join(payload, context) {
-      const joining = Joining.safeParse(payload);
-      if (!joining.success) return refuse(reasonOf(joining.error));
-      if (!mayDo("join", context)) return refuse(SLOW_DOWN);
-      const { name, rating } = joining.data;
-      const node = context.node.name;
-      context.presence.track(context.assigns.id, { name, rating, node, revision: nextRevision(context) });
-      return ok({ node, name });
-    },
-
-    handleIn(event, payload, context) {
-      switch (event) {
-        case "rate": {
-          const rate = Rate.safeParse(payload);
-          if (!rate.success) return refuse(reasonOf(rate.error));
-          if (!mayDo("rate", context)) return refuse(SLOW_DOWN);
-          return update(context, rate.data);
-        }
-        case "rename": {
-          const rename = Rename.safeParse(payload);
-          if (!rename.success) return refuse(reasonOf(rename.error));
-          if (!mayDo("rename", context)) return refuse(SLOW_DOWN);
-          return update(context, rename.data);
-        }
-        case "emoji": {
-          const emoji = Emoji.safeParse(payload);
-          if (!emoji.success) return refuse(reasonOf(emoji.error));
-          if (!mayDo("emoji", context)) return refuse(SLOW_DOWN);
-          context.broadcast("emoji", { emoji: emoji.data.emoji, from: context.assigns.id });
-          return ok();
-        }
-        default:
-          return refuse(`there is no ${event}`);
-      }
-    },
+export function addTalk<A>(app: Channels<Visitor, A>, { nodeName, nowMs, presence }: TalkParts) {
+  // Per visitor, not per join. Otherwise a rejoin would reset the limits.
+  const allowances = new Allowances<Action>(ALLOWANCES);
+  const checkRate = ({ id }: Visitor, action: Action): void => {
+    // With this code, the client gets the message. The page recognizes it.
+    if (!allowances.take(id, action, nowMs()))
+      throw Object.assign(new Error("slow down"), { code: "REFUSED" });
   };
-}
-
-function update(context: ChannelContext<Visitor>, change: object) {
-  const revision = nextRevision(context);
-  context.presence.update(context.assigns.id, (meta) => ({ ...meta, ...change, revision }));
-  return ok(change);
+  const change = (visitor: Visitor, changed: Visitor["shown"]): object => {
+    visitor.shown = { ...visitor.shown, ...changed };
+    return { ...visitor.shown, node: nodeName, revision: nextRevision(presence, visitor) };
+  };
+  return app.channel(TALK, {
+    presence: true,
+    accepts: { rate: z.object({ rating: Rating }), rename: z.object({ name: VisitorName }), emoji: Emoji },
+    emits: {
+      welcome: z.object({ name: z.string(), problem: z.string().optional() }),
+      emoji: Emoji.extend({ from: z.string() }),
+    },
+    join({ params, push, track, user }) {
+      const rating = Rating.nullable().safeParse(params["rating"]);
+      if (!rating.success || !allowances.take(user.id, "join", nowMs())) return false;
+      // A refusal carries no reason. So a visitor with an invalid name is admitted, and told what is wrong with it.
+      const { data: name = "Guest", error } = VisitorName.safeParse(params["name"]);
+      track(change(user, { name, rating: rating.data }));
+      void push("welcome", { name, problem: error?.issues[0]?.message });
+      return true;
+    },
+    on: {
+      rate({ rating }, { track, user }) {
+        checkRate(user, "rate");
+        track(change(user, { rating }));
+      },
+      rename({ name }, { track, user }) {
+        checkRate(user, "rename");
+        track(change(user, { name }));
+        return name;
+      },
+      emoji({ emoji }, { broadcast, user }) {
+        checkRate(user, "emoji");
+        return broadcast("emoji", { emoji, from: user.id });
+      },
+    },
+  });
 }
 
 /**
- * One visitor may be there twice: in two tabs, or where they were and where they have moved to. Which of the two spoke last, no
- * order of processes and no two clocks can tell; so each statement says that it comes after all that its node knows of.
+ * A visitor can be present twice: in two tabs, or while moving to another node. Clocks cannot tell which presence changed last, so
+ * each change gets a number above all that its node knows of.
  */
-function nextRevision({ assigns, presence }: ChannelContext<Visitor>): number {
-  const known = presence.getByKey(assigns.id).map(({ revision }) => revision);
+function nextRevision(presence: Presence, { id }: Visitor): number {
+  const known = presence.getByKey(TALK, id).map(({ revision }) => revision);
   return 1 + Math.max(0, ...known.filter((revision) => typeof revision === "number"));
-}
-
-/** The first thing that is wrong, and with what. The page tells its visitor. */
-function reasonOf({ issues: [issue] }: z.ZodError) {
-  return { reason: issue?.message ?? "something else", field: issue?.path[0] };
 }

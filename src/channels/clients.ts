@@ -1,156 +1,162 @@
 import type { IncomingMessage } from "node:http";
-import type { Logger } from "rollcall";
-import { Answer } from "./answer.ts";
-import { type CloseCause, Connection, type ConnectionServices, type Transport } from "./connection.ts";
-import type { OriginCheck } from "./origin.ts";
-import { isPromiseLike } from "./promise-like.ts";
-import { type ConnectRequest, headerOf } from "./request.ts";
-import type { Assigns, SocketOptions } from "./types.ts";
+import { SetsByKey } from "../kernel/sets-by-key.ts";
+import { isThenable } from "../kernel/user-code.ts";
+import { Connection, type ConnectionOwner, type Transport } from "./connection.ts";
+import type { Settings } from "./options.ts";
+import { connectRequest, headerOf, speaksVersion } from "./request.ts";
+import type { Services } from "./services.ts";
+import type { RefusalCause } from "./stats.ts";
+import { monotonicMs, wallMs, withinConnectMs } from "./system.ts";
+import type { User } from "./types.ts";
 
-/** A transport that can be given what to do with frames. */
-export interface ServedTransport extends Transport {
-  serve(connection: Connection): void;
-}
-
-/** Whether somebody may connect. */
 export type Admission =
-  /** One of the two is to be called, once. */
-  | { readonly kind: "admitted"; open(transport: ServedTransport): void; giveUp(): void }
+  /** Call exactly one of the two methods, once. */
+  | { readonly kind: "admitted"; open(transport: Transport): void; cancel(): void }
   | { readonly kind: "refused" }
-  /** Not now: there are too many, or this node is leaving. */
+  /** The client should try again: there are too many sockets, or the server is draining. */
   | { readonly kind: "full" };
 
-export interface ClientsParts {
-  readonly connect: SocketOptions["connect"];
-  readonly id: SocketOptions["id"];
-  readonly checkOrigin: OriginCheck;
-  readonly services: ConnectionServices;
-  readonly logger: Logger;
-}
-
-/** Who is connected to this node, by either transport, and who may be. */
-export class Clients {
-  readonly counts = {
-    refused: { origin: 0, version: 0, connect: 0, full: 0 },
-    closed: { disconnected: 0, idle: 0, malformed: 0, restart: 0, slow: 0 },
-  };
-  readonly #parts: ClientsParts;
+/** Admits clients of both transports, and keeps their connections. */
+export class Clients implements ConnectionOwner {
+  readonly #settings: Pick<Settings, "connect" | "isAllowedOrigin">;
+  readonly #services: Services;
   readonly #open = new Set<Connection>();
-  /** Those that are open, and those whose channels still have something to do. */
-  readonly #unended = new Set<Connection>();
-  /** How many are about to be let in, or not. */
-  #undecided = 0;
-  #isLeaving = false;
+  /** The open connections, and the closed ones whose handlers are still running. */
+  readonly #byUser = new SetsByKey<string, Connection>();
+  /** The number of clients between the start of `connect` and their connection. */
+  #pending = 0;
+  /** When each user was last disconnected, oldest first. Kept only while an earlier `connect` may be running. */
+  readonly #disconnectedAtMs = new Map<string, number>();
+  #onAllEnded: (() => void)[] = [];
+  #isAccepting = true;
 
-  constructor(parts: ClientsParts) {
-    this.#parts = parts;
+  constructor(settings: Pick<Settings, "connect" | "isAllowedOrigin">, services: Services) {
+    this.#settings = settings;
+    this.#services = services;
   }
 
-  get connections(): readonly Connection[] {
+  get connections(): Connection[] {
     return [...this.#open];
   }
 
-  /** Resolves when nobody is connected any more, and all channels have ended: those of clients that left long before as well. */
-  async ended(): Promise<void> {
-    await Promise.all([...this.#unended].map(({ whenEnded }) => whenEnded));
+  /** Resolves when all connections are closed and their channels have ended. */
+  ended(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onAllEnded.push(resolve);
+      this.#notifyIfEnded();
+    });
   }
 
-  /** Nobody new is let in. */
-  leave(): void {
-    this.#isLeaving = true;
+  stopAccepting(): void {
+    this.#isAccepting = false;
   }
 
-  isFromAllowed({ headers }: IncomingMessage): boolean {
-    const isAllowed = this.#checkOrigin(headerOf(headers, "origin"), headers.host);
-    if (!isAllowed) this.counts.refused.origin += 1;
+  disconnect(userId: string): void {
+    for (const connection of this.#byUser.get(userId)) connection.close("disconnected");
+    if (this.#pending === 0) return;
+    const nowMs = monotonicMs();
+    this.#disconnectedAtMs.delete(userId);
+    for (const [id, atMs] of this.#disconnectedAtMs) {
+      if (nowMs - atMs <= this.#services.limits.connectMs) break;
+      this.#disconnectedAtMs.delete(id);
+    }
+    this.#disconnectedAtMs.set(userId, nowMs);
+  }
+
+  countRefusal(cause: RefusalCause): void {
+    this.#services.counts.refused[cause] += 1;
+  }
+
+  checkOrigin({ headers }: IncomingMessage): boolean {
+    const isAllowed = this.#settings.isAllowedOrigin(headerOf(headers, "origin"), headers.host);
+    if (!isAllowed) this.countRefusal("origin");
     return isAllowed;
   }
 
-  #checkOrigin(origin: string | undefined, host: string | undefined): boolean {
-    const { checkOrigin, logger } = this.#parts;
-    try {
-      return checkOrigin(origin, host);
-    } catch (error) {
-      logger.error({ origin, error }, "checkOrigin threw an error. The client was refused.");
-      return false;
-    }
-  }
-
-  countClosed(cause: CloseCause): void {
-    this.counts.closed[cause] += 1;
-    if (cause !== "slow") return;
-    const { logger, services } = this.#parts;
-    const { outboundBytes } = services.limits;
-    // It comes back. If it is not slow, but was told too much at once, that goes on for ever: somebody should know.
-    logger.warn({ outboundBytes }, "A client was too slow and was disconnected (see limits.outboundBytes).");
-  }
-
+  /** Never rejects. */
   async admit(
-    { headers, socket }: IncomingMessage,
-    given: Omit<ConnectRequest, "headers" | "remoteAddress">,
+    request: IncomingMessage,
+    query: URLSearchParams,
+    authToken: string | undefined,
   ): Promise<Admission> {
-    if (this.#isFull()) return { kind: "full" };
-    const request: ConnectRequest = { ...given, headers, remoteAddress: socket.remoteAddress };
-    this.#undecided += 1;
-    let client: { readonly assigns: Assigns; readonly id: string | undefined } | undefined;
+    const { limits, logger } = this.#services;
+    if (!speaksVersion(query)) return this.#refuse("version");
+    if (!this.#isAccepting || this.#open.size + this.#pending >= limits.sockets) return this.#refuse("full");
+    const startedMs = monotonicMs();
+    this.#pending += 1;
+    let user: User | undefined;
     try {
-      client = await this.#ask(request);
-    } catch (error) {
-      this.#parts.logger.error({ error }, "connect threw an error. The client was refused.");
-    }
-    if (client !== undefined && !this.#isLeaving) return this.#admitted(client);
-    this.#undecided -= 1;
-    if (client !== undefined) return { kind: "full" };
-    this.counts.refused.connect += 1;
-    return { kind: "refused" };
-  }
-
-  #admitted(client: { readonly assigns: Assigns; readonly id: string | undefined }): Admission {
-    const giveUp = (): void => {
-      this.#undecided -= 1;
-    };
-    const open = (transport: ServedTransport): void => {
-      const connection = new Connection(this.#parts.services, transport, client, () =>
-        this.#open.delete(connection),
+      const { connect } = this.#settings;
+      const result = connect(connectRequest(request.headers, query, authToken));
+      user = checkUser(
+        isThenable(result) ? await withinConnectMs("connect", limits.connectMs, result) : result,
       );
-      this.#undecided -= 1;
+    } catch (error) {
+      logger.error({ error }, "connect failed. The client was refused.");
+    }
+    if (user === undefined || this.#isRevoked(user, startedMs)) {
+      this.#endPending();
+      return this.#refuse("connect");
+    }
+    if (this.#isAccepting) return this.#admitted(user, startedMs);
+    this.#endPending();
+    return this.#refuse("full");
+  }
+
+  onClosed(connection: Connection): void {
+    this.#open.delete(connection);
+  }
+
+  onEnded(connection: Connection): void {
+    this.#byUser.delete(connection.userId, connection);
+    this.#notifyIfEnded();
+  }
+
+  #refuse(cause: RefusalCause): Admission {
+    this.countRefusal(cause);
+    return { kind: cause === "full" ? "full" : "refused" };
+  }
+
+  #isRevoked({ expiresMs = Number.POSITIVE_INFINITY, id }: User, startedMs: number): boolean {
+    // After `connectMs`, a disconnect may have been forgotten.
+    if (monotonicMs() - startedMs > this.#services.limits.connectMs) return true;
+    return expiresMs <= wallMs() || (this.#disconnectedAtMs.get(id) ?? -1) >= startedMs;
+  }
+
+  #admitted(user: User, startedMs: number): Admission {
+    const open = (transport: Transport): void => {
+      const isRevoked = this.#isRevoked(user, startedMs);
+      this.#endPending();
+      const connection = new Connection(this.#services, transport, user, this);
       this.#open.add(connection);
-      this.#unended.add(connection);
-      void connection.whenEnded.then(() => this.#unended.delete(connection));
+      this.#byUser.add(connection.userId, connection);
       transport.serve(connection);
-      // Whoever closes all that are open may have done so since this one was let in: then nobody else ever would.
-      if (this.#isLeaving) connection.close("restart");
+      // A disconnect or a drain since the admission did not see this connection.
+      if (isRevoked) connection.close("disconnected");
+      else if (!this.#isAccepting) connection.close("restart");
     };
-    return { kind: "admitted", open, giveUp };
+    return { kind: "admitted", open, cancel: () => this.#endPending() };
   }
 
-  /** Undefined: it is refused. */
-  async #ask(request: ConnectRequest) {
-    const { connect, id, services } = this.#parts;
-    const answer = connect === undefined ? {} : await within(services.limits.connectMs, connect(request));
-    if (answer instanceof Answer) return undefined;
-    if (typeof answer !== "object" || answer === null)
-      throw new TypeError("connect must return an object, or the result of refuse().");
-    return { assigns: answer, id: id?.(answer) };
+  #endPending(): void {
+    this.#pending -= 1;
+    if (this.#pending === 0) this.#disconnectedAtMs.clear();
   }
 
-  #isFull(): boolean {
-    const isFull =
-      this.#isLeaving || this.#open.size + this.#undecided >= this.#parts.services.limits.sockets;
-    if (isFull) this.counts.refused.full += 1;
-    return isFull;
+  #notifyIfEnded(): void {
+    if (this.#onAllEnded.length === 0 || this.#byUser.keys().next().done !== true) return;
+    for (const resolve of this.#onAllEnded) resolve();
+    this.#onAllEnded = [];
   }
 }
 
-async function within<T>(ms: number, value: T | PromiseLike<T>): Promise<T> {
-  if (!isPromiseLike(value)) return value;
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<never>((_resolve, reject) => {
-    timer = setTimeout(() => reject(new Error(`connect timed out after ${ms} ms.`)), ms);
-  });
-  try {
-    return await Promise.race([value, late]);
-  } finally {
-    clearTimeout(timer);
-  }
+/** Its errors leave out the value, which may hold secrets. */
+function checkUser(result: unknown): User | undefined {
+  if (result === undefined || result === null || result === false) return undefined;
+  const { expiresMs, id } = result as Partial<Record<keyof User, unknown>>;
+  if (typeof id !== "string" || id === "")
+    throw new TypeError("connect must return undefined, or a user whose id is a non-empty string.");
+  if (expiresMs !== undefined && (typeof expiresMs !== "number" || Number.isNaN(expiresMs)))
+    throw new TypeError("A user's expiresMs must be a number of milliseconds since 1970.");
+  return result as User;
 }

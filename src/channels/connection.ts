@@ -1,264 +1,255 @@
-import { ChannelRunner, type ChannelServices } from "./channel-runner.ts";
-import type { Frame, ServerMessage } from "./messages.ts";
-import type { Routes } from "./routes.ts";
-import { type ChannelId, Session, type SessionEffect, type SessionInput } from "./session.ts";
-import type { Assigns, Channel } from "./types.ts";
-import { decodeBinary, decodeText, encode, encodeWithin, MalformedFrameError } from "./wire.ts";
+import type { Cancel } from "../kernel/clock.ts";
+import { InvalidArgumentError, invariant } from "../kernel/errors.ts";
+import { TokenBucket } from "../web/token-bucket.ts";
+import { Channel, type ChannelOwner } from "./channel.ts";
+import type { ClientMessage, Frame } from "./messages.ts";
+import { errorReply } from "./reply.ts";
+import type { Services } from "./services.ts";
+import { Session, type SessionEffect, type SessionInput } from "./session.ts";
+import type { CloseCause } from "./stats.ts";
+import { clock, monotonicMs, wallMs } from "./system.ts";
+import type { User } from "./types.ts";
+import { decodeBinaryHeader, decodeText, encode, MalformedFrameError } from "./wire.ts";
 
-/** Why a client is sent away. Each transport has its own way to say so. */
-export type CloseCause = "disconnected" | "idle" | "malformed" | "restart" | "slow";
-
-/** What carries frames to one client. */
+/** Carries the frames of one client. */
 export interface Transport {
-  /** False: bytes have no way to the client. */
-  readonly takesBytes: boolean;
+  /** True if `close` would discard frames that were sent. */
+  readonly hasUnsent: boolean;
+  /** Starts passing the client's frames to the connection. */
+  serve(connection: Connection): void;
   send(frame: Frame): void;
-  /** It calls `closed` of the connection, now or later. Idempotent. */
+  /** Called at most once. */
   close(cause: CloseCause): void;
-  /** Nothing is to be received until `resume`. */
+  /** Stops reading. Frames that were already read may still arrive. */
   pause(): void;
   resume(): void;
 }
 
-export interface ConnectionServices extends ChannelServices {
-  readonly routes: Routes<Channel>;
-  readonly counts: { crashes: number; binaryDropped: number; channels: number };
+export interface ConnectionOwner {
+  onClosed(connection: Connection): void;
+  /** The connection is closed and its channels have ended. */
+  onEnded(connection: Connection): void;
 }
 
-/** A channel whose frame is too long crashes. What the session says of its own accord may be an echo: that is no fault of a channel. */
-const SAID_BY_CHANNELS: ReadonlySet<SessionInput["kind"]> = new Set([
-  "admitted",
-  "answered",
-  "pushed",
-  "refused",
-]);
+/** A frame from a client: text, or binary. */
+export type Incoming = string | Uint8Array;
 
-/** What is to be done for a session, in the order in which it said so. */
-type Due =
-  | { readonly kind: "frame"; readonly frame: Frame }
-  | Exclude<SessionEffect, { readonly kind: "send" }>;
+const BINARY_MESSAGE = "Binary frames are not supported. Send JSON.";
+const BINARY_REPLY = errorReply(new InvalidArgumentError("payload", "bytes", "JSON", BINARY_MESSAGE), "none");
 
-/** One client, whatever carries its frames: its session, and the channels that this has. */
-export class Connection {
-  readonly id: string | undefined;
-  readonly #services: ConnectionServices;
+/** One client, over either transport. It paces the client's frames, and carries out the effects of its session. */
+export class Connection implements ChannelOwner {
+  readonly user: User;
+  /** Copied from `user`, which the application may change. */
+  readonly userId: string;
+  readonly #expiresMs: number | undefined;
+  readonly #services: Services;
   readonly #transport: Transport;
-  readonly #assigns: Assigns;
-  /** Resolves when the transport is gone, and all channels have ended. */
-  readonly whenEnded: Promise<void>;
-  #ended: () => void = () => {};
-  readonly #onClosed: () => void;
+  readonly #owner: ConnectionOwner;
   readonly #session: Session;
-  readonly #runners = new Map<ChannelId, ChannelRunner>();
-  readonly #due: Due[] = [];
-  /** A channel does something: starts, is given an event, or stops. */
-  #isAtWork = false;
-  #events = 0;
-  #isPaused = false;
-  #isClosed = false;
+  readonly #channels = new Map<string, Channel>();
+  readonly #bucket: TokenBucket;
+  /** Frames that wait while reading is paused, oldest first. Undefined if reading is not paused. */
+  #backlog: Incoming[] | undefined;
+  #unanswered = 0;
+  /** True from `inboundMessages` unanswered events until half of them are answered. */
+  #isOverloaded = false;
+  /** `draining`: new frames are ignored, and the connection closes once its events are answered. */
+  #phase: "open" | "draining" | "closed" = "open";
+  #cause: CloseCause | undefined;
+  #cancelExpiry: Cancel | undefined;
+  /** Cancels the wait for a token, or the deadline of draining. */
+  #cancelWait: Cancel | undefined;
 
-  constructor(
-    services: ConnectionServices,
-    transport: Transport,
-    client: { readonly assigns: Assigns; readonly id: string | undefined },
-    onClosed: () => void,
-  ) {
-    this.id = client.id;
+  constructor(services: Services, transport: Transport, user: User, owner: ConnectionOwner) {
+    this.user = user;
+    this.userId = user.id;
+    this.#expiresMs = user.expiresMs;
     this.#services = services;
     this.#transport = transport;
-    this.#assigns = client.assigns;
-    this.#onClosed = onClosed;
-    this.whenEnded = new Promise((resolve) => {
-      this.#ended = resolve;
-    });
-    const { limits, routes } = services;
-    this.#session = new Session({
-      channels: limits.channels,
-      isRoutable: (topic) => routes.find(topic) !== undefined,
-    });
+    this.#owner = owner;
+    this.#session = new Session(services.rules);
+    const { eventsPerSecond } = services.limits;
+    this.#bucket = new TokenBucket(eventsPerSecond, eventsPerSecond, monotonicMs());
+    if (user.expiresMs !== undefined) this.#armExpiry(user.expiresMs);
   }
 
-  /** Whether as many events wait as may. */
-  get isBusy(): boolean {
-    return this.#isPaused;
+  get isPaused(): boolean {
+    return this.#backlog !== undefined;
   }
 
-  /** @returns false: it was no frame, and the client is sent away */
-  receive(frame: Frame): boolean {
-    if (this.#isClosed) return true;
-    const { limits, logger } = this.#services;
-    try {
-      const message =
-        typeof frame === "string" ? decodeText(frame, limits.payloadDepth) : decodeBinary(frame);
-      this.#step({ kind: "received", message });
-      return true;
-    } catch (error) {
-      if (!(error instanceof MalformedFrameError)) throw error;
-      logger.info({ error }, "A client sent an invalid frame.");
-      this.#transport.close("malformed");
-      return false;
+  /** Why the server closed the connection, if it did. */
+  get closeCause(): CloseCause | undefined {
+    return this.#cause;
+  }
+
+  receive(frame: Incoming): void {
+    if (this.#phase !== "open") return;
+    if (this.#backlog !== undefined) this.#backlog.push(frame);
+    else if (this.#mayProcess()) this.#process(frame);
+    else {
+      this.#backlog = [frame];
+      this.#services.counts.pauses += 1;
+      this.#transport.pause();
     }
   }
 
+  send(frame: Frame): void {
+    if (this.#phase !== "closed" && !this.#closeIfExpired()) this.#transport.send(frame);
+  }
+
+  isRevoked(): boolean {
+    return this.#cause === "disconnected" || this.#closeIfExpired();
+  }
+
+  report(input: SessionInput): void {
+    const isEnd = input.kind === "ended" || input.kind === "refused";
+    if (isEnd) {
+      this.#channels.delete(input.topic);
+      this.#services.counts.channels -= 1;
+    }
+    for (const effect of this.#session.step(input)) this.#carryOut(effect);
+    if (this.#phase === "closed" && this.#channels.size === 0) this.#owner.onEnded(this);
+  }
+
+  countEvents(change: number): void {
+    this.#unanswered += change;
+    const { inboundMessages } = this.#services.limits;
+    if (this.#unanswered >= inboundMessages) this.#isOverloaded = true;
+    else if (this.#isOverloaded && this.#unanswered <= inboundMessages / 2) {
+      this.#isOverloaded = false;
+      // Not synchronously: the channel that called may be in the middle of a step.
+      queueMicrotask(() => this.#processBacklog());
+    }
+    this.closeIfDrained();
+  }
+
+  /** Closes the connection when its events are answered and the replies are sent, or after `timeoutMs`. */
+  drain(timeoutMs: number): void {
+    if (this.#phase !== "open") return;
+    this.#phase = "draining";
+    this.#cancelWait?.();
+    this.#cancelWait = clock.after(timeoutMs, () => this.close("restart"));
+    this.closeIfDrained();
+  }
+
+  closeIfDrained(): void {
+    if (this.#phase === "draining" && this.#unanswered === 0 && !this.#transport.hasUnsent)
+      this.close("restart");
+  }
+
+  /** Closes the connection from the server's side. Idempotent. */
   close(cause: CloseCause): void {
+    // Events that a closed connection left behind must not start after a `disconnect` either.
+    if (cause === "disconnected") this.#cause = cause;
+    if (this.#phase === "closed") return;
+    this.#cause = cause;
+    const { counts, limits, logger } = this.#services;
+    counts.closed[cause] += 1;
+    // If the server sends too much at once, this repeats after every reconnect.
+    if (cause === "slow")
+      logger.warn(
+        { outboundBytes: limits.outboundBytes },
+        "A client was too slow and was disconnected (see limits.outboundBytes).",
+      );
+    this.closed();
     this.#transport.close(cause);
   }
 
-  /** The transport is gone. Idempotent. */
+  /** The transport has closed. Idempotent. */
   closed(): void {
-    if (this.#isClosed) return;
-    this.#isClosed = true;
-    this.#onClosed();
-    this.#step({ kind: "closed" });
-    if (this.#runners.size === 0) this.#ended();
+    if (this.#phase === "closed") return;
+    this.#phase = "closed";
+    this.#backlog = undefined;
+    this.#cancelExpiry?.();
+    this.#cancelWait?.();
+    this.#owner.onClosed(this);
+    // Any `send` can close the connection. Stopping the channels later means that no sender has to expect it to run user code.
+    queueMicrotask(() => this.report({ kind: "closed" }));
   }
 
-  /** @throws UnsendableError: the session wants to say what has no frame */
-  #step(input: SessionInput): void {
-    const before = this.#session.channels;
-    const effects = this.#session.step(input);
-    this.#services.counts.channels += this.#session.channels - before;
+  #armExpiry(expiresMs: number): void {
+    this.#cancelExpiry = clock.after(expiresMs - wallMs(), () => {
+      // Timers do not follow the wall clock.
+      if (!this.#closeIfExpired()) this.#armExpiry(expiresMs);
+    });
+  }
+
+  /** Checked before every frame and handler, because the timer can be late. */
+  #closeIfExpired(): boolean {
+    if (this.#expiresMs === undefined || wallMs() < this.#expiresMs) return false;
+    this.close("expired");
+    return true;
+  }
+
+  /** Takes a token. If it returns false, `#processBacklog` will be called when there is a reason to try again. */
+  #mayProcess(): boolean {
+    if (this.#isOverloaded) return false;
+    const waitMs = this.#bucket.take(monotonicMs());
+    if (waitMs === 0) return true;
+    this.#cancelWait?.();
+    this.#cancelWait = clock.after(waitMs, () => this.#processBacklog());
+    return false;
+  }
+
+  #processBacklog(): void {
+    while (this.#phase === "open" && this.#backlog !== undefined) {
+      const [frame] = this.#backlog;
+      if (frame === undefined) {
+        this.#backlog = undefined;
+        this.#transport.resume();
+      } else if (this.#mayProcess()) {
+        this.#backlog.shift();
+        this.#process(frame);
+      } else return;
+    }
+  }
+
+  #process(frame: Incoming): void {
+    if (this.#closeIfExpired()) return;
+    const { counts, limits, logger } = this.#services;
     try {
-      for (const effect of effects) this.#add(effect, input);
-    } finally {
-      this.#carryOut();
-    }
-  }
-
-  #add(effect: SessionEffect, { kind }: SessionInput): void {
-    if (effect.kind !== "send") {
-      this.#due.push(effect);
-      return;
-    }
-    // Here, and not when its turn comes: whoever said it is told that it cannot be said.
-    const frame = this.#frameOf(effect.message, SAID_BY_CHANNELS.has(kind));
-    if (frame !== undefined) this.#due.push({ kind: "frame", frame });
-  }
-
-  /** Undefined: it has no way to the client. */
-  #frameOf(message: ServerMessage, isLimited: boolean): Frame | undefined {
-    const { outboundBytes } = this.#services.limits;
-    const frame = isLimited ? encodeWithin(outboundBytes, message) : encode(message);
-    if (typeof frame === "string" || this.#transport.takesBytes) return frame;
-    this.#services.counts.binaryDropped += 1;
-    if (message.kind !== "reply") return undefined;
-    // Else whoever asked would wait until it gives up.
-    const response = { reason: "Bytes cannot be sent by long polling." };
-    return encode({ ...message, status: "error", response });
-  }
-
-  #deliver(frame: Frame): void {
-    if (this.#isClosed) return;
-    if (typeof frame !== "string" && !this.#transport.takesBytes) {
-      this.#services.counts.binaryDropped += 1;
-      return;
-    }
-    this.#due.push({ kind: "frame", frame });
-    this.#carryOut();
-  }
-
-  /**
-   * What is due is done in its order, whatever is said meanwhile: a transport may close while it sends. Else:
-   *
-   * 1. a channel has ended, and the session says: tell the client, start the next one;
-   * 2. the transport closes while it tells, and the session says: stop the next one, which is not there;
-   * 3. the next one starts, and nobody ever ends it.
-   *
-   * One channel at a time is at work, for one that ends may end another. Frames do not wait for that, if nothing else is due
-   * before them: what a client leaves unread is counted in the transport.
-   */
-  #carryOut(): void {
-    for (;;) {
-      const [next] = this.#due;
-      if (next === undefined || (next.kind !== "frame" && this.#isAtWork)) return;
-      this.#due.shift();
-      if (next.kind !== "frame") this.#work(next);
-      else if (!this.#isClosed) this.#transport.send(next.frame);
-    }
-  }
-
-  #work(effect: Exclude<Due, { readonly kind: "frame" }>): void {
-    this.#isAtWork = true;
-    try {
-      switch (effect.kind) {
-        case "start":
-          this.#start(effect);
-          break;
-        case "handle":
-          this.#handle(effect);
-          break;
-        case "stop":
-          this.#runners.get(effect.channel)?.stop(effect.reason);
-          break;
+      if (typeof frame === "string") {
+        this.report({ kind: "received", message: decodeText(frame, limits.payloadDepth) });
+        return;
       }
-    } finally {
-      this.#isAtWork = false;
-    }
-  }
-
-  #handle({ channel, event, payload, ref }: Extract<SessionEffect, { kind: "handle" }>): void {
-    const runner = this.#runners.get(channel);
-    if (runner === undefined) return;
-    this.#count(1);
-    runner.handle(event, payload, ref);
-  }
-
-  #start({ channel: id, joinRef, ref, topic, payload }: Extract<SessionEffect, { kind: "start" }>): void {
-    if (this.#isClosed) {
-      // Nobody is there to be let in, and the session waits for its end.
-      this.#step({ kind: "ended", channel: id, crashed: false });
-      return;
-    }
-    const channel = this.#services.routes.find(topic);
-    if (channel === undefined) throw new Error(`The topic ${topic} has no channel.`);
-    const port = {
-      admitted: (response: unknown) => this.#step({ kind: "admitted", channel: id, response }),
-      refused: (response: unknown) => {
-        // Afterwards the session knows nobody any more who could be told that it cannot be said.
-        const { outboundBytes } = this.#services.limits;
-        encodeWithin(outboundBytes, { kind: "reply", joinRef, ref, topic, status: "error", response });
-        this.#step({ kind: "refused", channel: id, response });
-      },
-      answered: (ref: string | null, status: string, response: unknown) =>
-        this.#step({ kind: "answered", channel: id, ref, status, response }),
-      pushed: (event: string, pushed: unknown) =>
-        this.#step({ kind: "pushed", channel: id, event, payload: pushed }),
-      deliver: (frame: Frame) => this.#deliver(frame),
-      handled: () => this.#count(-1),
-      ended: (crashed: boolean) => {
-        if (crashed) this.#services.counts.crashes += 1;
-        this.#runners.delete(id);
-        this.#step({ kind: "ended", channel: id, crashed });
-        if (this.#isClosed && this.#runners.size === 0) this.#ended();
-      },
-      nodeStopped: () => this.#transport.close("restart"),
-    };
-    let runner: ChannelRunner;
-    try {
-      runner = new ChannelRunner(this.#services, port, {
-        channel,
-        topic,
-        payload,
-        assigns: { ...this.#assigns },
-      });
+      const { joinRef, ref, topic } = decodeBinaryHeader(frame);
+      counts.refused.event += 1;
+      this.send(encode({ kind: "reply", joinRef, ref, topic, ...BINARY_REPLY }));
     } catch (error) {
-      this.#services.logger.error({ topic, error }, "Cannot start a channel.");
-      port.refused({ reason: "join crashed" });
-      return;
+      if (!(error instanceof MalformedFrameError)) throw error;
+      logger.info({ error }, "A client sent an invalid frame.");
+      this.close("malformed");
     }
-    this.#runners.set(id, runner);
-    runner.begin();
   }
 
-  #count(change: 1 | -1): void {
-    this.#events += change;
-    const { inboundMessages } = this.#services.limits;
-    if (!this.#isPaused && this.#events >= inboundMessages) {
-      this.#isPaused = true;
-      this.#transport.pause();
-    } else if (this.#isPaused && this.#events <= inboundMessages / 2) {
-      this.#isPaused = false;
-      this.#transport.resume();
+  #carryOut(effect: SessionEffect): void {
+    switch (effect.kind) {
+      case "send":
+        this.send(encode(effect.message));
+        break;
+      case "count":
+        this.#services.counts.refused[effect.refusal] += 1;
+        break;
+      case "start":
+        this.#start(effect.message);
+        break;
+      case "handle":
+        this.#channels.get(effect.message.topic)?.handle(effect.message);
+        break;
+      case "stop":
+        this.#channels.get(effect.topic)?.stop();
+        break;
     }
+  }
+
+  #start(join: ClientMessage): void {
+    const match = this.#services.routes.find(join.topic);
+    invariant(match !== undefined, "a session starts only topics that have a route");
+    const channel = new Channel(this.#services, this, match, join);
+    this.#channels.set(join.topic, channel);
+    this.#services.counts.channels += 1;
+    // Once closed, the channel is about to be stopped.
+    if (this.#phase !== "closed") channel.start();
   }
 }

@@ -1,62 +1,68 @@
-import { InvalidArgumentError } from "rollcall";
+import { MAX_TIMER_MS } from "../kernel/clock.ts";
+import { InvalidArgumentError } from "../kernel/errors.ts";
+import { checkKeys } from "../kernel/options.ts";
 
-/** What one server of channels may hold, and for how long it waits. Times in milliseconds. */
-export interface ChannelLimits {
-  /** One frame from a client: a longer one ends its socket. */
+/** The limits of one application on one node. All are whole numbers; times are in milliseconds. */
+export type ChannelLimits = {
+  /** The size of a frame from a client. A larger one closes the connection. Default: 256 KiB. */
   readonly frameBytes: number;
-  /** How deep the payload of a client may nest. */
+  /** The nesting depth of a client's payload. Default: 100. */
   readonly payloadDepth: number;
-  /** Sockets of this node, of both transports, those whose `connect` is not done included. */
+  /** Connections of both transports, including those whose `connect` is running. Default: 10,000. */
   readonly sockets: number;
-  /** Channels of one socket: as many as Phoenix allows. */
+  /** Joined topics per connection. Default: 100, as in Phoenix. */
   readonly channels: number;
-  /**
-   * Events of one socket that wait for its channels. Past it nothing is read from the socket until half of them are done: TCP
-   * then holds back the client. What had been read by then, 64 KiB or so, is still taken.
-   */
+  /** Frames per second from one connection, and the size of a burst. Reading from a faster client pauses. Default: 100. */
+  readonly eventsPerSecond: number;
+  /** Unanswered events per connection. At the limit, reading pauses until half of them are answered. Default: 1,000. */
   readonly inboundMessages: number;
-  /** Messages from other processes that wait for one channel: its mailbox. */
+  /** Broadcasts from other nodes that are queued per topic without history. Further ones are dropped. Default: 100,000. */
   readonly mailbox: number;
   /**
-   * What waits for one client. Who reads more slowly than that is closed, for the memory of all is at stake. One frame takes at
-   * most as much: a longer one crashes the channel that would send it. So it is also what a `presence_state` may take: 60 bytes
-   * or so for each presence, and what its metadata takes in JSON. With 100 bytes of that, 26,000 presences fit by default.
+   * Unsent data per connection. A client that reads more slowly is closed. This also limits one frame, and so `presence_state`,
+   * which takes about 60 bytes per presence plus its metadata. Default: 4 MiB.
    */
   readonly outboundBytes: number;
-  /** How long `connect` may take. */
+  /** The time for `connect`, and for `join`. Default: 10,000. */
   readonly connectMs: number;
-  /** A WebSocket that was silent for so long is closed: two heartbeats of the client. */
+  /** A WebSocket that is silent for this long is closed. Default: 60,000, which is two heartbeats of the client. */
   readonly idleMs: number;
-  /** How long what a channel has begun may take once it is to end; and a client to answer the end of its socket. */
+  /** The time for running handlers when a channel ends, and for a client to confirm a close. Default: 5,000. */
   readonly closeMs: number;
   /**
-   * How long the first join of a topic on this node waits until the other nodes know that there are listeners here. Past it the
-   * client is in, and may miss what a node that lags sends.
+   * How long the first join of a topic waits until the other nodes know of the subscription. After that the client is admitted,
+   * and may miss broadcasts of a lagging node. Default: 1,000.
    */
   readonly settleMs: number;
-  /** How long a poll waits for something to happen, and a batch for room. The client gives up after 20 s. */
+  /** How long a poll waits for messages, and a batch for reading to resume. Clients give up after 20 s. Default: 10,000. */
   readonly pollMs: number;
-  /** Lines of one long-poll request: those past it are ignored, as by Phoenix. */
+  /** Frames per long-polling request. Further ones are ignored, as in Phoenix. Default: 100. */
   readonly batchLines: number;
-  /** Bytes of one long-poll request. */
+  /** The size of a long-polling request. Default: 8,000,000. */
   readonly batchBytes: number;
   /**
-   * Bytes of all long-poll requests that are being received, or wait for room: of this node, for their memory is that of all. Of
-   * each the first `batchesBytes / sockets` bytes, 6.5 KiB by default, are not counted, so that a few clients with long ones do
-   * not keep out small ones. So all take at most twice as much.
+   * The total size of all long-polling requests in progress. The first `batchesBytes / sockets` bytes of each do not count, so
+   * that a few large requests cannot block the small ones. The real total is therefore at most twice this. Default: 64 MiB.
    */
   readonly batchesBytes: number;
-  /** How long a long-poll request may take to come, and an answer to be read. The client gives up after 20 s. */
+  /** The time to transfer a long-polling request or response. Default: 20,000. */
   readonly transferMs: number;
-}
+  /** The size of the messages that a topic with history keeps. Default: 256 KiB. */
+  readonly historyBytes: number;
+  /** How long a topic with history keeps a message. Default: 300,000. */
+  readonly historyMs: number;
+  /** The total size of this node's broadcasts that are not saved yet. Further ones reject. Default: 16 MiB. */
+  readonly historyQueueBytes: number;
+};
 
-export const DEFAULT_LIMITS: ChannelLimits = {
+const DEFAULT_LIMITS: ChannelLimits = {
   frameBytes: 256 * 1024,
   payloadDepth: 100,
   sockets: 10_000,
   channels: 100,
+  eventsPerSecond: 100,
   inboundMessages: 1_000,
-  mailbox: 10_000,
+  mailbox: 100_000,
   outboundBytes: 4 * 1024 * 1024,
   connectMs: 10_000,
   idleMs: 60_000,
@@ -67,24 +73,36 @@ export const DEFAULT_LIMITS: ChannelLimits = {
   batchBytes: 8_000_000,
   batchesBytes: 64 * 1024 * 1024,
   transferMs: 20_000,
+  historyBytes: 256 * 1024,
+  historyMs: 300_000,
+  historyQueueBytes: 16 * 1024 * 1024,
 };
 
-/** The longest time that timers of Node take. */
-const MOST = 2 ** 31 - 1;
-/** Whatever the server says of its own accord fits: topic and references may have 255 bytes each, of which JSON may make six. */
-const LEAST_OUTBOUND_BYTES = 8 * 1024;
+const RANGES: Readonly<Record<string, readonly [min: number, max: number]>> = {
+  // The protocol's own frames must fit. A topic and two references have up to 255 bytes each, and JSON may escape one as six.
+  outboundBytes: [8 * 1024, MAX_TIMER_MS],
+  // The largest mailbox that a node allows.
+  mailbox: [1, 10_000_000],
+  // The check recurses, and must not overflow the stack.
+  payloadDepth: [1, 1_000],
+};
 
-/** @throws InvalidArgumentError for one that there is not, or that is no whole number in its range */
-export function checkLimits(given: Partial<ChannelLimits> = {}): ChannelLimits {
+/**
+ * Adds the defaults. Undefined values are ignored.
+ *
+ * @throws InvalidArgumentError if a limit is unknown, or not a whole number in its range
+ */
+export function checkLimits(given: Readonly<Record<string, number | undefined>> = {}): ChannelLimits {
+  if (typeof given !== "object" || given === null)
+    throw new InvalidArgumentError("limits", given, "an object");
+  checkKeys(given, new Set(Object.keys(DEFAULT_LIMITS)), "limits", "limits.");
+  const limits = { ...DEFAULT_LIMITS };
   for (const [limit, value] of Object.entries(given)) {
-    if (!Object.hasOwn(DEFAULT_LIMITS, limit)) {
-      const known = Object.keys(DEFAULT_LIMITS).join(", ");
-      const message = `Unknown limit ${JSON.stringify(limit)}. Known limits: ${known}.`;
-      throw new InvalidArgumentError(`limits.${limit}`, value, `one of ${known}`, message);
-    }
-    const least = limit === "outboundBytes" ? LEAST_OUTBOUND_BYTES : 1;
-    if (!Number.isInteger(value) || value < least || value > MOST)
-      throw new InvalidArgumentError(`limits.${limit}`, value, `a whole number from ${least} to ${MOST}`);
+    if (value === undefined) continue;
+    const [min, max] = RANGES[limit] ?? [1, MAX_TIMER_MS];
+    if (!Number.isInteger(value) || value < min || value > max)
+      throw new InvalidArgumentError(`limits.${limit}`, value, `a whole number from ${min} to ${max}`);
+    limits[limit as keyof ChannelLimits] = value;
   }
-  return { ...DEFAULT_LIMITS, ...given };
+  return limits;
 }

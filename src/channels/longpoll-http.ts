@@ -1,26 +1,24 @@
-import { randomBytes } from "node:crypto";
 import type { IncomingMessage, ServerResponse } from "node:http";
+import type { Body } from "../web/body.ts";
 import type { Clients } from "./clients.ts";
-import type { CloseCause } from "./connection.ts";
+import type { Incoming } from "./connection.ts";
 import type { ChannelLimits } from "./limits.ts";
 import { type BatchStatus, LongPollTransport } from "./longpoll.ts";
-import { Bodies, type Body } from "./longpoll-body.ts";
-import type { Frame } from "./messages.ts";
-import { headerOf, paramsOf, speaksVersion } from "./request.ts";
+import { Bodies } from "./longpoll-body.ts";
+import { headerOf } from "./request.ts";
+import { clock, randomText } from "./system.ts";
 
-/** By this a session of ours is told from a `token` that a program has among its own parameters. */
+/** Distinguishes a session's token from an application's own `token` parameter. */
 const TOKEN = /^phx-poll\.[\w-]{43}$/;
 const TOKEN_BYTES = 32;
 const TOKEN_HEADER = "x-phoenix-longpoll-token";
 const AUTH_HEADER = "x-phoenix-authtoken";
-/** For how long a page need not ask again whether it may. */
+/** How long a browser may cache the CORS preflight. */
 const MAX_AGE_S = 3_600;
 
-const OWN_PARAMS = new Set(["vsn"]);
-
 /**
- * Long polling over HTTP. All answers are 200, with the real status in the body: that is what the client reads. A session lives on
- * the node where it began: on another node it is gone, and the client begins anew.
+ * Long polling over HTTP. Responses have HTTP status 200, and the client reads the real status from the body. A session exists
+ * only on the node that created it. Other nodes answer 410, and the client starts a new session.
  */
 export class LongPollHttp {
   readonly #clients: Clients;
@@ -40,15 +38,15 @@ export class LongPollHttp {
 
   handle(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): void {
     const origin = headerOf(request.headers, "origin");
-    // Whoever hangs up is not answered.
+    // A client that closes its connection needs no response.
     response.on("error", () => {});
     request.on("error", () => {});
-    this.#hurry(request, response);
-    if (!this.#clients.isFromAllowed(request)) {
+    this.#limitTransfer(request, response);
+    if (!this.#clients.checkOrigin(request)) {
       answer(response, { status: 403 });
       return;
     }
-    if (origin !== undefined) allow(response, origin);
+    if (origin !== undefined) allowOrigin(response, origin);
     switch (request.method) {
       case "OPTIONS":
         response.writeHead(204).end();
@@ -60,21 +58,33 @@ export class LongPollHttp {
         void this.#post(request, response, query);
         break;
       default:
+        this.#clients.countRefusal("request");
         response.writeHead(405, { allow: "GET, POST, OPTIONS" }).end();
     }
   }
 
-  /** Else whoever sends or reads very slowly would keep a connection, and what is under way on it, for ever. */
-  #hurry(request: IncomingMessage, response: ServerResponse): void {
+  /** Otherwise a client that sends or reads very slowly would hold its connection and buffers forever. */
+  #limitTransfer(request: IncomingMessage, response: ServerResponse): void {
     const { transferMs } = this.#limits;
-    const coming = setTimeout(() => {
-      if (!request.complete) request.destroy();
-    }, transferMs);
-    request.once("close", () => clearTimeout(coming));
-    response.once("prefinish", () => {
-      const going = setTimeout(() => response.destroy(), transferMs);
-      response.once("close", () => clearTimeout(going));
-    });
+    const abort = (message: IncomingMessage | ServerResponse): void => {
+      this.#clients.countRefusal("request");
+      message.destroy();
+    };
+    request.once(
+      "close",
+      clock.after(transferMs, () => request.complete || abort(request)),
+    );
+    response.once("prefinish", () =>
+      response.once(
+        "close",
+        clock.after(transferMs, () => abort(response)),
+      ),
+    );
+  }
+
+  #refuse(response: ServerResponse, body: object): void {
+    this.#clients.countRefusal("request");
+    answer(response, body);
   }
 
   async #get(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): Promise<void> {
@@ -82,7 +92,7 @@ export class LongPollHttp {
     const session = token === undefined ? undefined : this.#sessions.get(token);
     if (token === undefined || session === undefined) {
       if (token === undefined) await this.#begin(request, response, query);
-      else answer(response, { status: 410, token: null, messages: [] });
+      else this.#refuse(response, { status: 410, token: null, messages: [] });
       return;
     }
     const gone = new AbortController();
@@ -92,66 +102,56 @@ export class LongPollHttp {
   }
 
   async #begin(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): Promise<void> {
-    if (!speaksVersion(query)) {
-      this.#clients.counts.refused.version += 1;
-      answer(response, { status: 403 });
+    const admission = await this.#clients.admit(request, query, headerOf(request.headers, AUTH_HEADER));
+    if (admission.kind !== "admitted") {
+      // The client retries after 500.
+      answer(response, { status: admission.kind === "full" ? 500 : 403 });
       return;
     }
-    const client = await this.#clients.admit(request, {
-      params: paramsOf(query, OWN_PARAMS),
-      authToken: headerOf(request.headers, AUTH_HEADER),
-      transport: "longpoll",
-    });
-    if (client.kind !== "admitted") {
-      // The client takes 500 for something that passes: it tries again.
-      answer(response, { status: client.kind === "full" ? 500 : 403 });
-      return;
-    }
-    const token = `phx-poll.${randomBytes(TOKEN_BYTES).toString("base64url")}`;
-    const session = new LongPollTransport(this.#limits, (cause) => this.#ended(token, cause));
+    const token = `phx-poll.${randomText(TOKEN_BYTES)}`;
+    const session = new LongPollTransport(this.#limits, () => this.#sessions.delete(token));
     this.#sessions.set(token, session);
-    client.open(session);
+    admission.open(session);
     answer(response, session.ended.aborted ? { status: 500 } : { status: 410, token, messages: [] });
-  }
-
-  #ended(token: string, cause: CloseCause): void {
-    this.#sessions.delete(token);
-    // One that was just left behind is no event: that is how long polls end.
-    if (cause !== "idle") this.#clients.countClosed(cause);
   }
 
   async #post(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): Promise<void> {
     const token = tokenOf(request, query);
     const session = token === undefined ? undefined : this.#sessions.get(token);
     if (session === undefined) {
-      // Nothing is read for somebody who is not known.
-      answer(response, { status: 410 });
+      // The body of an unknown client is not read.
+      this.#refuse(response, { status: 410 });
       return;
     }
     if (!session.beginBatch()) {
-      answer(response, { status: 408 });
+      this.#refuse(response, { status: 408 });
       return;
     }
     const status = await this.#bodies.receive(request, session.ended, (body) =>
-      this.#take(session, request, body),
+      this.#receive(session, request, body),
     );
     session.endBatch();
-    // Nothing more is to come from somebody whose body was not taken.
+    // Do not wait for the rest of a refused body.
     if (!request.complete) response.setHeader("connection", "close");
-    answer(response, { status });
+    if (status === 408) this.#refuse(response, { status });
+    else answer(response, { status });
   }
 
-  async #take(session: LongPollTransport, request: IncomingMessage, body: Body): Promise<BatchStatus | 413> {
-    if (body.kind === "abandoned") return 410;
+  async #receive(
+    session: LongPollTransport,
+    request: IncomingMessage,
+    body: Body,
+  ): Promise<BatchStatus | 413> {
+    if (body.kind === "aborted") return 410;
     if (body.kind === "noRoom") return 408;
-    const frames = body.kind === "whole" ? this.#framesOf(request, body.text) : undefined;
-    if (frames !== undefined) return session.take(frames);
-    session.close("malformed");
+    const frames = body.kind === "complete" ? this.#framesOf(request, body.bytes.toString()) : undefined;
+    if (frames !== undefined) return session.receive(frames);
+    session.rejectTooLarge();
     return 413;
   }
 
-  /** Undefined: one of them is too long. */
-  #framesOf({ headers }: IncomingMessage, body: string): readonly Frame[] | undefined {
+  /** Returns undefined if a frame is too large. */
+  #framesOf({ headers }: IncomingMessage, body: string): readonly Incoming[] | undefined {
     const { batchLines, frameBytes } = this.#limits;
     const isBatch = (headerOf(headers, "content-type") ?? "").startsWith("application/x-ndjson");
     const lines = isBatch ? body.split("\n", batchLines) : [body];
@@ -163,17 +163,17 @@ export class LongPollHttp {
   }
 }
 
-function toFrame(line: string): Frame {
+function toFrame(line: string): Incoming {
   return line.startsWith("[") ? line : Buffer.from(line, "base64");
 }
 
-/** The last one: the client puts its own behind the parameters of the program. */
+/** Takes the last `token`, because the client appends the session's after the application's parameters. */
 function tokenOf(request: IncomingMessage, query: URLSearchParams): string | undefined {
   const token = headerOf(request.headers, TOKEN_HEADER) ?? query.getAll("token").at(-1);
   return token !== undefined && TOKEN.test(token) ? token : undefined;
 }
 
-function allow(response: ServerResponse, origin: string): void {
+function allowOrigin(response: ServerResponse, origin: string): void {
   response.setHeader("access-control-allow-origin", origin);
   response.setHeader("vary", "origin");
   response.setHeader("access-control-allow-methods", "GET, POST, OPTIONS");

@@ -1,57 +1,57 @@
-import type { ServedTransport } from "./clients.ts";
-import type { CloseCause, Connection } from "./connection.ts";
+import type { Cancel } from "../kernel/clock.ts";
+import type { Connection, Incoming, Transport } from "./connection.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
 import { PollBox, type PollEffect, type PollId, type PollInput } from "./poll-box.ts";
+import { clock, monotonicMs } from "./system.ts";
 
-/** What a poll is answered. */
 export interface PollAnswer {
   readonly status: 200 | 204 | 410;
   readonly messages: readonly string[];
 }
 
-/** What a batch is answered: taken; it has what is no frame; no room in time; the session is over. */
+/** 200: accepted. 400: a frame is malformed. 408: reading stayed paused for too long. 410: the session has ended. */
 export type BatchStatus = 200 | 400 | 408 | 410;
 
-/** Frames to and from one client that polls. */
-export class LongPollTransport implements ServedTransport {
-  readonly takesBytes = false;
+/** Carries frames for one long-polling client. */
+export class LongPollTransport implements Transport {
   readonly #limits: ChannelLimits;
   readonly #box: PollBox;
-  readonly #onEnd: (cause: CloseCause) => void;
+  readonly #onEnd: () => void;
   readonly #answers = new Map<PollId, (answer: PollAnswer) => void>();
-  /** Batches that wait for room. */
-  readonly #waiting = new Set<() => void>();
   readonly #ending = new AbortController();
   #connection: Connection | undefined;
   #lastPoll: PollId = 0;
-  #cause: CloseCause = "idle";
-  #isTaking = false;
-  #timer: NodeJS.Timeout | undefined;
+  #hasBatch = false;
+  /** Wakes the batch that waits for reading to resume. */
+  #wake: (() => void) | undefined;
+  #cancelTimer: Cancel | undefined;
+  #timerAtMs: number | undefined;
 
-  /** @param onEnd told when it is over, and why */
-  constructor(limits: ChannelLimits, onEnd: (cause: CloseCause) => void) {
+  constructor(limits: ChannelLimits, onEnd: () => void) {
     this.#limits = limits;
     this.#onEnd = onEnd;
-    this.#box = new PollBox(limits, performance.now());
+    this.#box = new PollBox(limits, monotonicMs());
     this.#arm();
   }
 
-  /** Aborted when it is over. */
+  /** Aborted when the session has ended. */
   get ended(): AbortSignal {
     return this.#ending.signal;
   }
 
-  get #hasEnded(): boolean {
-    return this.ended.aborted;
+  get hasUnsent(): boolean {
+    return this.#box.hasMessages;
   }
 
   serve(connection: Connection): void {
     this.#connection = connection;
   }
 
-  /** @param signal aborted when whoever polls is gone: then nobody is answered, and nothing is lost */
+  /** @param signal aborted when the request has closed. The promise then never settles, and the messages wait for the next poll */
   poll(signal: AbortSignal): Promise<PollAnswer> {
+    // The user may have expired since the messages were queued. This then closes the session.
+    this.#connection?.isRevoked();
     this.#lastPoll += 1;
     const poll = this.#lastPoll;
     return new Promise((resolve) => {
@@ -64,67 +64,67 @@ export class LongPollTransport implements ServedTransport {
   }
 
   /**
-   * There is one batch of a session at a time, as the client has it: else any number of them could wait here for room.
+   * A session has one batch at a time, as in the official client. Otherwise any number of them could wait here.
    *
-   * @returns false: another is under way
+   * @returns false if another batch is in progress
    */
   beginBatch(): boolean {
-    const isFree = !this.#isTaking;
-    this.#isTaking = true;
+    const isFree = !this.#hasBatch;
+    this.#hasBatch = true;
     return isFree;
   }
 
   endBatch(): void {
-    this.#isTaking = false;
+    this.#hasBatch = false;
   }
 
-  /** One frame after the other, as long as there is room. */
-  async take(frames: readonly Frame[]): Promise<BatchStatus> {
+  /** Passes the frames to the connection, and waits whenever it has paused reading. */
+  async receive(frames: readonly Incoming[]): Promise<BatchStatus> {
     const connection = this.#connection;
     this.#step({ kind: "request" });
-    const deadlineMs = performance.now() + this.#limits.pollMs;
+    const deadlineMs = monotonicMs() + this.#limits.pollMs;
     for (const frame of frames) {
-      while (connection?.isBusy === true && !this.#hasEnded) {
-        if (!(await this.#room(deadlineMs - performance.now()))) return 408;
-      }
-      if (connection === undefined || this.#hasEnded) return 410;
-      if (!connection.receive(frame)) return 400;
+      if (connection?.isPaused === true && !(await this.#resumed(deadlineMs - monotonicMs()))) return 408;
+      if (connection === undefined || this.ended.aborted) return 410;
+      connection.receive(frame);
+      if (connection.closeCause === "malformed") return 400;
     }
     return 200;
   }
 
-  send(frame: Frame): void {
-    if (typeof frame === "string") this.#step({ kind: "message", text: frame });
+  /** Ends the session because a request or one of its frames is too large. */
+  rejectTooLarge(): void {
+    this.#connection?.close("tooLarge");
   }
 
-  close(cause: CloseCause): void {
-    if (this.#hasEnded) return;
-    this.#cause = cause;
+  send(frame: Frame): void {
+    this.#step({ kind: "message", text: frame.toString() });
+  }
+
+  close(): void {
     this.#step({ kind: "end" });
   }
 
   pause(): void {}
 
   resume(): void {
-    for (const wake of [...this.#waiting]) wake();
+    this.#wake?.();
   }
 
-  #room(withinMs: number): Promise<boolean> {
+  #resumed(timeoutMs: number): Promise<boolean> {
     return new Promise((resolve) => {
-      const settle = (hasRoom: boolean): void => {
-        clearTimeout(timer);
-        this.#waiting.delete(wake);
-        resolve(hasRoom);
+      const cancel = clock.after(timeoutMs, () => resolve(false));
+      this.#wake = () => {
+        cancel();
+        resolve(true);
       };
-      const wake = (): void => settle(true);
-      const timer = setTimeout(() => settle(false), Math.max(0, withinMs));
-      this.#waiting.add(wake);
     });
   }
 
   #step(input: PollInput): void {
-    for (const effect of this.#box.step(input, performance.now())) this.#carryOut(effect);
+    for (const effect of this.#box.step(input, monotonicMs())) this.#carryOut(effect);
     this.#arm();
+    if (input.kind === "poll" || input.kind === "flush") this.#connection?.closeIfDrained();
   }
 
   #carryOut(effect: PollEffect): void {
@@ -137,22 +137,29 @@ export class LongPollTransport implements ServedTransport {
         break;
       }
       case "flushSoon":
-        setImmediate(() => this.#step({ kind: "flush" }));
+        clock.endOfTurn(() => this.#step({ kind: "flush" }));
         break;
       case "ended":
         this.#ending.abort();
-        this.#onEnd(effect.cause === "slow" ? "slow" : this.#cause);
+        this.#onEnd();
         this.resume();
-        this.#connection?.closed();
+        // Silence is not counted, because it is how every long-polling client leaves.
+        if (effect.cause === "slow") this.#connection?.close("slow");
+        else this.#connection?.closed();
         break;
     }
   }
 
   #arm(): void {
-    clearTimeout(this.#timer);
-    if (this.#hasEnded) return;
-    const inMs = Math.max(0, this.#box.deadlineMs - performance.now());
-    // A timer may come a little early by this clock.
-    this.#timer = setTimeout(() => this.#step({ kind: "tick" }), Math.ceil(inMs));
+    const { deadlineMs } = this.#box;
+    if (deadlineMs === this.#timerAtMs) return;
+    this.#cancelTimer?.();
+    this.#timerAtMs = deadlineMs;
+    if (deadlineMs === Number.POSITIVE_INFINITY) return;
+    this.#cancelTimer = clock.after(deadlineMs - monotonicMs(), () => {
+      // A timer can fire slightly early, and is then set again for the same deadline.
+      this.#timerAtMs = undefined;
+      this.#step({ kind: "tick" });
+    });
   }
 }

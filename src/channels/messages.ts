@@ -1,36 +1,36 @@
-/** What the client calls a join, or a message: any text, told back as it came. */
+/** The client's id for a join or a message. Replies echo it. */
 export type Ref = string | null;
 
-/** What a client says, by either transport. */
+/** A message from a client, over either transport. */
 export interface ClientMessage {
   readonly joinRef: Ref;
   readonly ref: Ref;
   readonly topic: string;
   readonly event: string;
-  /** Whatever JSON can say, or bytes. */
+  /** Parsed JSON. */
   readonly payload: unknown;
 }
 
-/** What a client is told. Payloads are whatever JSON can say, or bytes. */
+/** A message to a client. `json` is the encoded response or payload. */
 export type ServerMessage =
   | {
       readonly kind: "reply";
       readonly joinRef: Ref;
       readonly ref: Ref;
       readonly topic: string;
-      readonly status: string;
-      readonly response: unknown;
+      readonly status: "ok" | "error";
+      readonly json: string;
     }
+  /** With a null `joinRef`, it is a broadcast. */
   | {
       readonly kind: "push";
       readonly joinRef: Ref;
       readonly topic: string;
       readonly event: string;
-      readonly payload: unknown;
+      readonly json: string;
     }
-  | { readonly kind: "broadcast"; readonly topic: string; readonly event: string; readonly payload: unknown }
   | { readonly kind: "closed"; readonly joinRef: Ref; readonly topic: string }
   | { readonly kind: "crashed"; readonly joinRef: Ref; readonly topic: string };
 
-/** What goes over the wire: text, or bytes. */
-export type Frame = string | Uint8Array;
+/** A text frame to a client. A frame for many clients is encoded as UTF-8 once. */
+export type Frame = string | Buffer;

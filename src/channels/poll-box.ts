@@ -1,20 +1,20 @@
-/** One request that waits for messages. */
+/** Identifies a request that waits for messages. */
 export type PollId = number;
 
 export type PollInput =
   | { readonly kind: "message"; readonly text: string }
-  /** What came in this turn of the event loop is there: whoever waits may have it. */
+  /** The turn of the event loop is over, so a waiting poll gets its messages together. */
   | { readonly kind: "flush" }
   | { readonly kind: "poll"; readonly poll: PollId }
-  /** Who polled is gone, unanswered. */
+  /** The poll's request closed before it was answered. */
   | { readonly kind: "pollGone"; readonly poll: PollId }
-  /** A sign of life other than a poll. */
+  /** Another request of the client, which shows that it is alive. */
   | { readonly kind: "request" }
   /** The deadline may have passed. */
   | { readonly kind: "tick" }
   | { readonly kind: "end" };
 
-/** Answers as the client reads them: 200 with messages, 204 for none, 410 when the session is over. */
+/** The status of an answer is 200 with messages, 204 without, and 410 when the session has ended. */
 export type PollEffect =
   | {
       readonly kind: "answer";
@@ -22,20 +22,20 @@ export type PollEffect =
       readonly status: 200 | 204 | 410;
       readonly messages: readonly string[];
     }
-  /** A flush is wanted, once this turn is over. */
+  /** Asks for a `flush` at the end of this turn. */
   | { readonly kind: "flushSoon" }
   | { readonly kind: "ended"; readonly cause: "ended" | "silent" | "slow" };
 
 export interface PollRules {
-  /** How long a poll waits for something to happen. */
+  /** How long a poll waits for messages. */
   readonly pollMs: number;
   readonly outboundBytes: number;
 }
 
-/** A client that has not polled for as many polls is gone: as Phoenix has it. */
+/** A session ends after this many times `pollMs` without a request, as in Phoenix. */
 const SILENT_POLLS = 1.5;
 
-/** What waits for one client between its polls. Told the time; `deadlineMs` is when it wants to be told again. */
+/** Queues one client's messages between its polls. A state machine, which needs a `tick` at `deadlineMs`. */
 export class PollBox {
   readonly #rules: PollRules;
   #messages: string[] = [];
@@ -54,12 +54,16 @@ export class PollBox {
     return this.#deadlineMs;
   }
 
+  get hasMessages(): boolean {
+    return this.#messages.length > 0;
+  }
+
   step(input: PollInput, nowMs: number): readonly PollEffect[] {
     if (this.#hasEnded)
       return input.kind === "poll" ? [{ kind: "answer", poll: input.poll, status: 410, messages: [] }] : [];
     switch (input.kind) {
       case "message":
-        return this.#take(input.text);
+        return this.#enqueue(input.text);
       case "flush":
         this.#isFlushDue = false;
         return this.#messages.length === 0 ? [] : this.#answer(200, nowMs);
@@ -81,7 +85,7 @@ export class PollBox {
     }
   }
 
-  #take(text: string): readonly PollEffect[] {
+  #enqueue(text: string): readonly PollEffect[] {
     this.#bytes += Buffer.byteLength(text);
     if (this.#bytes > this.#rules.outboundBytes) return this.#end("slow");
     this.#messages.push(text);
@@ -91,7 +95,7 @@ export class PollBox {
   }
 
   #poll(poll: PollId, nowMs: number): readonly PollEffect[] {
-    // The client has given up the earlier one, or something between has sent it twice.
+    // The client has given up the earlier poll, or a proxy has repeated it.
     const earlier = this.#waiting === undefined ? [] : this.#answer(204, nowMs);
     this.#waiting = poll;
     this.#deadlineMs = nowMs + this.#rules.pollMs;

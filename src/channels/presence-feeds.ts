@@ -1,28 +1,32 @@
-import type { Logger, Presence, PresenceEvent } from "rollcall";
+import type { Logger, Presence, PresenceEvent } from "../index.ts";
+import type { FeedSubscription } from "./feed.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
 import { PresenceTexts } from "./presence-texts.ts";
-import { type EncodedJson, encode } from "./wire.ts";
+import { encodeBroadcast } from "./wire.ts";
 
-/** One client that wants to know who is in a topic. */
+/** A client that follows the presences of a topic. Its methods must not throw. */
 export interface Follower {
-  /** Who is there. First, and again when what came between is not known. */
-  state(presences: EncodedJson): void;
-  /** What has changed: a frame, the same for all. */
+  /** Gets the payload of `presence_state`: first, and again whenever a diff cannot be sent. */
+  state(json: string): void;
+  /** Gets a `presence_diff` frame, which all followers share. */
   diff(frame: Frame): void;
 }
 
-/** A place among those who follow one topic: nobody can be kept from following who has one. */
-export interface FeedPlace {
-  /** From now on it is told. @throws what the follower throws: then it follows nothing */
-  readonly follow: (follower: Follower) => void;
-  /** Idempotent. Afterwards nobody follows by this place. */
-  readonly leave: () => void;
+interface Feed {
+  readonly texts: PresenceTexts;
+  readonly followers: Set<Follower>;
+  /** Ends the watch. */
+  readonly stopping: AbortController;
+  /** Includes those that have not started. */
+  subscriptions: number;
+  /** False until the watch has yielded its first state. */
+  hasState: boolean;
 }
 
 /**
- * Who is in the topics that have channels here. A topic has one watch, and one table that its events have made: what a client is
- * told first and what it is told then fit together, whatever happens meanwhile.
+ * Sends presences to the clients of this node. A topic has one watch, and one table that is built from the watch's events. So the
+ * state that a client gets always fits the diffs that follow.
  */
 export class PresenceFeeds {
   readonly #presence: Presence;
@@ -30,39 +34,34 @@ export class PresenceFeeds {
   readonly #outboundBytes: number;
   readonly #feeds = new Map<string, Feed>();
 
-  /** @param limits `outboundBytes`: how long a frame may be */
   constructor(presence: Presence, logger: Logger, { outboundBytes }: Pick<ChannelLimits, "outboundBytes">) {
     this.#presence = presence;
     this.#logger = logger;
     this.#outboundBytes = outboundBytes;
   }
 
-  /** @throws what the node throws when it takes no more watches */
-  take(topic: string): FeedPlace {
+  /** @throws LimitExceededError if the node allows no more watches */
+  subscribe(topic: string, follower: Follower): FeedSubscription {
     const feed = this.#feeds.get(topic) ?? this.#open(topic);
-    feed.places += 1;
-    let isTaken = true;
-    let following: Follower | undefined;
-    const leave = (): void => {
-      if (!isTaken) return;
-      isTaken = false;
-      if (following !== undefined) feed.remove(following);
-      feed.places -= 1;
-      if (feed.places > 0) return;
-      this.#feeds.delete(topic);
-      feed.end();
+    feed.subscriptions += 1;
+    let hasLeft = false;
+    return {
+      ready: undefined,
+      start: () => {
+        if (hasLeft) return;
+        feed.followers.add(follower);
+        if (feed.hasState) follower.state(feed.texts.state);
+      },
+      leave: () => {
+        if (hasLeft) return;
+        hasLeft = true;
+        feed.followers.delete(follower);
+        feed.subscriptions -= 1;
+        if (feed.subscriptions > 0) return;
+        this.#feeds.delete(topic);
+        feed.stopping.abort();
+      },
     };
-    const follow = (follower: Follower): void => {
-      if (!isTaken) return;
-      following = follower;
-      try {
-        feed.add(follower);
-      } catch (error) {
-        leave();
-        throw error;
-      }
-    };
-    return { follow, leave };
   }
 
   #open(topic: string): Feed {
@@ -73,66 +72,37 @@ export class PresenceFeeds {
         "A presence is not valid as JSON and is not shown to clients.",
       ),
     );
-    const feed = new Feed(topic, texts, this.#outboundBytes, () => stopping.abort());
     const watch = this.#presence.watch(topic, { signal: stopping.signal });
+    const feed: Feed = { texts, followers: new Set(), stopping, subscriptions: 0, hasState: false };
     this.#feeds.set(topic, feed);
     void (async () => {
       try {
-        for await (const event of watch) feed.take(event);
+        for await (const event of watch) this.#apply(topic, feed, event);
       } catch (error) {
-        // Only when the node was closed against its will: then all sockets close.
+        // The node has failed, which closes all connections.
         this.#logger.debug({ topic, error }, "Presences are no longer watched.");
       }
     })();
     return feed;
   }
-}
 
-class Feed {
-  readonly #topic: string;
-  readonly #texts: PresenceTexts;
-  readonly #outboundBytes: number;
-  /** Ends the watch. */
-  readonly end: () => void;
-  places = 0;
-  readonly #followers = new Set<Follower>();
-  /** Else the first event is not here yet. */
-  #isKnown = false;
-
-  constructor(topic: string, texts: PresenceTexts, outboundBytes: number, end: () => void) {
-    this.#topic = topic;
-    this.#texts = texts;
-    this.#outboundBytes = outboundBytes;
-    this.end = end;
-  }
-
-  add(follower: Follower): void {
-    this.#followers.add(follower);
-    if (this.#isKnown) follower.state(this.#texts.whole);
-  }
-
-  remove(follower: Follower): void {
-    this.#followers.delete(follower);
-  }
-
-  take(event: PresenceEvent): void {
+  #apply(topic: string, feed: Feed, event: PresenceEvent): void {
     if (event.kind !== "diff") {
-      this.#isKnown = true;
-      this.#texts.reset(event.presences);
-      this.#tellState();
+      feed.hasState = true;
+      feed.texts.reset(event.presences);
+      sendState(feed);
       return;
     }
-    if (!this.#isKnown) return;
-    const payload = this.#texts.change(event.joins, event.leaves);
-    if (payload === undefined) return;
-    const frame = encode({ kind: "broadcast", topic: this.#topic, event: "presence_diff", payload });
-    // It has whoever left and whoever came, and may be longer than what is true now. If that is too long as well, those who follow
-    // learn it by its state, and their other channels live on; by a frame that is too long all of them would be sent away.
-    if (Buffer.byteLength(frame) > this.#outboundBytes) this.#tellState();
-    else for (const follower of this.#followers) follower.diff(frame);
+    const json = feed.hasState ? feed.texts.change(event.joins, event.leaves) : undefined;
+    if (json === undefined) return;
+    const frame = encodeBroadcast(topic, "presence_diff", json);
+    // A diff has both the old and the new metas, so the state may fit where it does not. An oversized diff would close every
+    // follower's connection, whereas an oversized state fails only this channel.
+    if (frame.length > this.#outboundBytes) sendState(feed);
+    else for (const follower of feed.followers) follower.diff(frame);
   }
+}
 
-  #tellState(): void {
-    for (const follower of this.#followers) follower.state(this.#texts.whole);
-  }
+function sendState({ followers, texts }: Feed): void {
+  for (const follower of followers) follower.state(texts.state);
 }

@@ -1,49 +1,49 @@
-import type { PresenceMeta, Presences } from "rollcall";
-import { EncodedJson } from "./wire.ts";
+import type { PresenceMeta, Presences } from "../index.ts";
 
-/** One meta, and how JSON says it. */
-interface Said {
+interface EncodedMeta {
   readonly ref: string;
-  /** Undefined: JSON cannot say it. */
-  readonly text: string | undefined;
+  /** Undefined if the metadata cannot be encoded. */
+  readonly json: string | undefined;
 }
 
+type Table = ReadonlyMap<string, readonly EncodedMeta[]>;
+
 /**
- * Who is in one topic, in JSON. Each meta is encoded once, however many clients are told of it, and so is the whole between two
- * changes. A meta that JSON cannot say is left out everywhere: somebody who does not use channels may be present with any.
+ * The presences of one topic as JSON. Each meta is encoded once, and the whole state once per change. A meta that JSON cannot
+ * encode is left out: code that tracks presences without channels can use any value.
  */
 export class PresenceTexts {
-  readonly #onUnsayable: (key: string, error: unknown) => void;
-  #table = new Map<string, readonly Said[]>();
-  #whole: EncodedJson | undefined;
+  readonly #onInvalid: (key: string, error: unknown) => void;
+  #table = new Map<string, readonly EncodedMeta[]>();
+  #state: string | undefined;
 
-  /** @param onUnsayable told once of each meta that is left out */
-  constructor(onUnsayable: (key: string, error: unknown) => void) {
-    this.#onUnsayable = onUnsayable;
+  /** @param onInvalid called once for each meta that is left out */
+  constructor(onInvalid: (key: string, error: unknown) => void) {
+    this.#onInvalid = onInvalid;
   }
 
-  /** Everybody: the payload of `presence_state`. */
-  get whole(): EncodedJson {
-    this.#whole ??= new EncodedJson(textOf(this.#table));
-    return this.#whole;
+  /** The payload of `presence_state`. */
+  get state(): string {
+    this.#state ??= jsonOf(this.#table);
+    return this.#state;
   }
 
-  /** Whatever was known before, these are there now. */
+  /** Replaces all presences. */
   reset(presences: Presences): void {
-    const known = new Map([...this.#table.values()].flat().map((said) => [said.ref, said] as const));
-    this.#table = this.#say(presences, known);
-    this.#whole = undefined;
+    const known = new Map([...this.#table.values()].flat().map((meta) => [meta.ref, meta] as const));
+    this.#table = this.#encodeAll(presences, known);
+    this.#state = undefined;
   }
 
   /**
-   * As the client does it: joins first, and nothing but the reference tells metas from each other.
+   * Applies a diff as the client does: joins first, and metas are identified by `phx_ref`.
    *
-   * @returns the payload of `presence_diff`; undefined if it says nothing
+   * @returns the payload of `presence_diff`, or undefined if it would be empty
    */
-  change(joins: Presences, leaves: Presences): EncodedJson | undefined {
-    const joined = this.#say(joins);
-    for (const [key, said] of joined) this.#table.set(key, [...(this.#table.get(key) ?? []), ...said]);
-    const left = new Map<string, readonly Said[]>();
+  change(joins: Presences, leaves: Presences): string | undefined {
+    const joined = this.#encodeAll(joins);
+    for (const [key, metas] of joined) this.#table.set(key, [...(this.#table.get(key) ?? []), ...metas]);
+    const left = new Map<string, readonly EncodedMeta[]>();
     for (const [key, { metas }] of Object.entries(leaves)) {
       const gone = new Set(metas.map(({ phx_ref }) => phx_ref));
       const known = this.#table.get(key) ?? [];
@@ -51,42 +51,45 @@ export class PresenceTexts {
         key,
         known.filter(({ ref }) => gone.has(ref)),
       );
-      const stay = known.filter(({ ref }) => !gone.has(ref));
-      if (stay.length === 0) this.#table.delete(key);
-      else this.#table.set(key, stay);
+      const remaining = known.filter(({ ref }) => !gone.has(ref));
+      if (remaining.length === 0) this.#table.delete(key);
+      else this.#table.set(key, remaining);
     }
-    if (!saysAnything(joined) && !saysAnything(left)) return undefined;
-    this.#whole = undefined;
-    return new EncodedJson(`{"joins":${textOf(joined)},"leaves":${textOf(left)}}`);
+    if (isEmpty(joined) && isEmpty(left)) return undefined;
+    this.#state = undefined;
+    return `{"joins":${jsonOf(joined)},"leaves":${jsonOf(left)}}`;
   }
 
-  #say(presences: Presences, known?: ReadonlyMap<string, Said>): Map<string, readonly Said[]> {
+  #encodeAll(
+    presences: Presences,
+    known?: ReadonlyMap<string, EncodedMeta>,
+  ): Map<string, readonly EncodedMeta[]> {
     const entries = Object.entries(presences).map(
       ([key, { metas }]) =>
-        [key, metas.map((meta) => known?.get(meta.phx_ref) ?? this.#sayOne(key, meta))] as const,
+        [key, metas.map((meta) => known?.get(meta.phx_ref) ?? this.#encode(key, meta))] as const,
     );
     return new Map(entries);
   }
 
-  #sayOne(key: string, meta: PresenceMeta): Said {
+  #encode(key: string, meta: PresenceMeta): EncodedMeta {
     try {
-      return { ref: meta.phx_ref, text: JSON.stringify(meta) };
+      return { ref: meta.phx_ref, json: JSON.stringify(meta) };
     } catch (error) {
-      this.#onUnsayable(key, error);
-      return { ref: meta.phx_ref, text: undefined };
+      this.#onInvalid(key, error);
+      return { ref: meta.phx_ref, json: undefined };
     }
   }
 }
 
-function saysAnything(table: ReadonlyMap<string, readonly Said[]>): boolean {
-  return [...table.values()].some((said) => said.some(({ text }) => text !== undefined));
+function isEmpty(table: Table): boolean {
+  return [...table.values()].every((metas) => metas.every(({ json }) => json === undefined));
 }
 
-function textOf(table: ReadonlyMap<string, readonly Said[]>): string {
+function jsonOf(table: Table): string {
   const entries: string[] = [];
-  for (const [key, said] of table) {
-    const metas = said.flatMap(({ text }) => (text === undefined ? [] : [text]));
-    if (metas.length > 0) entries.push(`${JSON.stringify(key)}:{"metas":[${metas.join(",")}]}`);
+  for (const [key, metas] of table) {
+    const texts = metas.flatMap(({ json }) => (json === undefined ? [] : [json]));
+    if (texts.length > 0) entries.push(`${JSON.stringify(key)}:{"metas":[${texts.join(",")}]}`);
   }
   return `{${entries.join(",")}}`;
 }

@@ -1,36 +1,50 @@
-import { InvalidArgumentError } from "rollcall";
+import { InvalidArgumentError } from "../kernel/errors.ts";
+import { quote } from "../kernel/quote.ts";
+import { isText } from "../kernel/text.ts";
+import { HEADER_BYTES, HEARTBEAT_TOPIC } from "./wire.ts";
 
-/** What a topic may have: one byte of a binary frame tells its length. */
-export const TOPIC_BYTES = 255;
-/** Where heartbeats go. */
-export const HEARTBEAT_TOPIC = "phoenix";
+export interface Match<Route> {
+  readonly route: Route;
+  /** The part of the topic that `*` matched. */
+  readonly key: string;
+}
 
-/** Which channel a topic has: a pattern is a topic, or the beginning of topics with a `*` behind it. */
+/** Finds the route of a topic. A pattern is a topic, or a prefix followed by `*`. */
 export class Routes<Route> {
-  readonly #exact = new Map<string, Route>();
-  readonly #beginnings: { readonly beginning: string; readonly route: Route }[] = [];
+  readonly #byPattern = new Map<string, Route>();
+  /** Longest first, so that `room:staff:*` wins over `room:*`. */
+  readonly #prefixes: { readonly prefix: string; readonly route: Route }[] = [];
 
-  /** @throws InvalidArgumentError for a pattern that matches nothing, or has its `*` elsewhere */
-  constructor(routes: Readonly<Record<string, Route>>) {
-    for (const [pattern, route] of Object.entries(routes)) {
-      const star = pattern.indexOf("*");
-      if (!isTopic(pattern) || (star >= 0 && star !== pattern.length - 1))
-        throw new InvalidArgumentError("channels", pattern, "a topic, or the start of a topic followed by *");
-      if (star < 0) this.#exact.set(pattern, route);
-      else this.#beginnings.push({ beginning: pattern.slice(0, -1), route });
+  /** @throws InvalidArgumentError if the pattern is invalid or already has a route */
+  check(pattern: string): void {
+    if (!isTopic(pattern) || pattern.slice(0, -1).includes("*")) {
+      const expected = `a topic, or a prefix followed by *. It has at most ${HEADER_BYTES} bytes and is not "${HEARTBEAT_TOPIC}"`;
+      throw new InvalidArgumentError("pattern", pattern, expected);
     }
-    // The one that says most: "room:staff:*" before "room:*".
-    this.#beginnings.sort((left, right) => right.beginning.length - left.beginning.length);
+    if (this.#byPattern.has(pattern)) {
+      const message = `The pattern ${quote(pattern)} is already defined. Define each pattern once.`;
+      throw new InvalidArgumentError("pattern", pattern, "a new pattern", message);
+    }
   }
 
-  find(topic: string): Route | undefined {
+  /** @throws InvalidArgumentError like `check` */
+  add(pattern: string, route: Route): void {
+    this.check(pattern);
+    this.#byPattern.set(pattern, route);
+    if (!pattern.endsWith("*")) return;
+    this.#prefixes.push({ prefix: pattern.slice(0, -1), route });
+    this.#prefixes.sort((left, right) => right.prefix.length - left.prefix.length);
+  }
+
+  find(topic: string): Match<Route> | undefined {
     if (!isTopic(topic)) return undefined;
-    const exact = this.#exact.get(topic);
-    return exact ?? this.#beginnings.find(({ beginning }) => topic.startsWith(beginning))?.route;
+    const exact = topic.endsWith("*") ? undefined : this.#byPattern.get(topic);
+    if (exact !== undefined) return { route: exact, key: "" };
+    const found = this.#prefixes.find(({ prefix }) => topic.startsWith(prefix));
+    return found && { route: found.route, key: topic.slice(found.prefix.length) };
   }
 }
 
 function isTopic(text: string): boolean {
-  if (text === "" || text === HEARTBEAT_TOPIC || text.length > TOPIC_BYTES) return false;
-  return text.isWellFormed() && Buffer.byteLength(text) <= TOPIC_BYTES;
+  return isText(text, HEADER_BYTES) && text !== HEARTBEAT_TOPIC;
 }

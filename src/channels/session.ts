@@ -1,82 +1,51 @@
 import type { ClientMessage, Ref, ServerMessage } from "./messages.ts";
-import { HEARTBEAT_TOPIC } from "./routes.ts";
+import type { Reply } from "./reply.ts";
+import { HEARTBEAT_TOPIC } from "./wire.ts";
 
-/** Which channel of a session: never used twice. */
-export type ChannelId = number;
-
-/** Why a channel is to end. */
-export type StopReason = "left" | "rejoined" | "closed";
-
+/**
+ * A session has at most one channel per topic, so the topic identifies it. A channel must report nothing after `refused` or
+ * `ended`, because the topic may then belong to its successor.
+ */
 export type SessionInput =
   | { readonly kind: "received"; readonly message: ClientMessage }
-  /** The channel let the client in. */
-  | { readonly kind: "admitted"; readonly channel: ChannelId; readonly response: unknown }
-  | { readonly kind: "refused"; readonly channel: ChannelId; readonly response: unknown }
-  | {
-      readonly kind: "answered";
-      readonly channel: ChannelId;
-      readonly ref: Ref;
-      readonly status: string;
-      readonly response: unknown;
-    }
-  | {
-      readonly kind: "pushed";
-      readonly channel: ChannelId;
-      readonly event: string;
-      readonly payload: unknown;
-    }
-  /** The channel is not there any more, for whatever reason. */
-  | { readonly kind: "ended"; readonly channel: ChannelId; readonly crashed: boolean }
-  /** The client is gone. */
+  | { readonly kind: "admitted"; readonly topic: string }
+  | { readonly kind: "refused"; readonly topic: string; readonly reason: string }
+  | { readonly kind: "replied"; readonly topic: string; readonly ref: Ref; readonly reply: Reply }
+  | { readonly kind: "ended"; readonly topic: string; readonly crashed: boolean }
+  /** The connection has closed. */
   | { readonly kind: "closed" };
 
+/** An effect that reaches a channel may cause further inputs at once. It comes after all `send` effects of its step. */
 export type SessionEffect =
   | { readonly kind: "send"; readonly message: ServerMessage }
-  | {
-      readonly kind: "start";
-      readonly channel: ChannelId;
-      readonly topic: string;
-      readonly joinRef: Ref;
-      /** Of the join: what it is answered names it. */
-      readonly ref: Ref;
-      readonly payload: unknown;
-    }
-  | {
-      readonly kind: "handle";
-      readonly channel: ChannelId;
-      readonly event: string;
-      readonly payload: unknown;
-      readonly ref: Ref;
-    }
-  /** It is to finish what it was given before, and then to end. */
-  | { readonly kind: "stop"; readonly channel: ChannelId; readonly reason: StopReason };
+  | { readonly kind: "count"; readonly refusal: "topic" | "channels" }
+  | { readonly kind: "start"; readonly message: ClientMessage }
+  | { readonly kind: "handle"; readonly message: ClientMessage }
+  /** The channel is to finish its queued events, and then end. */
+  | { readonly kind: "stop"; readonly topic: string };
 
-interface Joined {
-  readonly id: ChannelId;
+interface Join {
   readonly topic: string;
   readonly joinRef: Ref;
-  /** Of the join itself. */
+  /** The ref of the join message. */
   readonly ref: Ref;
   phase: "joining" | "joined" | "ending";
-  /** Pushed while it was joining: a client that is refused must not see it. */
-  held: ServerMessage[];
-  /** Undefined: no leave waits for the end. */
+  /** The ref of a leave that is answered when the channel has ended. */
   leaveRef: Ref | undefined;
-  /** A join that waits for the end of this one, so that a topic has never two channels of one client. */
+  /** A newer join of the topic, which starts when this channel has ended. */
   successor: ClientMessage | undefined;
 }
 
 export interface SessionRules {
+  /** The maximum number of joined topics. */
   readonly channels: number;
   isRoutable(topic: string): boolean;
 }
 
-/** What one client has joined, and what it is told of that: the rules of the protocol, without sockets and without processes. */
+/** The protocol's rules for the joins of one connection, as a state machine without sockets, timers or promises. */
 export class Session {
   readonly #rules: SessionRules;
-  readonly #byTopic = new Map<string, Joined>();
-  readonly #byId = new Map<ChannelId, Joined>();
-  #lastId: ChannelId = 0;
+  readonly #joins = new Map<string, Join>();
   #isClosed = false;
 
   constructor(rules: SessionRules) {
@@ -84,203 +53,137 @@ export class Session {
   }
 
   get channels(): number {
-    return this.#byId.size;
+    return this.#joins.size;
   }
 
   step(input: SessionInput): readonly SessionEffect[] {
+    if (input.kind === "received") return this.#isClosed ? [] : this.#received(input.message);
+    if (input.kind === "closed") return this.#closed();
+    const join = this.#joins.get(input.topic);
+    if (join === undefined) return [];
+    if (input.kind === "ended" || input.kind === "refused") this.#joins.delete(join.topic);
+    if (this.#isClosed) return [];
     switch (input.kind) {
-      case "received":
-        return this.#isClosed ? [] : this.#received(input.message);
-      case "closed":
-        return this.#closed();
-      case "ended":
-        return this.#sending(this.#ended(input.channel, input.crashed));
       case "admitted":
-        return this.#sending(this.#admitted(input.channel, input.response));
+        if (join.phase !== "joining") return [];
+        join.phase = "joined";
+        return [ok(join)];
       case "refused":
-        return this.#sending(this.#refused(input.channel, input.response));
-      case "answered":
-        return this.#sending(this.#answered(input));
-      case "pushed":
-        return this.#sending(this.#pushed(input));
+        return join.phase === "joining" ? [error(join, input.reason)] : this.#ended(join, false);
+      case "replied":
+        return [reply({ joinRef: join.joinRef, ref: input.ref, topic: join.topic }, input.reply)];
+      case "ended":
+        return this.#ended(join, input.crashed);
     }
   }
 
   #received(message: ClientMessage): readonly SessionEffect[] {
-    const { event, topic } = message;
-    if (topic === HEARTBEAT_TOPIC && event === "heartbeat")
-      return [send({ ...reply(message, "ok", {}), joinRef: null })];
+    const { event, ref, topic } = message;
+    if (topic === HEARTBEAT_TOPIC && event === "heartbeat") return [ok({ joinRef: null, ref, topic })];
     switch (event) {
       case "phx_join":
         return this.#join(message);
       case "phx_leave":
         return this.#leave(message);
       default:
-        return this.#other(message);
+        return this.#event(message);
     }
   }
 
   #join(message: ClientMessage): readonly SessionEffect[] {
-    if (!this.#rules.isRoutable(message.topic)) return [send(unmatched(message))];
-    const present = this.#byTopic.get(message.topic);
-    if (present === undefined) {
-      if (this.#byId.size >= this.#rules.channels)
-        return [send(reply(message, "error", { reason: "too many channels joined" }))];
-      return [this.#start(message)];
+    if (!this.#rules.isRoutable(message.topic)) return unmatched(message);
+    const current = this.#joins.get(message.topic);
+    if (current === undefined) {
+      if (this.#joins.size < this.#rules.channels) return [this.#start(message)];
+      return [error(message, "too many channels joined"), { kind: "count", refusal: "channels" }];
     }
-    const { successor } = present;
-    present.successor = message;
-    // One that waited, and is not to come any more.
-    if (successor !== undefined) return [send(closed(successor))];
-    if (present.phase === "ending") return [];
-    present.phase = "ending";
-    return [send(closed(present)), { kind: "stop", channel: present.id, reason: "rejoined" }];
+    const replaced = current.successor;
+    current.successor = message;
+    if (replaced !== undefined) return [closed(replaced)];
+    if (current.phase === "ending") return [];
+    current.phase = "ending";
+    return [closed(current), { kind: "stop", topic: current.topic }];
   }
 
-  #start({ joinRef, topic, payload, ref }: ClientMessage): SessionEffect {
-    this.#lastId += 1;
-    const joined: Joined = {
-      id: this.#lastId,
+  #start(message: ClientMessage): SessionEffect {
+    const { joinRef, ref, topic } = message;
+    this.#joins.set(topic, {
       topic,
       joinRef,
       ref,
       phase: "joining",
-      held: [],
       leaveRef: undefined,
       successor: undefined,
-    };
-    this.#byTopic.set(topic, joined);
-    this.#byId.set(joined.id, joined);
-    return { kind: "start", channel: joined.id, topic, joinRef, ref, payload };
+    });
+    return { kind: "start", message };
   }
 
   #leave(message: ClientMessage): readonly SessionEffect[] {
-    const present = this.#byTopic.get(message.topic);
-    const { successor } = present ?? {};
-    if (present === undefined) return [send(reply(message, "ok", {}))];
-    if (successor !== undefined && isOf(message, successor)) {
-      present.successor = undefined;
-      return [send(reply(message, "ok", {})), send(closed(successor))];
+    const current = this.#joins.get(message.topic);
+    if (current === undefined) return [ok(message)];
+    const { successor } = current;
+    if (successor !== undefined && belongsTo(message, successor)) {
+      current.successor = undefined;
+      return [ok(message), closed(successor)];
     }
-    if (!isOf(message, present)) return [];
-    if (present.phase === "ending") return [send(reply(message, "ok", {}))];
-    present.phase = "ending";
-    present.leaveRef = message.ref;
-    return [{ kind: "stop", channel: present.id, reason: "left" }];
+    if (!belongsTo(message, current)) return [];
+    if (current.phase === "ending") return [ok(message)];
+    current.phase = "ending";
+    current.leaveRef = message.ref;
+    return [{ kind: "stop", topic: current.topic }];
   }
 
-  #other(message: ClientMessage): readonly SessionEffect[] {
-    const present = this.#byTopic.get(message.topic);
-    if (present === undefined) return [send(unmatched(message))];
-    if (!isOf(message, present.successor ?? present)) return [];
-    if (present.phase === "ending") return [send(unmatched(message))];
-    const { event, payload, ref } = message;
-    return [{ kind: "handle", channel: present.id, event, payload, ref }];
+  #event(message: ClientMessage): readonly SessionEffect[] {
+    const current = this.#joins.get(message.topic);
+    if (current === undefined) return unmatched(message);
+    if (!belongsTo(message, current.successor ?? current)) return [];
+    return current.phase === "ending" ? unmatched(message) : [{ kind: "handle", message }];
   }
 
-  #admitted(channel: ChannelId, response: unknown): readonly SessionEffect[] {
-    const joined = this.#byId.get(channel);
-    if (joined?.phase !== "joining") return [];
-    joined.phase = "joined";
-    const { held } = joined;
-    joined.held = [];
-    return [send(reply(joined, "ok", response)), ...held.map(send)];
-  }
-
-  #refused(channel: ChannelId, response: unknown): readonly SessionEffect[] {
-    const joined = this.#byId.get(channel);
-    if (joined?.phase !== "joining") return [];
-    const refusal = send(reply(joined, "error", response));
-    this.#remove(joined);
-    return [refusal];
-  }
-
-  #ended(channel: ChannelId, crashed: boolean): readonly SessionEffect[] {
-    const joined = this.#byId.get(channel);
-    if (joined === undefined) return [];
-    this.#remove(joined);
-    const effects = this.#farewell(joined, crashed);
-    const { successor } = joined;
-    return successor === undefined || this.#isClosed ? effects : [...effects, this.#start(successor)];
-  }
-
-  #farewell(joined: Joined, crashed: boolean): readonly SessionEffect[] {
-    const { joinRef, leaveRef, phase, topic } = joined;
-    if (leaveRef !== undefined) {
-      const left: ServerMessage = {
-        kind: "reply",
-        joinRef,
-        ref: leaveRef,
-        topic,
-        status: "ok",
-        response: {},
-      };
-      return [send(left), send(closed(joined))];
-    }
-    // Told when the next join came.
-    if (phase === "ending") return [];
-    return [send(crashed ? { kind: "crashed", joinRef, topic } : closed(joined))];
-  }
-
-  #answered({ channel, ref, status, response }: Extract<SessionInput, { kind: "answered" }>) {
-    const joined = this.#byId.get(channel);
-    if (joined === undefined) return [];
-    const { joinRef, topic } = joined;
-    return [send({ kind: "reply", joinRef, ref, topic, status, response })];
-  }
-
-  #pushed({ channel, event, payload }: Extract<SessionInput, { kind: "pushed" }>) {
-    const joined = this.#byId.get(channel);
-    if (joined === undefined) return [];
-    const { joinRef, phase, topic } = joined;
-    const message: ServerMessage = { kind: "push", joinRef, topic, event, payload };
-    if (phase !== "joining") return [send(message)];
-    joined.held.push(message);
-    return [];
+  #ended(join: Join, crashed: boolean): readonly SessionEffect[] {
+    const effects = endMessages(join, crashed);
+    return join.successor === undefined ? effects : [...effects, this.#start(join.successor)];
   }
 
   #closed(): readonly SessionEffect[] {
     this.#isClosed = true;
-    const open = [...this.#byId.values()];
-    const ending = open.filter(({ phase }) => phase === "ending");
-    for (const joined of open) joined.phase = "ending";
-    return open
-      .filter((joined) => !ending.includes(joined))
-      .map(({ id }) => ({ kind: "stop", channel: id, reason: "closed" }));
-  }
-
-  #remove({ id, topic }: Joined): void {
-    this.#byId.delete(id);
-    this.#byTopic.delete(topic);
-  }
-
-  /** Nobody is there who could read it. */
-  #sending(effects: readonly SessionEffect[]): readonly SessionEffect[] {
-    return this.#isClosed ? effects.filter(({ kind }) => kind !== "send") : effects;
+    const running = [...this.#joins.values()].filter(({ phase }) => phase !== "ending");
+    for (const join of running) join.phase = "ending";
+    return running.map(({ topic }) => ({ kind: "stop", topic }));
   }
 }
 
-function send(message: ServerMessage): SessionEffect {
-  return { kind: "send", message };
+type Header = Pick<ClientMessage, "joinRef" | "ref" | "topic">;
+
+function endMessages(join: Join, crashed: boolean): readonly SessionEffect[] {
+  const { joinRef, leaveRef, phase, topic } = join;
+  if (leaveRef !== undefined) return [ok({ joinRef, ref: leaveRef, topic }), closed(join)];
+  // The client got `phx_close` when it joined again.
+  if (phase === "ending") return [];
+  return [crashed ? { kind: "send", message: { kind: "crashed", joinRef, topic } } : closed(join)];
 }
 
-function reply(
-  { joinRef, ref, topic }: Omit<ClientMessage, "event" | "payload">,
-  status: string,
-  response: unknown,
-) {
-  return { kind: "reply", joinRef, ref, topic, status, response } as const;
+function reply({ joinRef, ref, topic }: Header, { status, json }: Reply): SessionEffect {
+  return { kind: "send", message: { kind: "reply", joinRef, ref, topic, status, json } };
 }
 
-function unmatched(message: ClientMessage): ServerMessage {
-  return reply(message, "error", { reason: "unmatched topic" });
+function ok(header: Header): SessionEffect {
+  return reply(header, { status: "ok", json: "{}" });
 }
 
-function closed({ joinRef, topic }: Pick<Joined, "joinRef" | "topic">): ServerMessage {
-  return { kind: "closed", joinRef, topic };
+function error(header: Header, reason: string): SessionEffect {
+  return reply(header, { status: "error", json: JSON.stringify({ reason }) });
 }
 
-/** One that names another join is late: meant for a channel that is not there any more. */
-function isOf(message: ClientMessage, join: { readonly joinRef: Ref }): boolean {
+function unmatched(header: Header): readonly SessionEffect[] {
+  return [error(header, "unmatched topic"), { kind: "count", refusal: "topic" }];
+}
+
+function closed({ joinRef, topic }: Header): SessionEffect {
+  return { kind: "send", message: { kind: "closed", joinRef, topic } };
+}
+
+/** False for a late message of an earlier join. */
+function belongsTo(message: ClientMessage, join: Header): boolean {
   return message.joinRef === null || message.joinRef === join.joinRef;
 }

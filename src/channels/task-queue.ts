@@ -1,28 +1,25 @@
-/** One thing after the other: what a channel does, in the order in which it was asked. Tasks do not throw. */
+/** Runs tasks one at a time, in order. A task may return a promise. It must not throw or reject. */
 export class TaskQueue {
   #waiting: (() => unknown)[] = [];
   #isRunning = false;
 
-  /** At once, if nothing is under way: then whoever gave it sees its effects when this returns. */
+  /** Runs the task synchronously if no other task is running. */
   add(task: () => unknown): void {
     this.#waiting.push(task);
     if (!this.#isRunning) this.#run();
   }
 
-  /** What has not begun never will. */
+  /** Drops the tasks that have not started. */
   clear(): void {
     this.#waiting = [];
   }
 
   #run(): void {
     this.#isRunning = true;
-    for (;;) {
-      const task = this.#waiting.shift();
-      if (task === undefined) break;
-      const done = task();
-      if (done instanceof Promise) {
-        // Tasks do not reject either: a rejection would be a bug, and is to be seen as one.
-        void done.then(() => this.#run());
+    for (let task = this.#waiting.shift(); task !== undefined; task = this.#waiting.shift()) {
+      const result = task();
+      if (result instanceof Promise) {
+        void result.then(() => this.#run());
         return;
       }
     }

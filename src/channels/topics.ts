@@ -1,43 +1,32 @@
-import { type ClusterNode, type Logger, type PubSub, type Subscription, TimeoutError } from "rollcall";
-import { checkAlike } from "./alike.ts";
+import type { ClusterNode, Logger, PubSub, Subscription } from "../index.ts";
+import { TimeoutError } from "../kernel/errors.ts";
+import type { FeedSubscription } from "./feed.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
-import type { Broadcast } from "./types.ts";
-import { encodeWithin } from "./wire.ts";
+import { encodeBroadcast } from "./wire.ts";
 
-/** One client in one topic. */
-export interface Listener {
-  deliver(frame: Frame): void;
-}
-
-/** A place in a topic, for one channel. */
-export interface Seat {
-  /** When it resolves, what any node sends from then on arrives here. Undefined: that is so already. */
-  readonly ready: Promise<void> | undefined;
-  /** From now on it is told. */
-  listen(): void;
-  /** Idempotent. */
-  leave(): void;
+/** A client's connection, as a topic sees it. */
+export interface Receiver {
+  send(frame: Frame): void;
 }
 
 interface Topic {
   readonly subscription: Subscription;
-  readonly listeners: Set<Listener>;
-  seats: number;
+  readonly receivers: Set<Receiver>;
+  /** Includes the joins that still wait for `ready`. */
+  joins: number;
+  /** Resolves when the other nodes know of the subscription. Undefined from then on. */
   ready: Promise<void> | undefined;
 }
 
 export interface TopicsParts {
   readonly node: ClusterNode;
   readonly pubsub: PubSub;
-  readonly limits: Pick<ChannelLimits, "outboundBytes" | "settleMs">;
+  readonly limits: Pick<ChannelLimits, "mailbox" | "outboundBytes" | "settleMs">;
   readonly logger: Logger;
 }
 
-/**
- * The topics that have a channel on this node. However many there are, a topic is one subscription, and a message becomes a frame
- * once for all of them.
- */
+/** The topics without history that have clients on this node. Each has one subscription, and encodes each message once. */
 export class Topics {
   readonly #parts: TopicsParts;
   readonly #topics = new Map<string, Topic>();
@@ -51,23 +40,21 @@ export class Topics {
   }
 
   /** @throws what `PubSub.subscribe` throws */
-  take(name: string, listener: Listener): Seat {
+  subscribe(name: string, receiver: Receiver): FeedSubscription {
     const topic = this.#topics.get(name) ?? this.#open(name);
-    topic.seats += 1;
-    let isTaken = true;
+    topic.joins += 1;
+    let hasLeft = false;
     return {
-      get ready() {
-        return topic.ready;
-      },
-      listen: () => {
-        if (isTaken) topic.listeners.add(listener);
+      ready: topic.ready,
+      start: () => {
+        if (!hasLeft) topic.receivers.add(receiver);
       },
       leave: () => {
-        if (!isTaken) return;
-        isTaken = false;
-        topic.listeners.delete(listener);
-        topic.seats -= 1;
-        if (topic.seats > 0) return;
+        if (hasLeft) return;
+        hasLeft = true;
+        topic.receivers.delete(receiver);
+        topic.joins -= 1;
+        if (topic.joins > 0) return;
         this.#topics.delete(name);
         topic.subscription.unsubscribe();
       },
@@ -75,37 +62,31 @@ export class Topics {
   }
 
   /**
-   * Those of this node have it when this returns, as they have what their channels push: so a client sees a broadcast and the
-   * answer to the event that caused it in the order in which its channel made them.
+   * Delivers to local clients synchronously, like a push. So a client sees a handler's pushes, broadcasts and reply in order.
    *
-   * @throws UnsendableError, and what `PubSub.broadcast` throws: then nobody gets it
+   * @throws what `PubSub.broadcast` throws. Then no client gets the message
    */
-  broadcast(name: string, { event, payload }: Broadcast, except?: Listener): void {
-    const frame = this.#encode(name, { event, payload });
-    if (typeof frame === "string") checkAlike(payload);
+  broadcast(name: string, event: string, json: string): void {
     const topic = this.#topics.get(name);
     const { pubsub } = this.#parts;
     if (topic === undefined) {
-      pubsub.broadcast(name, { event, payload });
+      pubsub.broadcast(name, [event, json]);
       return;
     }
-    pubsub.broadcastFrom(topic.subscription, name, { event, payload });
-    fanOut(topic, frame, except);
-  }
-
-  /** @throws UnsendableError */
-  #encode(topic: string, { event, payload }: Broadcast): Frame {
-    return encodeWithin(this.#parts.limits.outboundBytes, { kind: "broadcast", topic, event, payload });
+    pubsub.broadcastFrom(topic.subscription, name, [event, json]);
+    this.#deliver(name, event, json);
   }
 
   #open(name: string): Topic {
-    const { pubsub } = this.#parts;
-    const topic: Topic = {
-      subscription: pubsub.subscribe(name, (message) => this.#received(name, message)),
-      listeners: new Set(),
-      seats: 0,
-      ready: undefined,
-    };
+    const { limits, pubsub } = this.#parts;
+    const subscription = pubsub.subscribe(
+      name,
+      (message, { missed }) => this.#received(name, message, missed),
+      {
+        mailbox: limits.mailbox,
+      },
+    );
+    const topic: Topic = { subscription, receivers: new Set(), joins: 0, ready: undefined };
     this.#topics.set(name, topic);
     topic.ready = this.#settled(name).then(() => {
       topic.ready = undefined;
@@ -113,13 +94,13 @@ export class Topics {
     return topic;
   }
 
-  /** Else a message that another node sends right after the client was let in might pass this node by. */
+  /** Without this wait, a client could miss a broadcast that another node sends right after the join reply. */
   async #settled(name: string): Promise<void> {
     const { limits, logger, node } = this.#parts;
     try {
       await node.settled({ timeoutMs: limits.settleMs });
     } catch (error) {
-      // The channel's own calls tell of a node that is stopped. One that lags must not keep clients out.
+      // A lagging node must not keep clients out. Any other error means that this node has stopped, which closes all clients.
       if (error instanceof TimeoutError)
         logger.warn(
           { topic: name, lagging: error.lagging },
@@ -128,35 +109,23 @@ export class Topics {
     }
   }
 
-  #received(name: string, message: unknown): void {
-    const topic = this.#topics.get(name);
-    if (topic === undefined || topic.listeners.size === 0) return;
-    // Anybody may broadcast there.
-    if (!isBroadcast(message)) {
-      this.#parts.logger.warn({ topic: name }, "A broadcast without an event was dropped.");
-      return;
-    }
-    try {
-      fanOut(topic, this.#encode(name, message));
-    } catch (error) {
-      this.#parts.logger.warn(
-        { topic: name, error },
-        "A broadcast that cannot be sent to clients was dropped.",
-      );
-    }
+  #received(topic: string, message: unknown, missed: number): void {
+    const { logger } = this.#parts;
+    if (missed > 0) logger.warn({ topic, missed }, "Broadcasts were dropped (see limits.mailbox).");
+    // Other code can use a pub-sub with the same name.
+    const [event, json]: readonly unknown[] = Array.isArray(message) ? message : [];
+    if (typeof event === "string" && typeof json === "string") this.#deliver(topic, event, json);
+    else logger.warn({ topic }, "A message was dropped, because it was not sent by broadcast().");
   }
-}
 
-function fanOut({ listeners }: Topic, frame: Frame, except?: Listener): void {
-  for (const listener of listeners) if (listener !== except) listener.deliver(frame);
-}
-
-function isBroadcast(message: unknown): message is Broadcast {
-  return (
-    typeof message === "object" &&
-    message !== null &&
-    "event" in message &&
-    typeof message.event === "string" &&
-    "payload" in message
-  );
+  #deliver(topic: string, event: string, json: string): void {
+    const receivers = this.#topics.get(topic)?.receivers;
+    if (receivers === undefined || receivers.size === 0) return;
+    const { limits, logger } = this.#parts;
+    const frame = encodeBroadcast(topic, event, json);
+    // The sender checks the size too, but its limit may be higher.
+    if (frame.length > limits.outboundBytes)
+      logger.warn({ topic, event }, "A broadcast was too large and was dropped (see limits.outboundBytes).");
+    else for (const receiver of receivers) receiver.send(frame);
+  }
 }

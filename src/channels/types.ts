@@ -1,168 +1,190 @@
-import type { IncomingMessage, Server, ServerResponse } from "node:http";
-import type { Server as SecureServer } from "node:https";
-import type { Duplex } from "node:stream";
+import type { IncomingHttpHeaders } from "node:http";
+import type { Server } from "node:net";
 import type {
-  ClusterNode,
-  ExitReason,
+  AnyObjectType,
+  Args,
   Logger,
-  Pid,
-  Presence,
-  PresenceMeta,
-  Presences,
-  Process,
-  PubSub,
-} from "rollcall";
-import type { Answer } from "./answer.ts";
+  ObjectStore,
+  Read,
+  Remote,
+  Result,
+  StandardSchema,
+} from "../index.ts";
 import type { ChannelLimits } from "./limits.ts";
-import type { CheckOrigin } from "./origin.ts";
-import type { ConnectRequest } from "./request.ts";
+import type { ChannelStats } from "./stats.ts";
 
-type Awaitable<T> = T | PromiseLike<T>;
+/** A value, or a promise of it. */
+export type Maybe<T> = T | Promise<T>;
 
-/** What the server keeps about a client, if nothing else is said of its type: what `connect` gave. Each channel has a copy. */
-export type Assigns = Record<string, unknown>;
+/** Finds the route of topic `T` among the routes `A` of an application. */
+export type Route<A, T> = A extends { topic: infer P } ? (T extends P ? A : never) : never;
 
-/** Why a channel ends. */
-export type ChannelEnd =
-  /** The client left. */
-  | { readonly kind: "left" }
-  /** The client joined the topic anew, which ends the earlier channel. */
-  | { readonly kind: "rejoined" }
-  /** The client is gone, or was sent away. */
-  | { readonly kind: "closed" }
-  /** `context.stop()`. */
-  | { readonly kind: "stopped" }
-  /** One of its functions threw. */
-  | { readonly kind: "error"; readonly error: unknown }
-  /** Its process ended otherwise: by `exit`, by a clash of names, with its node. */
-  | { readonly kind: "exited"; readonly reason: ExitReason };
+type Schemas = Record<string, StandardSchema<object>>;
+/** The input or output type of each schema, by event. */
+type Side<S extends Schemas, W extends "input" | "output"> = {
+  [E in keyof S]: NonNullable<S[E]["~standard"]["types"]>[W];
+};
+/** The topics that a pattern matches. */
+type Topic<P> = P extends `${infer Start}*` ? `${Start}${string}` : P;
+type Send<O> = <E extends keyof O>(event: E, payload: O[E]) => Promise<void>;
+/** The calls that accept the user as their third argument. */
+type Safe<C, U> = {
+  [K in keyof C]: C[K] extends (self: never, input: never, user: U) => unknown ? K : never;
+}[keyof C];
 
-/**
- * What clients can do in a topic. Each client that joins has a process, in which these functions run, one at a time and in the
- * order in which things came. One that throws ends the process: the client is told, and joins again by itself. After
- * Phoenix.Channel.
- */
-export interface Channel<State extends object = Assigns> {
-  /** Pushes `presence_state` to everybody who joins, and then each `presence_diff`: what `Presence` of the client reads. */
-  readonly presence?: boolean;
-  /** `ok(response?)` lets the client in, `refuse(reason?)` keeps it out. What is pushed here arrives right after the answer. */
-  join(payload: unknown, context: ChannelContext<State>): Awaitable<Answer>;
-  /** An event that the client pushed. What it returns answers it, if anything. Without this function events are an error. */
-  handleIn?(event: string, payload: unknown, context: ChannelContext<State>): Awaitable<Answer | undefined>;
-  /** A message to the process, sent, published or broadcast by others. What it returns answers a call. */
-  handleInfo?(message: unknown, context: ChannelContext<State> & { readonly from: Pid | undefined }): unknown;
-  /** Once, if the client had been let in. The process lives until it is done, but no longer than `closeMs`. */
-  terminate?(end: ChannelEnd, context: ChannelContext<State>): Awaitable<void>;
-}
+/** The fields that every user has. `connect` may add others. */
+export type User = {
+  /** Identifies the user for `disconnect` and for presence. Not empty. */
+  id: string;
+  /** When the connection is closed, in milliseconds since 1970. The client then reconnects with a fresh token. */
+  expiresMs?: number;
+};
 
-/** One client in one topic. */
-export interface ChannelContext<State extends object = Assigns> {
-  readonly topic: string;
-  /** Its own: a copy of what `connect` gave, to be changed as you like. */
-  readonly assigns: State;
-  readonly node: ClusterNode;
-  /** It can be registered, monitored, called; and put into groups. It ends with the channel. */
-  readonly process: Process;
-  /** Aborted when the channel is to end: what it waits for is not wanted any more. */
-  readonly signal: AbortSignal;
-  readonly presence: ChannelPresence;
-  /** To this client. @throws UnsendableError for what neither JSON nor bytes can say, and for more than `limits.outboundBytes` */
-  push(event: string, payload?: unknown): void;
+/** The argument of `connect`. */
+export type ConnectRequest = {
+  /** The client's `authToken`, or else `params.token`. */
+  token?: string;
+  /** The query parameters. Nested ones keep their brackets, as in `a[b]`. */
+  params: Record<string, string>;
+  headers: IncomingHttpHeaders;
+};
+
+/** One client's join of one topic. */
+export type Visit<U> = {
+  /** The value that `connect` returned. */
+  user: U;
+  /** The part of the topic that `*` matched. Empty if the pattern has no `*`. */
+  key: string;
+  /** The client's join parameters. They are not validated. */
+  params: Record<string, unknown>;
+  /** Aborted when the client leaves, is refused or loses its connection. */
+  signal: AbortSignal;
+};
+
+/** The argument of a channel's `join`, and the second argument of its handlers. */
+export type Context<U, O> = Visit<U> & {
+  /** Sends an event to this client. During `join`, it is held until the client is admitted. Failures reject and are logged. */
+  push: Send<O>;
+  /** Sends an event to all clients in the topic, on all nodes. With `history`, it resolves when saved. Failures reject and are logged. */
+  broadcast: Send<O>;
   /**
-   * To all clients in the topic, on all nodes.
+   * Replaces the metadata of this client's presence.
    *
-   * @throws UnsendableError for what neither JSON nor bytes can say, for bytes within JSON, and for more than
-   *   `limits.outboundBytes`; and what `PubSub.broadcast` throws
+   * @throws InvalidArgumentError if `meta` is not a plain JSON object or the channel has no `presence`; LimitExceededError
    */
-  broadcast(event: string, payload?: unknown): void;
-  /** To all but this one. */
-  broadcastFrom(event: string, payload?: unknown): void;
-  /** Ends the channel as if the client had left, when what came before is done. The client does not join again by itself. */
-  stop(): void;
+  track(meta: object): void;
+};
+
+export interface ChannelsOptions<U> {
+  /** Authenticates a client. Return undefined to refuse it. An error also refuses it, and is logged. */
+  connect(request: ConnectRequest): Maybe<U | undefined>;
+  /** Saves the messages of channels with `history`. Without a store, clients get a `reset` when a topic's owner is killed. */
+  store?: ObjectStore | undefined;
+  /** The path that clients connect to. Default: `/socket`. */
+  path?: string | undefined;
+  /**
+   * The pages that may connect: `https://example.com`, `//example.com` (any scheme), `//*.example.com` (subdomains) or `*` (all).
+   * Default: pages of the host that they connect to.
+   */
+  origins?: readonly string[] | undefined;
+  limits?:
+    | ({ [L in keyof ChannelLimits]?: number | undefined } & Record<string, number | undefined>)
+    | undefined;
+  /**
+   * Applications with the same name share their topics in the cluster. It is also the name of the pub-sub that holds their
+   * presences. Default: `channels` for the default path, else a name derived from `path`.
+   */
+  name?: string | undefined;
+  /** Default: warnings and errors go to standard error. */
+  logger?: Logger | undefined;
 }
 
-/** Who is in the topic, as far as this channel says so, and as far as it can see. */
-export interface ChannelPresence {
-  track(key: string, meta?: object): PresenceMeta;
-  update(key: string, meta: object | ((meta: PresenceMeta) => object)): PresenceMeta;
-  untrack(key?: string): void;
-  list(): Presences;
-  getByKey(key: string): readonly PresenceMeta[];
-}
+/** An application's channels on one node. `U` is its user, and `A` the union of its routes. */
+export interface Channels<U, A> extends AsyncDisposable {
+  /**
+   * Adds a channel. The handlers of one client in one topic run one at a time, in order.
+   *
+   * @param pattern a topic, or a prefix followed by `*`. The longest match wins
+   * @throws InvalidArgumentError
+   */
+  channel<
+    P extends string,
+    I extends Schemas,
+    O extends Schemas,
+    H extends {
+      [E in keyof I]: (input: Side<I, "output">[E], context: Context<U, Side<O, "input">>) => unknown;
+    },
+  >(
+    pattern: P,
+    options: {
+      /** The events that clients may push, each with the schema of its input. */
+      accepts: I;
+      /** The events that the server sends. Clients get the output of the schema. */
+      emits: O;
+      /** Keeps recent broadcasts, so that a client that reconnects gets those it missed, or a `reset`. */
+      history?: boolean;
+      /** Tracks each client under `user.id`, and sends the topic's presences to all of them. */
+      presence?: boolean;
+      /** Runs at every join and rejoin. Only `true` admits the client. */
+      join(context: Context<U, Side<O, "input">>): Maybe<boolean>;
+      /** A handler for each accepted event. Its result is the reply, and must be plain JSON. */
+      on: H;
+    },
+  ): Channels<U, A | { topic: Topic<P>; input: Side<I, "input">; emits: Side<O, "output">; on: H }>;
 
-export interface SocketOptions<State extends object = Assigns> {
-  readonly node: ClusterNode;
-  /** What clients give to `new Socket(…)`: below it are `/websocket` and `/longpoll`. Default `/socket`. */
-  readonly path?: string | undefined;
-  /** By topic, or by the beginning of topics with a `*` behind it; of several the longest counts. */
-  readonly channels: Readonly<Record<string, Channel<State>>>;
-  /** Who may connect: gives what is known of the client, or `refuse()`. Throwing refuses too, and is logged. Default: everybody. */
-  readonly connect?: ((request: ConnectRequest) => Awaitable<State | Answer>) | undefined;
-  /** By what `disconnect` finds all sockets of, say, one user. */
-  readonly id?: ((assigns: State) => string | undefined) | undefined;
-  /** Default: pages of the host that they connect to. */
-  readonly checkOrigin?: CheckOrigin | undefined;
-  /** Sockets of one name share their topics, in the whole cluster. As the `name` of `createPubSub`; default `channels`. */
-  readonly name?: string | undefined;
-  readonly limits?: Partial<ChannelLimits> | undefined;
-  /** Told of channels that crash, and of clients that are sent away. Default: standard error, warnings and errors only. */
-  readonly logger?: Logger | undefined;
-}
+  /**
+   * Shows clients the current value of an object's read. The object's key is what `*` matched, or the pattern if it has no `*`.
+   *
+   * @throws InvalidArgumentError, also if a listed call is not `checked`
+   */
+  live<
+    P extends string,
+    D extends AnyObjectType,
+    R extends Read<D>,
+    C extends Safe<D["definition"]["calls"], U> & keyof Remote<D> = never,
+  >(
+    pattern: P,
+    type: D,
+    options: {
+      /** Runs at every join and rejoin. Only `true` admits the client. */
+      join(visit: Visit<U>): Maybe<boolean>;
+      read: R;
+      /** The arguments of the read. Each distinct list costs one watch per node. */
+      args?(visit: Visit<U>): [...Args<Remote<D>[R]>];
+      /** The calls that clients may make. They get `(self, input, user)`. */
+      calls?: C[];
+    },
+  ): Channels<U, A | { topic: Topic<P>; value: Result<Remote<D>[R]>; calls: Pick<Remote<D>, C> }>;
 
-export interface DrainOptions {
-  /** How many sockets are closed at once. Default 1,000. */
-  readonly batch?: number | undefined;
-  /** How long to wait between two batches, for those who come back to be served elsewhere. Default 2,000. */
-  readonly everyMs?: number | undefined;
-}
+  /**
+   * Addresses a topic from outside its handlers. This node needs no clients and no `attach`.
+   *
+   * @throws InvalidArgumentError if no channel matches the topic
+   */
+  to<T extends string>(topic: T): Route<A, T> extends { emits: infer O } ? { broadcast: Send<O> } : never;
 
-export interface SocketStats {
-  readonly webSockets: number;
-  readonly longPolls: number;
-  readonly channels: number;
-  /** Topics with a channel on this node. */
-  readonly topics: number;
-  /** Since the start. */
-  readonly refused: {
-    readonly origin: number;
-    readonly version: number;
-    readonly connect: number;
-    readonly full: number;
-  };
-  /** Sockets that were sent away, since the start. */
-  readonly closed: {
-    readonly idle: number;
-    readonly slow: number;
-    readonly malformed: number;
-    readonly disconnected: number;
-  };
-  readonly crashes: number;
-  /** Bytes for clients that long-poll, which get none. */
-  readonly binaryDropped: number;
-}
+  /**
+   * Serves `path` on a `node:http` or `node:https` server: Express's `listen()`, `fastify.server` or Hono's `serve()`. The
+   * server's own listeners get all other requests and upgrades.
+   *
+   * @throws InvalidArgumentError
+   */
+  attach(server: Server): this;
 
-/** What a message to all clients of a topic is, on the pub-sub. Who subscribes there gets these; who broadcasts one reaches them. */
-export interface Broadcast {
-  readonly event: string;
-  readonly payload: unknown;
-}
+  /** Closes this user's connections on all nodes, and refuses those whose `connect` is running. Clients then reconnect. */
+  disconnect(userId: string): void;
 
-/** Serves the clients of one path on one node. */
-export interface PhoenixSocket extends AsyncDisposable {
-  readonly pubsub: PubSub;
-  readonly presence: Presence;
-  /** Serves the path on this server from now on. What is not for it goes to the other listeners of the server, as before. */
-  attach(server: Server | SecureServer): void;
-  /** For servers of your own making: false for a request that is for somebody else, which is left alone. */
-  handleRequest(request: IncomingMessage, response: ServerResponse): boolean;
-  handleUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): boolean;
-  /** To all clients in a topic, on all nodes. @throws UnsendableError, and what `PubSub.broadcast` throws */
-  broadcast(topic: string, event: string, payload?: unknown): void;
-  /** Closes all sockets of this id, on all nodes. Their clients connect again, and can be refused then. */
-  disconnect(id: string): void;
-  /** Takes no new sockets, and sends those that there are to the other nodes, batch by batch. Resolves when all channels have ended. */
-  drain(options?: DrainOptions): Promise<void>;
-  /** Closes everything, at once, and resolves when all channels have ended. Idempotent; it also happens when the node stops. */
-  stop(): Promise<void>;
-  stats(): SocketStats;
+  /**
+   * Refuses new connections and closes the present ones in batches, each after its running calls have replied. Resolves when they
+   * are closed and this node's broadcasts are saved. `node.drain()` calls it.
+   */
+  drain(): Promise<void>;
+
+  /** Closes all connections at once, detaches from the servers and stops hosting histories. Idempotent. Stopping the node calls it. */
+  close(): Promise<void>;
+
+  stats(): ChannelStats;
+
+  /** Only a type, for `connect<typeof app>()` in the client. */
+  readonly routes: A;
 }

@@ -3,85 +3,67 @@ import type { Duplex } from "node:stream";
 import { WebSocketServer } from "ws";
 import type { Clients } from "./clients.ts";
 import type { ChannelLimits } from "./limits.ts";
-import { headerOf, PROTOCOL, paramsOf, speaksVersion, tokenOfProtocols } from "./request.ts";
-import { WebSocketTransport } from "./websocket.ts";
+import { headerOf, tokenOfProtocols } from "./request.ts";
+import { clock } from "./system.ts";
+import { WebSocketGroup, WebSocketTransport } from "./websocket.ts";
 
-const OWN_PARAMS = new Set(["vsn"]);
+const PROTOCOL = "phoenix";
 
-/** The beginning of WebSockets. Who is refused is told so by HTTP, before there is one. */
+/** Performs WebSocket handshakes. A refused client gets an HTTP status. */
 export class WebSocketHttp {
   readonly #clients: Clients;
-  readonly #limits: ChannelLimits;
+  readonly #group: WebSocketGroup;
   readonly #server: WebSocketServer;
 
   constructor(clients: Clients, limits: ChannelLimits) {
     this.#clients = clients;
-    this.#limits = limits;
+    this.#group = new WebSocketGroup(limits);
     this.#server = new WebSocketServer({
       noServer: true,
+      clientTracking: false,
       maxPayload: limits.frameBytes,
-      // A client that offers protocols closes if none of them is chosen.
+      // A client that offers subprotocols closes unless the server selects one.
       handleProtocols: (offered) => (offered.has(PROTOCOL) ? PROTOCOL : false),
+    });
+    this.#server.on("wsClientError", (_error, socket) => {
+      clients.countRefusal("version");
+      this.#refuse(socket, "400 Bad Request");
     });
   }
 
   get size(): number {
-    return this.#server.clients.size;
+    return this.#group.size;
   }
 
-  handle(request: IncomingMessage, socket: Duplex, head: Buffer, query: URLSearchParams): void {
-    // Whoever hangs up is not answered.
-    socket.on("error", () => {});
-    void this.#begin(request, socket, head, query);
-  }
-
-  async #begin(
+  /** Never rejects. */
+  async handle(
     request: IncomingMessage,
     socket: Duplex,
     head: Buffer,
     query: URLSearchParams,
   ): Promise<void> {
-    if (!this.#clients.isFromAllowed(request)) {
-      this.#refuse(socket, "403 Forbidden");
-      return;
-    }
-    if (!speaksVersion(query)) {
-      this.#clients.counts.refused.version += 1;
-      this.#refuse(socket, "403 Forbidden");
-      return;
-    }
-    const client = await this.#clients.admit(request, {
-      params: paramsOf(query, OWN_PARAMS),
-      authToken: tokenOfProtocols(headerOf(request.headers, "sec-websocket-protocol")),
-      transport: "websocket",
-    });
-    if (client.kind !== "admitted") {
-      this.#refuse(socket, client.kind === "full" ? "503 Service Unavailable" : "403 Forbidden");
-      return;
-    }
-    let isOpen = false;
-    socket.once("close", () => {
-      if (!isOpen) client.giveUp();
-    });
-    if (socket.destroyed) {
-      client.giveUp();
-      isOpen = true;
-      return;
-    }
-    this.#server.handleUpgrade(request, socket, head, (opened) => {
-      isOpen = true;
-      const transport = new WebSocketTransport(opened, this.#limits, (cause) =>
-        this.#clients.countClosed(cause),
-      );
-      client.open(transport);
+    socket.on("error", ignore);
+    if (!this.#clients.checkOrigin(request)) return this.#refuse(socket, "403 Forbidden");
+    const authToken = tokenOfProtocols(headerOf(request.headers, "sec-websocket-protocol"));
+    const admission = await this.#clients.admit(request, query, authToken);
+    if (admission.kind !== "admitted")
+      return this.#refuse(socket, admission.kind === "full" ? "503 Service Unavailable" : "403 Forbidden");
+    if (socket.destroyed) return admission.cancel();
+    // If the handshake fails, `ws` does not call back.
+    socket.once("close", admission.cancel);
+    this.#server.handleUpgrade(request, socket, head, (webSocket) => {
+      socket.off("close", admission.cancel);
+      admission.open(new WebSocketTransport(webSocket, socket, this.#group));
     });
   }
 
-  /** Whoever neither reads this nor hangs up would keep the connection for ever: nothing else watches one that asked for an upgrade. */
+  /** The HTTP server's timeouts do not apply after an upgrade request, so a client that never reads needs one here. */
   #refuse(socket: Duplex, status: string): void {
-    const patience = setTimeout(() => socket.destroy(), this.#limits.closeMs);
-    socket.once("close", () => clearTimeout(patience));
-    socket.once("finish", () => socket.destroy());
+    if (socket.destroyed) return;
+    const destroy = (): void => void socket.destroy();
+    socket.once("close", clock.after(this.#group.limits.closeMs, destroy)).once("finish", destroy);
     socket.end(`HTTP/1.1 ${status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n`);
   }
 }
+
+function ignore(): void {}

@@ -1,98 +1,154 @@
-import type { RawData, WebSocket } from "ws";
-import type { ServedTransport } from "./clients.ts";
-import type { CloseCause, Connection } from "./connection.ts";
+import type { Duplex } from "node:stream";
+import type { WebSocket } from "ws";
+import type { Cancel } from "../kernel/clock.ts";
+import type { Connection, Transport } from "./connection.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
+import type { CloseCause } from "./stats.ts";
+import { clock, monotonicMs } from "./system.ts";
 
-/** What the client is told when it is sent away. It connects again after any of them. */
-export const CLOSE_CODES: Readonly<Record<CloseCause, number>> = {
+/** Clients reconnect after each of these. */
+const CLOSE_CODES: Readonly<Record<CloseCause, number>> = {
   disconnected: 1001,
+  expired: 1001,
   idle: 1001,
   malformed: 1007,
   restart: 1012,
   slow: 1008,
+  tooLarge: 1009,
 };
+const AS_TEXT = { binary: false };
+/** A corked socket is flushed early at this size. Larger writes save nothing, and would hold memory until the turn ends. */
+const MAX_CORKED_BYTES = 64 * 1024;
 
-/** Frames to and from one WebSocket. Too long ones are refused by package `ws`, with 1009. */
-export class WebSocketTransport implements ServedTransport {
-  readonly takesBytes = true;
-  readonly #socket: WebSocket;
-  readonly #limits: ChannelLimits;
-  readonly #onClose: (cause: CloseCause) => void;
-  #connection: Connection | undefined;
-  #isClosing = false;
-  #isPaused = false;
-  readonly #idle: NodeJS.Timeout;
-  #patience: NodeJS.Timeout | undefined;
+/** The state that the WebSockets of one application share. */
+export class WebSocketGroup {
+  readonly limits: ChannelLimits;
+  /** The number of WebSockets whose TCP connection is open. */
+  size = 0;
+  #corked: WebSocketTransport[] = [];
 
-  /** @param onClose told when, and why, it closes of its own accord */
-  constructor(socket: WebSocket, limits: ChannelLimits, onClose: (cause: CloseCause) => void) {
-    this.#socket = socket;
-    this.#limits = limits;
-    this.#onClose = onClose;
-    this.#idle = setTimeout(() => this.#idled(), limits.idleMs);
+  constructor(limits: ChannelLimits) {
+    this.limits = limits;
   }
 
-  serve(connection: Connection): void {
-    const socket = this.#socket;
-    this.#connection = connection;
-    socket.on("message", (data: RawData, isBinary: boolean) => {
-      this.#idle.refresh();
-      if (this.#isClosing) return;
-      const bytes = bytesOf(data);
-      connection.receive(isBinary ? bytes : bytes.toString());
+  /** All frames for a socket in one turn of the event loop then take one system call. */
+  flushAtEndOfTurn(transport: WebSocketTransport): void {
+    if (this.#corked.push(transport) > 1) return;
+    clock.endOfTurn(() => {
+      const corked = this.#corked;
+      this.#corked = [];
+      for (const each of corked) each.flush();
     });
-    socket.on("ping", () => this.#idle.refresh());
-    socket.on("pong", () => this.#idle.refresh());
-    // A frame that is too long, or none: `ws` closes, and `close` follows.
-    socket.on("error", () => {});
-    socket.on("close", () => {
-      this.#isClosing = true;
-      clearTimeout(this.#idle);
-      clearTimeout(this.#patience);
-      connection.closed();
-    });
-  }
-
-  send(frame: Frame): void {
-    if (this.#isClosing) return;
-    this.#socket.send(frame);
-    if (this.#socket.bufferedAmount > this.#limits.outboundBytes) this.close("slow");
-  }
-
-  close(cause: CloseCause): void {
-    if (this.#isClosing) return;
-    this.#isClosing = true;
-    this.#onClose(cause);
-    clearTimeout(this.#idle);
-    // Reading has to go on for the client's own goodbye to be seen.
-    if (this.#isPaused) this.#socket.resume();
-    this.#socket.close(CLOSE_CODES[cause], cause);
-    this.#patience = setTimeout(() => this.#socket.terminate(), this.#limits.closeMs);
-    // Its channels need not wait for a client that may never say goodbye.
-    this.#connection?.closed();
-  }
-
-  pause(): void {
-    if (this.#isClosing) return;
-    this.#isPaused = true;
-    this.#socket.pause();
-  }
-
-  resume(): void {
-    this.#isPaused = false;
-    this.#idle.refresh();
-    this.#socket.resume();
-  }
-
-  #idled(): void {
-    // It is this side that does not listen.
-    if (this.#isPaused) this.#idle.refresh();
-    else this.close("idle");
   }
 }
 
-function bytesOf(data: RawData): Buffer {
-  if (Buffer.isBuffer(data)) return data;
-  return Array.isArray(data) ? Buffer.concat(data) : Buffer.from(data);
+/** Carries frames over one WebSocket. */
+export class WebSocketTransport implements Transport {
+  readonly #webSocket: WebSocket;
+  readonly #socket: Duplex;
+  readonly #group: WebSocketGroup;
+  #connection: Connection | undefined;
+  #isCorked = false;
+  #corkedBytes = 0;
+  #lastReadMs = monotonicMs();
+  /** Cancels the idle timer or, once closing, the wait for the client's close frame. */
+  #cancelTimer: Cancel | undefined;
+
+  /** @param socket the TCP connection under `webSocket` */
+  constructor(webSocket: WebSocket, socket: Duplex, group: WebSocketGroup) {
+    this.#webSocket = webSocket;
+    this.#socket = socket;
+    this.#group = group;
+  }
+
+  /** The close frame follows the data, so closing discards nothing. */
+  get hasUnsent(): boolean {
+    return false;
+  }
+
+  serve(connection: Connection): void {
+    this.#connection = connection;
+    this.#group.size += 1;
+    this.#armIdle(this.#group.limits.idleMs);
+    const onControlFrame = (): void => {
+      this.#lastReadMs = monotonicMs();
+      // `ws` answers each ping, also to a client that does not read.
+      this.#closeIfSlow();
+    };
+    this.#webSocket
+      .on("message", (data: Buffer, isBinary: boolean) => {
+        this.#lastReadMs = monotonicMs();
+        connection.receive(isBinary ? data : data.toString());
+      })
+      .on("ping", onControlFrame)
+      .on("pong", onControlFrame)
+      // `ws` has already sent its close frame.
+      .on("error", ({ code }: NodeJS.ErrnoException) =>
+        connection.close(
+          code?.endsWith("_LENGTH") && code.includes("UNSUPPORTED") ? "tooLarge" : "malformed",
+        ),
+      )
+      .on("close", () => {
+        this.#group.size -= 1;
+        this.#cancelTimer?.();
+        connection.closed();
+      });
+  }
+
+  send(frame: Frame): void {
+    if (!this.#isCorked) {
+      this.#isCorked = true;
+      this.#socket.cork();
+      this.#group.flushAtEndOfTurn(this);
+    }
+    this.#webSocket.send(frame, AS_TEXT);
+    this.#corkedBytes += frame.length;
+    if (this.#corkedBytes < MAX_CORKED_BYTES) return;
+    this.#corkedBytes = 0;
+    this.#socket.uncork();
+    this.#socket.cork();
+    this.#closeIfSlow();
+  }
+
+  flush(): void {
+    if (!this.#isCorked) return;
+    this.#isCorked = false;
+    this.#corkedBytes = 0;
+    this.#socket.uncork();
+    this.#closeIfSlow();
+  }
+
+  close(cause: CloseCause): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = clock.after(this.#group.limits.closeMs, () => this.#webSocket.terminate());
+    // The client's close frame must be read.
+    this.#webSocket.resume();
+    this.#webSocket.close(CLOSE_CODES[cause], cause);
+    this.flush();
+  }
+
+  pause(): void {
+    this.#webSocket.pause();
+  }
+
+  resume(): void {
+    this.#lastReadMs = monotonicMs();
+    this.#webSocket.resume();
+  }
+
+  #closeIfSlow(): void {
+    if (this.#webSocket.bufferedAmount - this.#corkedBytes > this.#group.limits.outboundBytes)
+      this.#connection?.close("slow");
+  }
+
+  #armIdle(delayMs: number): void {
+    this.#cancelTimer = clock.after(delayMs, () => {
+      // While reading is paused, the silence is not the client's.
+      const silentMs = this.#connection?.isPaused === true ? 0 : monotonicMs() - this.#lastReadMs;
+      const { idleMs } = this.#group.limits;
+      if (silentMs >= idleMs) this.#connection?.close("idle");
+      else this.#armIdle(idleMs - silentMs);
+    });
+  }
 }

@@ -1,34 +1,19 @@
-import type { ClientMessage, Frame, Ref, ServerMessage } from "./messages.ts";
+import { LimitExceededError } from "../kernel/errors.ts";
+import type { ClientMessage, Ref, ServerMessage } from "./messages.ts";
 
-// Version 2 of the protocol, as npm `phoenix` speaks it: text frames are JSON arrays of five; in binary frames a byte for the kind
-// and one for the length of each text of the header are followed by these texts, and by the payload.
+// Version 2 of the Phoenix protocol. A text frame is the JSON array [join_ref, ref, topic, event, payload]. A client's binary frame
+// has a kind byte, one length byte for each of these four strings, the strings, and then the payload.
 
-const PUSH = 0;
-const REPLY = 1;
-const BROADCAST = 2;
-/** What one byte can tell. */
-const HEADER_TEXT_BYTES = 255;
+export const HEARTBEAT_TOPIC = "phoenix";
+/** The maximum size of a topic, an event or a reference. Binary frames store each length in one byte. */
+export const HEADER_BYTES = 255;
+const BINARY_PUSH = 0;
 
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-const encoder = new TextEncoder();
 
-/** A client sent what is no frame of this protocol. */
+/** A client sent a frame that violates the protocol. */
 export class MalformedFrameError extends Error {
   override readonly name = "MalformedFrameError";
-}
-
-/** A program of this server wants to send what the protocol has no frame for. */
-export class UnsendableError extends Error {
-  override readonly name = "UnsendableError";
-}
-
-/** A payload that is JSON already: what many are told need be encoded only once. */
-export class EncodedJson {
-  readonly text: string;
-
-  constructor(text: string) {
-    this.text = text;
-  }
 }
 
 /** @throws MalformedFrameError */
@@ -44,110 +29,66 @@ export function decodeText(text: string, payloadDepth: number): ClientMessage {
   return { joinRef: checkRef(joinRef), ref: checkRef(ref), topic, event: checkHeader(event), payload };
 }
 
-/** @throws MalformedFrameError */
-export function decodeBinary(bytes: Uint8Array): ClientMessage {
-  if (bytes[0] !== PUSH) throw new MalformedFrameError("A binary frame of a client must be a push.");
+/**
+ * Decodes only the header, which is enough to refuse the frame with a reply.
+ *
+ * @throws MalformedFrameError
+ */
+export function decodeBinaryHeader(bytes: Uint8Array): Omit<ClientMessage, "payload"> {
+  if (bytes[0] !== BINARY_PUSH) throw new MalformedFrameError("A binary frame of a client must be a push.");
   const lengths = bytes.subarray(1, 5);
   if (lengths.length < 4) throw new MalformedFrameError("A binary frame is incomplete (lengths).");
-  let at = 5;
+  let offset = 5;
   const texts = [...lengths].map((length) => {
-    const text = bytes.subarray(at, at + length);
+    const text = bytes.subarray(offset, offset + length);
     if (text.length < length) throw new MalformedFrameError("A binary frame is incomplete (header).");
-    at += length;
+    offset += length;
     return decodeUtf8(text);
   });
   const [joinRef = "", ref = "", topic = "", event = ""] = texts;
-  // A copy: what came may be a part of something larger, which would be kept along with it.
-  const payload = new Uint8Array(bytes.subarray(at));
-  return { joinRef: joinRef === "" ? null : joinRef, ref: ref === "" ? null : ref, topic, event, payload };
+  return { joinRef: joinRef === "" ? null : joinRef, ref: ref === "" ? null : ref, topic, event };
 }
 
-/** @throws UnsendableError when no frame can say it */
-export function encode(message: ServerMessage): Frame {
-  const { topic } = message;
+export function encode(message: ServerMessage): string {
+  const { joinRef, topic } = message;
   switch (message.kind) {
     case "reply": {
-      const { joinRef, ref, status, response } = message;
-      const bytes = bytesOf(response);
-      if (bytes !== undefined) return encodeBinary(REPLY, [joinRef ?? "", ref ?? "", topic, status], bytes);
-      return encodeText([joinRef, ref, topic, "phx_reply"], { status, response });
+      const payload = `{"status":"${message.status}","response":${message.json}}`;
+      return encodePush(framePrefix(joinRef, message.ref, topic), "phx_reply", payload);
     }
-    case "push": {
-      const { joinRef, event, payload } = message;
-      const bytes = bytesOf(payload);
-      if (bytes !== undefined) return encodeBinary(PUSH, [joinRef ?? "", topic, event], bytes);
-      return encodeText([joinRef, null, topic, event], payload);
-    }
-    case "broadcast": {
-      const { event, payload } = message;
-      const bytes = bytesOf(payload);
-      if (bytes !== undefined) return encodeBinary(BROADCAST, [topic, event], bytes);
-      return encodeText([null, null, topic, event], payload);
-    }
+    case "push":
+      return encodePush(framePrefix(joinRef, null, topic), message.event, message.json);
     case "closed":
-      return encodeText([message.joinRef, message.joinRef, topic, "phx_close"], {});
+      return encodePush(framePrefix(joinRef, joinRef, topic), "phx_close", "{}");
     case "crashed":
-      // Why is in the log of this server: it is nothing for clients.
-      return encodeText([message.joinRef, message.joinRef, topic, "phx_error"], { reason: "crashed" });
+      // The cause is only for the server's log.
+      return encodePush(framePrefix(joinRef, joinRef, topic), "phx_error", '{"reason":"crashed"}');
   }
+}
+
+/** The start of a frame, up to the event. It is the same for all pushes of one join. */
+export function framePrefix(joinRef: Ref, ref: Ref, topic: string): string {
+  return JSON.stringify([joinRef, ref, topic]).slice(0, -1);
+}
+
+export function encodePush(prefix: string, event: string, json: string): string {
+  return `${prefix},${JSON.stringify(event)},${json}]`;
+}
+
+export function encodeBroadcast(topic: string, event: string, json: string): Buffer {
+  return Buffer.from(encode({ kind: "push", joinRef: null, topic, event, json }));
 }
 
 /**
- * For what channels say. A client that is sent more than may wait for it is taken for a slow one, and closed: again each time that
- * it comes back, while whoever said so much would not even know.
+ * A frame over `outboundBytes` would close the client as a slow reader, again after every reconnect, without an error for the sender.
  *
- * @throws UnsendableError also when the frame has more than so many bytes
+ * @throws LimitExceededError
  */
-export function encodeWithin(outboundBytes: number, message: ServerMessage): Frame {
-  const frame = encode(message);
-  const bytes = Buffer.byteLength(frame);
-  if (bytes <= outboundBytes) return frame;
-  throw new UnsendableError(
-    `The frame for ${describe(message)} has ${bytes} bytes. The most is ${outboundBytes} (limits.outboundBytes).`,
-  );
-}
-
-function describe(message: ServerMessage): string {
-  switch (message.kind) {
-    case "push":
-    case "broadcast":
-      return message.event;
-    case "reply":
-      return "an answer";
-    case "closed":
-    case "crashed":
-      return "an end";
-  }
-}
-
-/** Undefined: it is for JSON. */
-function bytesOf(payload: unknown): Uint8Array | undefined {
-  if (payload instanceof Uint8Array) return payload;
-  if (payload instanceof ArrayBuffer) return new Uint8Array(payload);
-  if (!ArrayBuffer.isView(payload)) return undefined;
-  return new Uint8Array(payload.buffer, payload.byteOffset, payload.byteLength);
-}
-
-function encodeText(header: readonly Ref[], payload: unknown): string {
-  if (payload instanceof EncodedJson) return `${JSON.stringify(header).slice(0, -1)},${payload.text}]`;
-  try {
-    return JSON.stringify([...header, payload]);
-  } catch (cause) {
-    throw new UnsendableError("A payload must be bytes or valid as JSON.", { cause });
-  }
-}
-
-function encodeBinary(kind: number, header: readonly string[], payload: Uint8Array): Uint8Array {
-  const texts = header.map((text) => encoder.encode(text));
-  const tooLong = texts.findIndex((text) => text.length > HEADER_TEXT_BYTES);
-  if (tooLong >= 0) {
-    const start = JSON.stringify(header[tooLong]?.slice(0, 40));
-    throw new UnsendableError(
-      `${start}… has ${texts[tooLong]?.length} bytes. With a binary payload, topic, event and references may have ${HEADER_TEXT_BYTES} bytes each.`,
-    );
-  }
-  const lengths = Uint8Array.from([kind, ...texts.map((text) => text.length)]);
-  return Buffer.concat([lengths, ...texts, payload]);
+export function checkFrameSize(message: ServerMessage, outboundBytes: number): void {
+  const bytes = Buffer.byteLength(encode(message));
+  if (bytes <= outboundBytes) return;
+  const what = message.kind === "push" ? `The frame for ${message.event}` : "The reply";
+  throw new LimitExceededError("outboundBytes", outboundBytes, `${what} has ${bytes} bytes`);
 }
 
 function parse(text: string): unknown {
@@ -164,10 +105,10 @@ function checkRef(ref: unknown): Ref {
   return checkHeader(ref);
 }
 
-/** Also in text frames: the answer to one may have to be binary. Topics need no check: routes do not match longer ones. */
+/** Topics need no such check, because no route matches a longer one. */
 function checkHeader(text: string): string {
-  if (text.length <= HEADER_TEXT_BYTES && Buffer.byteLength(text) <= HEADER_TEXT_BYTES) return text;
-  throw new MalformedFrameError(`Events and references may have at most ${HEADER_TEXT_BYTES} bytes.`);
+  if (text.length <= HEADER_BYTES && Buffer.byteLength(text) <= HEADER_BYTES) return text;
+  throw new MalformedFrameError(`Events and references may have at most ${HEADER_BYTES} bytes.`);
 }
 
 function decodeUtf8(bytes: Uint8Array): string {

@@ -1,5 +1,6 @@
 import { isIP } from "node:net";
 import { InvalidArgumentError } from "../kernel/errors.ts";
+import { isOriginOf } from "../web/origin.ts";
 import { ServiceError } from "./problem.ts";
 import { isSameSecret } from "./secrets.ts";
 
@@ -104,7 +105,7 @@ export class AccessControl {
         "This host name is not allowed. Allow it with --allow-host (`hosts`).",
       );
     if (origin === undefined || this.#options.origins.includes(origin)) return;
-    if (host !== undefined && isOriginOf(origin, host)) return;
+    if (isOriginOf(origin, host)) return;
     throw new ServiceError(
       "FORBIDDEN",
       "Pages of this origin are not allowed. Allow them with --allow-origin (`origins`).",
@@ -122,12 +123,4 @@ export class AccessControl {
     // IP addresses are safe, because DNS rebinding needs a host name.
     return name === "localhost" || isIP(name.replace(/^\[(.*)\]$/, "$1")) !== 0 || hosts.includes(name);
   }
-}
-
-/** True if the origin matches the host. Compares parsed URLs, because some proxies add the default port to `Host`. */
-function isOriginOf(origin: string, host: string): boolean {
-  if (!URL.canParse(origin)) return false;
-  const { host: originHost, protocol } = new URL(origin);
-  const own = `${protocol}//${host}`;
-  return URL.canParse(own) && new URL(own).host === originHost;
 }

@@ -3,9 +3,9 @@ import { promisify } from "node:util";
 import { brotliDecompress, gunzip, inflate, inflateRaw, type ZlibOptions } from "node:zlib";
 import { decodeText } from "../kernel/decode-text.ts";
 import { JsonLossError, readJson } from "../kernel/json.ts";
+import { readBytes } from "../web/body.ts";
 import { ServiceError } from "./problem.ts";
 
-const INITIAL_BUFFER_BYTES = 4_096;
 const CHARSET = /;\s*charset\s*=\s*"?([^\s";]+)/i;
 const ZLIB_METHOD = 8;
 const inflateZlib = promisify<Buffer, ZlibOptions, Buffer>(inflate);
@@ -31,7 +31,10 @@ const CODINGS = ["gzip", "deflate", "br"];
  */
 export async function readBody(incoming: IncomingMessage, maxBytes: number): Promise<string> {
   const { headers } = incoming;
-  const sent = await readBytes(incoming, maxBytes);
+  const body = await readBytes(incoming, { maxBytes });
+  if (body.kind === "tooLarge") throw tooLarge(maxBytes);
+  if (body.kind !== "complete") throw new ServiceError("BAD_REQUEST", "The body is incomplete.");
+  const sent = body.bytes;
   if (sent.length === 0) return "";
   const text = toText(await decompress(sent, headers["content-encoding"], maxBytes), headers["content-type"]);
   try {
@@ -84,42 +87,5 @@ function toText(bytes: Buffer, contentType = ""): string {
 function tooLarge(maxBytes: number): ServiceError {
   return new ServiceError("BODY_TOO_LARGE", `The body is too large. It may have up to ${maxBytes} bytes.`, {
     limit: "bodyBytes",
-  });
-}
-
-/**
- * Reads the body into one growing buffer. A client may send single bytes, and a buffer per chunk would take 100 times the memory.
- */
-function readBytes(incoming: IncomingMessage, maxBytes: number): Promise<Buffer> {
-  return new Promise((resolve, reject) => {
-    let bytes = Buffer.allocUnsafe(Math.min(INITIAL_BUFFER_BYTES, maxBytes));
-    let length = 0;
-    const done = (): void => {
-      incoming.off("data", onData).off("end", end).off("close", onAborted).off("error", onAborted);
-    };
-    const onData = (chunk: Buffer): void => {
-      if (length + chunk.length > maxBytes) {
-        done();
-        // Discard the rest of the body until the connection closes. Otherwise the client would not receive the response.
-        incoming.resume();
-        reject(tooLarge(maxBytes));
-        return;
-      }
-      if (length + chunk.length > bytes.length) {
-        const grown = Buffer.allocUnsafe(Math.min(maxBytes, 2 * (length + chunk.length)));
-        bytes.copy(grown, 0, 0, length);
-        bytes = grown;
-      }
-      length += chunk.copy(bytes, length);
-    };
-    const end = (): void => {
-      done();
-      resolve(bytes.subarray(0, length));
-    };
-    const onAborted = (): void => {
-      done();
-      reject(new ServiceError("BAD_REQUEST", "The body is incomplete."));
-    };
-    incoming.on("data", onData).on("end", end).on("close", onAborted).on("error", onAborted);
   });
 }

@@ -1,14 +1,10 @@
 import type { Now } from "../kernel/clock.ts";
 import { evictOldest } from "../kernel/evict-oldest.ts";
+import { TokenBucket } from "../web/token-bucket.ts";
 
 interface BucketLimits {
   readonly requestsPerSecond: number;
   readonly requestBurst: number;
-}
-
-interface Bucket {
-  tokens: number;
-  atMs: number;
 }
 
 /** Maximum number of tracked clients. Beyond it, the least recently seen client is evicted, which resets its bucket to full. */
@@ -18,7 +14,7 @@ const MAX_CLIENTS = 10_000;
 export class RateLimiter {
   readonly #limits: BucketLimits;
   /** Buckets by client address, least recently used first. */
-  readonly #buckets = new Map<string, Bucket>();
+  readonly #buckets = new Map<string, TokenBucket>();
 
   constructor(limits: BucketLimits) {
     this.#limits = limits;
@@ -35,12 +31,11 @@ export class RateLimiter {
    */
   take(client: string, now: Now): number {
     const { requestBurst, requestsPerSecond } = this.#limits;
-    const known = this.#buckets.get(client) ?? { tokens: requestBurst, atMs: now.monotonicMs };
-    const refill = ((now.monotonicMs - known.atMs) * requestsPerSecond) / 1_000;
-    const left = Math.min(requestBurst, known.tokens + refill);
+    const bucket =
+      this.#buckets.get(client) ?? new TokenBucket(requestsPerSecond, requestBurst, now.monotonicMs);
     this.#buckets.delete(client);
-    this.#buckets.set(client, { tokens: left >= 1 ? left - 1 : left, atMs: now.monotonicMs });
+    this.#buckets.set(client, bucket);
     evictOldest(this.#buckets, MAX_CLIENTS);
-    return left >= 1 ? 0 : Math.ceil(((1 - left) * 1_000) / requestsPerSecond);
+    return bucket.take(now.monotonicMs);
   }
 }

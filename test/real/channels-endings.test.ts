@@ -1,87 +1,97 @@
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { type Channel, ok } from "../../examples/phoenix-like-pubsub/channels/index.ts";
+import { afterEach, beforeEach, expect, test } from "vitest";
 import { ChannelsStage, type StagedServer } from "../support/channels-stage.ts";
 import { eventually } from "../support/eventually.ts";
+import { RawPoller } from "../support/raw-poller.ts";
 import { RawSocket } from "../support/raw-socket.ts";
+import { addSlow } from "../support/rooms.ts";
 
-describe("while channels have something to do before they end", () => {
-  let stage: ChannelsStage;
-  let staged: StagedServer;
-  let going: (() => void)[];
+const REPLY = ["1", "2", "slow", "phx_reply", { status: "ok", response: {} }];
+const RESTART = { code: 1012, reason: "restart" };
 
-  beforeEach(async () => {
-    stage = await ChannelsStage.open();
-    going = [];
-    const slow: Channel = {
-      join: () => ok(),
-      terminate: () => new Promise((resolve) => going.push(resolve)),
-    };
-    staged = await stage.start({ channels: { slow }, limits: { closeMs: 600_000 } });
-  });
+let stage: ChannelsStage;
+let staged: StagedServer;
+let running: (() => void)[];
 
-  afterEach(async () => {
-    letGo();
-    await stage[Symbol.asyncDispose]();
-  });
+beforeEach(async () => {
+  stage = await ChannelsStage.open();
+  running = [];
+  staged = await stage.start({ limits: { closeMs: 600_000 } });
+  addSlow(staged.app, running);
+});
 
-  function letGo(): void {
-    for (const go of going.splice(0)) go();
-  }
+afterEach(async () => {
+  finishHandlers();
+  await stage[Symbol.asyncDispose]();
+});
 
-  async function joined(): Promise<RawSocket> {
-    const client = await RawSocket.open(staged.url);
-    client.send("1", "1", "slow", "phx_join", {});
-    await client.take();
-    return client;
-  }
+function finishHandlers(): void {
+  for (const finish of running.splice(0)) finish();
+}
 
-  /** Whatever would be over without them is over by then. */
-  async function expectToWaitForChannels(...calls: readonly Promise<void>[]): Promise<void> {
-    const over: number[] = [];
-    const all = calls.map((call, at) => call.then(() => over.push(at)));
-    await eventually(() => going.length > 0);
-    await new Promise((resolve) => setImmediate(resolve));
-    expect(over).toEqual([]);
-    expect(staged.socket.stats().channels).toBe(going.length);
-    letGo();
-    await Promise.all(all);
-    expect(staged.socket.stats().channels).toBe(0);
-  }
+/** Returns a client whose handler is running. */
+async function busyClient(): Promise<RawSocket> {
+  const client = await RawSocket.open(staged.url);
+  const before = running.length;
+  client.send("1", "1", "slow", "phx_join", {});
+  client.send("1", "2", "slow", "do", {});
+  await client.take();
+  await eventually(() => running.length > before);
+  return client;
+}
 
-  test.each(["drain", "stop"] as const)(
-    "while channels have something to do before they end, %s waits for those whose client had hung up before",
-    async (call) => {
-      await (await joined())[Symbol.asyncDispose]();
-      await eventually(() => going.length === 1);
-      await expectToWaitForChannels(staged.socket[call]());
-    },
-  );
+async function expectToWaitForHandlers(...calls: readonly Promise<void>[]): Promise<void> {
+  const settled: number[] = [];
+  const all = calls.map((call, index) => call.then(() => settled.push(index)));
+  await new Promise((resolve) => setImmediate(resolve));
+  expect(settled).toEqual([]);
+  expect(staged.app.stats().channels).toBe(running.length);
+  finishHandlers();
+  await Promise.all(all);
+  expect(staged.app.stats().channels).toBe(0);
+}
 
-  test("while channels have something to do before they end, stop waits for those that a drain is ending", async () => {
-    await joined();
-    await expectToWaitForChannels(staged.socket.drain(), staged.socket.stop());
-  });
+test.each(["drain", "close"] as const)(
+  "%s waits for the handlers of a client that has left",
+  async (call) => {
+    await (await busyClient())[Symbol.asyncDispose]();
+    await expectToWaitForHandlers(staged.app[call]());
+  },
+);
 
-  test("while channels have something to do before they end, drain waits for those that a stop is ending", async () => {
-    await joined();
-    await expectToWaitForChannels(staged.socket.stop(), staged.socket.drain());
-  });
+test.each([
+  ["drain", "close"],
+  ["close", "drain"],
+  ["drain", "drain"],
+] as const)("%s and then %s both wait for handlers", async (first, second) => {
+  await busyClient();
+  await busyClient();
+  await expectToWaitForHandlers(staged.app[first](), staged.app[second]());
+});
 
-  test("while channels have something to do before they end, a drain waits for those of another one", async () => {
-    await joined();
-    await expectToWaitForChannels(staged.socket.drain(), staged.socket.drain());
-  });
+test("node.drain() sends a running call's reply, and then closes with 1012", async () => {
+  const client = await busyClient();
+  await expectToWaitForHandlers(staged.node.drain(), staged.app.drain());
+  expect(await client.whenClosed()).toEqual(RESTART);
+  expect(client.frames).toEqual([REPLY]);
+});
 
-  test("while channels have something to do before they end, a stop in the pause of a drain ends the rest, and both wait for all", async () => {
-    const [first] = [await joined(), await joined()];
-    const draining = staged.socket.drain({ batch: 1, everyMs: 600_000 });
-    expect(await first?.whenClosed()).toEqual({ code: 1012, reason: "restart" });
-    expect(going).toHaveLength(1);
-    const stopping = staged.socket.stop();
-    expect(going).toHaveLength(2);
-    // That of the batch before the pause.
-    going.shift()?.();
-    await eventually(() => staged.socket.stats().channels === 1);
-    await expectToWaitForChannels(draining, stopping);
-  });
+test("draining keeps a reply for the next poll", async () => {
+  const client = await RawPoller.open(staged.http);
+  await client.post(["1", "1", "slow", "phx_join", {}], ["1", "2", "slow", "do", {}]);
+  await client.take();
+  const draining = staged.app.drain();
+  finishHandlers();
+  expect(await client.take()).toEqual([REPLY]);
+  await draining;
+  expect(await client.poll()).toMatchObject({ status: 410 });
+});
+
+test("node.drain() closes all sockets within a short deadline", async () => {
+  const clients = await Promise.all(Array.from({ length: 20 }, () => RawSocket.open(staged.url)));
+  const draining = staged.node.drain({ deadlineMs: 90 });
+  // The deadline leaves time for only one batch.
+  await eventually(() => staged.app.stats().closed.restart > 0);
+  expect(staged.app.stats().closed.restart).toBe(20);
+  await draining;
+  for (const client of clients) expect(await client.whenClosed()).toEqual(RESTART);
 });

@@ -1,15 +1,12 @@
 import type { Duplex } from "node:stream";
 import { LongPoll } from "phoenix";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { type Channel, ok } from "../../examples/phoenix-like-pubsub/channels/index.ts";
+import { z } from "zod";
 import { ChannelsStage } from "../support/channels-stage.ts";
 import { eventually } from "../support/eventually.ts";
 import { NodeProcess } from "../support/node-process.ts";
 import { PhoenixClient, type PhoenixTransport, PresenceView } from "../support/phoenix-client.ts";
-import { lobbyChannel, roomChannel } from "../support/rooms.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
-
-const channels = { "room:*": roomChannel(), lobby: lobbyChannel };
 
 let stage: ChannelsStage;
 
@@ -32,7 +29,7 @@ function memoryStorage(): { readonly kept: Map<string, string>; getItem(key: str
 
 describe("the npm client", () => {
   test("the npm client keeps a connection by its heartbeats, for longer than a quiet one may last", async () => {
-    const { url } = await stage.start({ channels, limits: { idleMs: 1_000 } });
+    const { url } = await stage.start({ limits: { idleMs: 1_000 } });
     using client = new PhoenixClient(url, "websocket", { heartbeatIntervalMs: 100 });
     let beats = 0;
     client.socket.onMessage((message) => {
@@ -44,7 +41,7 @@ describe("the npm client", () => {
   });
 
   test("the npm client connects and joins again when heartbeats are not answered", async () => {
-    const { port, socket } = await stage.start({ channels });
+    const { port, app } = await stage.start();
     await using proxy = await TcpProxy.start(port);
     using client = new PhoenixClient(`ws://127.0.0.1:${proxy.port}/socket`, "websocket", {
       heartbeatIntervalMs: 100,
@@ -52,20 +49,23 @@ describe("the npm client", () => {
     const ann = await client.join("room:1");
     proxy.stallOpen();
     await eventually(() => ann.joins === 2);
-    expect(await ann.push("echo", { again: true })).toEqual({ status: "ok", response: { again: true } });
+    expect(await ann.push("echo", { again: true })).toEqual({
+      status: "ok",
+      response: { value: { again: true } },
+    });
     proxy.heal();
-    await eventually(() => socket.stats().channels === 1);
+    await eventually(() => app.stats().channels === 1);
   });
 
   test("the npm client falls back to long polling where WebSockets do not get through, and remembers it", async () => {
-    const { server, socket, url } = await stage.start({ channels });
+    const { server, app, url } = await stage.start();
     server.removeAllListeners("upgrade");
     const sessionStorage = memoryStorage();
     const options = { longPollFallbackMs: 2_000, sessionStorage };
     using client = new PhoenixClient(url, "websocket", options);
     const ann = await client.join("room:1");
-    expect(await ann.push("echo", { n: 1 })).toEqual({ status: "ok", response: { n: 1 } });
-    expect(socket.stats()).toMatchObject({ webSockets: 0, longPolls: 1 });
+    expect(await ann.push("echo", { n: 1 })).toEqual({ status: "ok", response: { value: { n: 1 } } });
+    expect(app.stats()).toMatchObject({ webSockets: 0, longPolls: 1 });
     expect([...sessionStorage.kept]).toEqual([["phx:fallback:LongPoll", "true"]]);
     using next = new PhoenixClient(url, "websocket", options);
     await next.join("room:1");
@@ -73,7 +73,7 @@ describe("the npm client", () => {
   });
 
   test("the npm client falls back when a WebSocket does not open in time", async () => {
-    const { server, socket, url } = await stage.start({ channels });
+    const { server, app, url } = await stage.start();
     const unanswered: Duplex[] = [];
     server.removeAllListeners("upgrade").on("upgrade", (_request, tcp: Duplex) => {
       unanswered.push(tcp.on("error", () => {}));
@@ -83,46 +83,17 @@ describe("the npm client", () => {
       sessionStorage: memoryStorage(),
     });
     await client.join("room:1");
-    expect(socket.stats()).toMatchObject({ webSockets: 0, longPolls: 1 });
+    expect(app.stats()).toMatchObject({ webSockets: 0, longPolls: 1 });
     expect(unanswered).toHaveLength(1);
     for (const tcp of unanswered) tcp.destroy();
-  });
-
-  test("the npm client pushes bytes, is answered bytes, and hears bytes from the other node", async () => {
-    const [here, there] = [await stage.start({ channels }), await stage.start({ channels })];
-    using annClient = new PhoenixClient(here.url, "websocket");
-    using bobClient = new PhoenixClient(there.url, "websocket");
-    const ann = await annClient.join("room:1");
-    const bob = await bobClient.join("room:1");
-    const bytes = Uint8Array.of(0, 1, 255).buffer;
-    expect(await ann.push("echo", bytes)).toEqual({ status: "ok", response: bytes });
-    ann.channel.push("pushBack", bytes);
-    await ann.push("shout", bytes);
-    expect(ann.events).toEqual([
-      { event: "pushed", payload: bytes },
-      { event: "shouted", payload: bytes },
-    ]);
-    await eventually(() => bob.events.length === 1);
-    expect(bob.events).toEqual([{ event: "shouted", payload: bytes }]);
-  });
-
-  test("the npm client pushes bytes by long polling, and is told that it cannot be given any", async () => {
-    const { url } = await stage.start({ channels });
-    using client = new PhoenixClient(url, "longpoll");
-    const ann = await client.join("room:1");
-    expect(await ann.push("echo", Uint8Array.of(7).buffer)).toEqual({
-      status: "error",
-      response: { reason: "Bytes cannot be sent by long polling." },
-    });
   });
 
   test("the npm client sends its token, by either transport", async () => {
     const seen: unknown[] = [];
     const { url } = await stage.start({
-      channels,
-      connect({ authToken, params, transport }) {
-        seen.push({ authToken, params, transport });
-        return {};
+      connect({ params, token }) {
+        seen.push({ params, token });
+        return { id: "ann" };
       },
     });
     const options = { authToken: "s3cret", params: { user: { id: 7 }, token: "own" } };
@@ -130,57 +101,59 @@ describe("the npm client", () => {
       using client = new PhoenixClient(url, transport, options);
       await client.join("room:1");
     }
-    const expected = { authToken: "s3cret", params: { user: { id: "7" }, token: "own" } };
-    expect(seen).toEqual([
-      { ...expected, transport: "websocket" },
-      { ...expected, transport: "longpoll" },
-    ]);
+    const expected = { token: "s3cret", params: { "user[id]": "7", token: "own" } };
+    expect(seen).toEqual([expected, expected]);
   });
 
   test("the npm client joins again after a join that took too long, and is in it once", async () => {
     const joining: (() => void)[] = [];
-    const slow: Channel = {
-      join: () => new Promise((resolve) => joining.push(() => resolve(ok()))),
-      handleIn: (_event, payload) => ok(payload),
-    };
-    const { socket, url } = await stage.start({ channels: { slow }, limits: { closeMs: 100 } });
+    const { app, url } = await stage.start();
+    app.channel("slow", {
+      accepts: { x: z.object({ n: z.number() }) },
+      emits: {},
+      join: () => new Promise((resolve) => joining.push(() => resolve(true))),
+      on: { x: (input) => input },
+    });
     using client = new PhoenixClient(url, "websocket", { timeout: 150 });
     const joined = client.join("slow");
     await eventually(() => joining.length === 2);
     joining[1]?.();
     const ann = await joined;
     joining[0]?.();
-    expect(await ann.push("x", { n: 1 })).toEqual({ status: "ok", response: { n: 1 } });
-    expect(socket.stats().channels).toBe(1);
+    expect(await ann.push("x", { n: 1 })).toEqual({ status: "ok", response: { value: { n: 1 } } });
+    expect(app.stats().channels).toBe(1);
   });
 });
 
 describe.each<PhoenixTransport>(["websocket", "longpoll"])("the npm client, by %s", (transport) => {
   test(`by ${transport} the npm client joins again on another node when its own is drained`, async () => {
-    const leaving = await stage.start({ channels });
-    const staying = await stage.start({ channels });
+    const leaving = await stage.start();
+    const staying = await stage.start();
     const proxy = await TcpProxy.start(leaving.port);
     using client = new PhoenixClient(`ws://127.0.0.1:${proxy.port}/socket`, transport);
     const ann = await client.join("room:1");
-    await leaving.socket.drain();
-    await eventually(() => leaving.socket.stats().channels === 0);
+    await leaving.app.drain();
+    await eventually(() => leaving.app.stats().channels === 0);
     await using _next = await moved(proxy, staying.port);
     await eventually(() => ann.joins === 2);
-    expect(await ann.push("echo", { moved: true })).toEqual({ status: "ok", response: { moved: true } });
+    expect(await ann.push("echo", { moved: true })).toEqual({
+      status: "ok",
+      response: { value: { moved: true } },
+    });
     expect(ann.closes).toBe(0);
   });
 
   test(`by ${transport} the npm client joins again on another node when its own is killed, and all see the same who is there`, async () => {
-    const staying = await stage.start({ channels, limits: { pollMs: 1_500 } });
+    const staying = await stage.start({ limits: { pollMs: 1_500 } });
     const script = new URL("../support/channels-server.ts", import.meta.url);
     await using doomed = new NodeProcess("doomed", script, [String(stage.busPort), "doomed"]);
     const { port } = await doomed.saw("serving");
     const proxy = await TcpProxy.start(Number(port));
     using annClient = new PhoenixClient(`ws://127.0.0.1:${proxy.port}/socket`, transport);
-    using bobClient = new PhoenixClient(staying.url, transport);
-    const ann = annClient.socket.channel("lobby", { key: "ann", as: "on" });
+    using bobClient = new PhoenixClient(staying.url, transport, { params: { user: "bob" } });
+    const ann = annClient.socket.channel("lobby", { as: "on" });
     const annSees = new PresenceView(ann);
-    const bob = bobClient.socket.channel("lobby", { key: "bob", as: "on" });
+    const bob = bobClient.socket.channel("lobby", { as: "on" });
     const bobSees = new PresenceView(bob);
     const room = await annClient.join("room:1");
     ann.join();
@@ -195,8 +168,11 @@ describe.each<PhoenixTransport>(["websocket", "longpoll"])("the npm client, by %
     await eventually(() => room.joins === 2);
     await eventually(() => bobSees.log.some((line) => line.startsWith("ann left")));
     await eventually(agree, { what: () => JSON.stringify([annSees.shown, bobSees.shown]) });
-    expect(staying.socket.presence.list("lobby")["ann"]?.metas).toHaveLength(1);
-    expect(await room.push("echo", { alive: true })).toEqual({ status: "ok", response: { alive: true } });
+    expect(staying.presence.list("lobby")["ann"]?.metas).toHaveLength(1);
+    expect(await room.push("echo", { alive: true })).toEqual({
+      status: "ok",
+      response: { value: { alive: true } },
+    });
   });
 });
 

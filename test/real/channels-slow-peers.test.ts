@@ -1,14 +1,11 @@
-import { once } from "node:events";
 import type { Server } from "node:http";
 import { connect as connectTcp, type Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { type Channel, ok } from "../../examples/phoenix-like-pubsub/channels/index.ts";
-import { ChannelsStage, connectionsOf } from "../support/channels-stage.ts";
+import { z } from "zod";
+import { ChannelsStage, connectionsOf, nextResponse } from "../support/channels-stage.ts";
 import { eventually } from "../support/eventually.ts";
 import { RawPoller } from "../support/raw-poller.ts";
-import { roomChannel } from "../support/rooms.ts";
 
-const channels = { "room:*": roomChannel() };
 /** So long that whatever waits for it fails. */
 const NEVER_MS = 600_000;
 
@@ -39,7 +36,7 @@ async function beginPost(
   });
   tcp.on("error", () => {});
   const answer = new Promise<string>((resolve) => tcp.once("close", () => resolve(text)));
-  const begun = once(server, "request");
+  const begun = nextResponse(server);
   tcp.write(
     `POST /socket/longpoll?vsn=2.0.0&token=${token} HTTP/1.1\r\nhost: a\r\n` +
       `content-type: application/x-ndjson\r\ncontent-length: 1000000\r\n\r\n${body}`,
@@ -53,13 +50,11 @@ const heartbeat = (ref: string, text = "") => [null, ref, "phoenix", "heartbeat"
 describe("a long poll's body that does not end", () => {
   test("a long poll's body that does not end is not waited for when its session is over: 410", async () => {
     const staged = await stage.start({
-      channels,
-      id: () => "user:ann",
       limits: { transferMs: NEVER_MS, pollMs: NEVER_MS },
     });
     const client = await RawPoller.open(staged.http);
     const { answer } = await beginPost(staged, client, "[");
-    staged.socket.disconnect("user:ann");
+    staged.app.disconnect("ann");
     const told = await answer;
     expect(told).toContain("connection: close");
     expect(told).toContain(`{"status":410}`);
@@ -67,7 +62,6 @@ describe("a long poll's body that does not end", () => {
 
   test("a long poll's body that does not end ends its session at once when it is too long: 413", async () => {
     const staged = await stage.start({
-      channels,
       limits: { batchBytes: 1_000, transferMs: NEVER_MS, pollMs: NEVER_MS },
     });
     const client = await RawPoller.open(staged.http);
@@ -75,11 +69,11 @@ describe("a long poll's body that does not end", () => {
     const told = await answer;
     expect(told).toContain("connection: close");
     expect(told).toContain(`{"status":413}`);
-    expect(staged.socket.stats()).toMatchObject({ longPolls: 0, closed: { malformed: 1 } });
+    expect(staged.app.stats()).toMatchObject({ longPolls: 0, closed: { tooLarge: 1 } });
   });
 
   test("a long poll's body that does not end is hung up on in time, and its session can go on", async () => {
-    const staged = await stage.start({ channels, limits: { transferMs: 500, pollMs: NEVER_MS } });
+    const staged = await stage.start({ limits: { transferMs: 500, pollMs: NEVER_MS } });
     const client = await RawPoller.open(staged.http);
     const { answer } = await beginPost(staged, client, "[");
     expect(await answer).toBe("");
@@ -89,7 +83,6 @@ describe("a long poll's body that does not end", () => {
 
   test("a long poll's body that does not end counts for all: who finds no room is answered 408, until it is gone", async () => {
     const staged = await stage.start({
-      channels,
       limits: { batchesBytes: 50_000, transferMs: NEVER_MS, pollMs: NEVER_MS },
     });
     const slow = await RawPoller.open(staged.http);
@@ -105,15 +98,14 @@ describe("a long poll's body that does not end", () => {
 
 test("an answer to a poll that nobody reads is hung up on in time", async () => {
   const text = "x".repeat(32 * 1024 * 1024);
-  const flood: Channel = {
-    join(_payload, { push }) {
-      push("flood", { text });
-      return ok();
-    },
-  };
-  const { http, port, server } = await stage.start({
-    channels: { flood },
+  const { app, http, port, server } = await stage.start({
     limits: { outboundBytes: 2 * text.length, transferMs: 500, pollMs: NEVER_MS },
+  });
+  app.channel("flood", {
+    accepts: {},
+    emits: { flood: z.object({ text: z.string() }) },
+    join: ({ push }) => push("flood", { text }).then(() => true),
+    on: {},
   });
   const client = await RawPoller.open(http);
   await client.post(["1", "1", "flood", "phx_join", {}]);
@@ -121,7 +113,7 @@ test("an answer to a poll that nobody reads is hung up on in time", async () => 
   const tcp = connectTcp(port, "127.0.0.1");
   open.add(tcp);
   tcp.on("error", () => {});
-  const begun = once(server, "request");
+  const begun = nextResponse(server);
   tcp.write(`GET /socket/longpoll?vsn=2.0.0&token=${client.token} HTTP/1.1\r\nhost: a\r\n\r\n`);
   await begun;
   await eventually(async () => (await connectionsOf(server)) === 0);

@@ -223,6 +223,7 @@ describe("its types", () => {
 import { createServer } from "node:http";
 import { Pool } from "pg";
 import { startNode, type ClusterNode } from "rollcall";
+import { createChannels } from "rollcall/channels";
 import { startService } from "rollcall/http";
 import { jetstreamLeases } from "rollcall/jetstream";
 import { postgresObjects } from "rollcall/postgres";
@@ -237,6 +238,11 @@ export function chat(node: ClusterNode): number {
   createEmitter(node).to("lobby").emit("said", "hi");
   return adapterOf(io).socketCount("lobby") + adapterOf(io.of("/orders")).stats().servers;
 }
+
+export const channels = (node: ClusterNode) =>
+  createChannels(node, { connect: () => ({ id: "ann", admin: true }) })
+    .channel("room:*", { accepts: {}, emits: {}, on: {}, join: ({ user }) => user.admin })
+    .attach(createServer());
 
 export async function start(): Promise<string> {
   const node: ClusterNode = await startNode({ cluster: "types", leases: redisLeases(["redis://a"]) });
@@ -345,6 +351,10 @@ describe.concurrent("in use", () => {
 
   test("rollcall/socket.io connects two servers", async () => {
     expect(await node("socket-io.mjs", nats.url)).toEqual({ answers: [42], servers: 1 });
+  });
+
+  test("rollcall/channels serves a chat, and drains with its node", async () => {
+    expect(await node("channels.mjs", nats.url)).toEqual({ line: "ann: hi", code: 1012 });
   });
 
   test("rollcall/channels/client loads without a page", async () => {

@@ -67,6 +67,16 @@ export const ALLOWED: readonly Allowance[] = [
     "the browser client's clock and jitter: it cannot import the real clock, which needs Node.js",
   ),
   ...allow("src/channels/client/live-topic.ts", ["getRandomValues"], "call ids that differ between pages"),
+  ...allow(
+    "src/channels.ts",
+    ["import of a program, (top) -> channels"],
+    "the entry point of the sub-path, which nothing in src imports",
+  ),
+  ...allow(
+    "src/channels/system.ts",
+    ["setTimeout", "setImmediate", "performance.now", "Date.now", "randomBytes"],
+    "the clock and the randomness of channels: an add-on uses only the public API, which has neither",
+  ),
   ...allow("src/objects/stores/s3/bucket.ts", ["node:events"], "allows many listeners on one abort signal"),
   ...allow("tools/demo/main.ts", ["node:events"], "waits for a server of Node's own to listen and to close"),
 ];

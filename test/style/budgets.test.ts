@@ -10,7 +10,7 @@ import { expect, test } from "vitest";
 const BUDGETS: Readonly<Record<string, number>> = {
   src: 300,
   "src/bus": 3_500,
-  "src/channels": 2_000,
+  "src/channels": 5_600,
   "src/cli": 4_100,
   "src/clients": 1_300,
   "src/global": 5_000,
@@ -28,6 +28,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/runtime": 4_100,
   "src/socket-io": 2_400,
   "src/testing": 2_300,
+  "src/web": 100,
   "src/wire": 3_200,
   test: 74_500,
   tools: 19_000,

@@ -8,6 +8,7 @@ export const PROGRAMS = 11;
 export const FLOORS: ReadonlyMap<string, number> = new Map([
   ["kernel", 0],
   ["clients", 1],
+  ["web", 1],
   ["bus", 2],
   ["lease", 2],
   ["wire", 3],

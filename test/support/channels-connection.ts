@@ -1,22 +1,23 @@
-import {
-  Connection,
-  type ConnectionServices,
-  type Transport,
-} from "../../examples/phoenix-like-pubsub/channels/connection.ts";
-import { type ChannelLimits, checkLimits } from "../../examples/phoenix-like-pubsub/channels/limits.ts";
-import type { Frame } from "../../examples/phoenix-like-pubsub/channels/messages.ts";
-import { PresenceFeeds } from "../../examples/phoenix-like-pubsub/channels/presence-feeds.ts";
-import { Routes } from "../../examples/phoenix-like-pubsub/channels/routes.ts";
-import { Topics } from "../../examples/phoenix-like-pubsub/channels/topics.ts";
-import type { Channel } from "../../examples/phoenix-like-pubsub/channels/types.ts";
-import { type ClusterNode, createPresence, createPubSub, type Logger } from "../../src/index.ts";
+import { Builder } from "../../src/channels/builder.ts";
+import { Connection, type Transport } from "../../src/channels/connection.ts";
+import type { Frame } from "../../src/channels/messages.ts";
+import { parseOptions } from "../../src/channels/options.ts";
+import { ChannelServer } from "../../src/channels/server.ts";
+import type { Channels, ChannelsOptions, User } from "../../src/channels.ts";
+import type { ClusterNode } from "../../src/index.ts";
+import { loggerTo } from "./channels-stage.ts";
+import { addRooms, connectByName } from "./rooms.ts";
 
-/** What a client would see. */
+type ParsedFrame = readonly [joinRef: unknown, ref: unknown, topic: string, event: string, payload: unknown];
+
+/** Records what a client would see. */
 export class RecordingTransport implements Transport {
-  readonly takesBytes = true;
+  readonly hasUnsent = false;
   readonly sent: Frame[] = [];
   readonly closes: string[] = [];
   isPaused = false;
+
+  serve(): void {}
 
   send(frame: Frame): void {
     this.sent.push(frame);
@@ -34,38 +35,30 @@ export class RecordingTransport implements Transport {
     this.isPaused = false;
   }
 
-  /** All since the last time. */
-  take(): readonly unknown[] {
-    return this.sent.splice(0).map((frame) => JSON.parse(String(frame)) as unknown);
+  /** Returns the frames since the last call. */
+  take(): ParsedFrame[] {
+    return this.sent.splice(0).map((frame) => JSON.parse(String(frame)));
+  }
+
+  takeEvents(): string[] {
+    return this.take().map((frame) => frame[3]);
   }
 }
 
-/** What connections to one node share. */
-export function servicesOf(
-  node: ClusterNode,
-  channels: Record<string, Channel>,
-  limited: Partial<ChannelLimits> = {},
-  logger: Logger = { debug() {}, info() {}, warn() {}, error() {} },
-): ConnectionServices {
-  const pubsub = createPubSub(node, { name: "channels" });
-  const presence = createPresence(pubsub);
-  const limits = checkLimits({ closeMs: 100, ...limited });
-  return {
-    node,
-    topics: new Topics({ node, pubsub, limits, logger }),
-    presence,
-    feeds: new PresenceFeeds(presence, logger, limits),
-    limits,
-    logger,
-    routes: new Routes(channels),
-    counts: { crashes: 0, binaryDropped: 0, channels: 0 },
+/** An application with the channels of `addRooms`, whose clients need no sockets. */
+export function serveWithoutSockets(node: ClusterNode, options: Partial<ChannelsOptions<User>> = {}) {
+  const complaints: string[] = [];
+  const settings = parseOptions(node, { connect: connectByName, logger: loggerTo(complaints), ...options });
+  const server = new ChannelServer(settings);
+  const { services } = server;
+  const app = addRooms(new Builder(server) as unknown as Channels<User, never>);
+  const connect = (user: User = { id: "ann" }) => {
+    const transport = new RecordingTransport();
+    const connection = new Connection(services, transport, user, { onClosed() {}, onEnded() {} });
+    const send = (...frame: readonly unknown[]): void => connection.receive(JSON.stringify(frame));
+    return { connection, send, transport };
   };
+  return { app, complaints, connect, services, settings };
 }
 
-export function connect(services: ConnectionServices) {
-  const transport = new RecordingTransport();
-  const client = { assigns: {}, id: undefined };
-  const connection = new Connection(services, transport, client, () => {});
-  const send = (...frame: readonly unknown[]): void => void connection.receive(JSON.stringify(frame));
-  return { connection, send, transport };
-}
+export type Served = ReturnType<typeof serveWithoutSockets>;

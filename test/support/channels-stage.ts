@@ -1,17 +1,26 @@
-import { createServer, type Server } from "node:http";
+import { createServer, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
+import { type ChannelsOptions, createChannels, type User } from "../../src/channels.ts";
 import {
-  defineSocket,
-  type PhoenixSocket,
-  type SocketOptions,
-} from "../../examples/phoenix-like-pubsub/channels/index.ts";
-import { type ClusterNode, embeddedBus, type Logger, startNode } from "../../src/index.ts";
+  type ClusterNode,
+  createPresence,
+  createPubSub,
+  embeddedBus,
+  type Logger,
+  type Presence,
+  startNode,
+} from "../../src/index.ts";
 import { freePort } from "./free-port.ts";
+import { addRooms, connectByName } from "./rooms.ts";
 
 /** One node that serves channels. */
 export interface StagedServer {
   readonly node: ClusterNode;
-  readonly socket: PhoenixSocket;
+  /** Has the channels of `addRooms`. */
+  readonly app: ReturnType<typeof addRooms>;
+  /** The topics of the rooms that have ended. */
+  readonly ended: string[];
+  readonly presence: Presence;
   readonly server: Server;
   readonly port: number;
   /** What a `Socket` of the client is given. */
@@ -20,8 +29,6 @@ export interface StagedServer {
   /** What was logged, warnings and errors. */
   readonly complaints: string[];
 }
-
-export type StagedOptions<State extends object> = Omit<SocketOptions<State>, "node">;
 
 /** Nodes of one cluster on an embedded bus, each with an HTTP server. */
 export class ChannelsStage implements AsyncDisposable {
@@ -38,7 +45,7 @@ export class ChannelsStage implements AsyncDisposable {
   }
 
   /** @param port that of a server which is not there any more; default: any */
-  async start<State extends object>(options: StagedOptions<State>, port = 0): Promise<StagedServer> {
+  async start(options: Partial<ChannelsOptions<User>> = {}, port = 0): Promise<StagedServer> {
     const complaints: string[] = [];
     const logger = loggerTo(complaints);
     this.#started += 1;
@@ -49,14 +56,17 @@ export class ChannelsStage implements AsyncDisposable {
       failureDetection: { discoveryMs: 50, disconnectGraceMs: 100, probeEveryMs: 50 },
       logger,
     });
-    const socket = defineSocket<State>({ logger, ...options, node });
+    const ended: string[] = [];
+    const app = addRooms(createChannels(node, { logger, connect: connectByName, ...options }), ended);
     const server = createServer((_request, response) => response.writeHead(404).end("not here"));
-    socket.attach(server);
+    app.attach(server);
     await new Promise<void>((resolve) => server.listen(port, "127.0.0.1", resolve));
     const bound = (server.address() as AddressInfo).port;
     const staged: StagedServer = {
       node,
-      socket,
+      app,
+      ended,
+      presence: createPresence(createPubSub(node, { name: "channels" })),
       server,
       port: bound,
       url: `ws://127.0.0.1:${bound}/socket`,
@@ -68,13 +78,24 @@ export class ChannelsStage implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const { node, server, socket } of this.#servers) {
-      await socket.stop();
+    for (const { app, node, server } of this.#servers) {
+      await app.close();
       await node.stop();
       server.closeAllConnections();
       if (server.listening) await new Promise((resolve) => server.close(resolve));
     }
   }
+}
+
+/** Resolves with the response to the next request. Listeners would not do: they never see the requests of channels. */
+export function nextResponse(server: Server): Promise<ServerResponse> {
+  return new Promise((resolve) => {
+    const { emit } = server;
+    server.emit = (event: string, ...args: unknown[]) => {
+      if (event === "request") resolve(args[1] as ServerResponse);
+      return Reflect.apply(emit, server, [event, ...args]);
+    };
+  });
 }
 
 /** How many TCP connections a server has. */

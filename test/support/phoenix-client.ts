@@ -59,7 +59,7 @@ export class JoinedChannel {
 
   constructor(channel: Channel) {
     this.channel = channel;
-    for (const event of ["shouted", "pushed", "info", "said"])
+    for (const event of ["shouted", "pushed", "said"])
       channel.on(event, (payload: unknown) => void this.events.push({ event, payload }));
     channel.onError(() => {
       this.errors += 1;
@@ -85,7 +85,7 @@ export class JoinedChannel {
   push(event: string, payload: object = {}): Promise<Outcome> {
     return new Promise((resolve) => {
       const push = this.channel.push(event, payload) as unknown as AnyPush;
-      for (const status of ["ok", "error", "teapot", "timeout"])
+      for (const status of ["ok", "error", "timeout"])
         push.receive(status, (response) => resolve({ status, response }));
     });
   }

@@ -1,79 +1,55 @@
-import { type Channel, ok, refuse, reply } from "../../examples/phoenix-like-pubsub/channels/index.ts";
-import type { Pid, Process } from "../../src/index.ts";
+import { z } from "zod";
+import type { Channels, User } from "../../src/channels.ts";
 
-/** What is known of the channels of a room. */
-export interface RoomNotes {
-  /** Topics, and how their channels ended. */
-  readonly ended: string[];
-  readonly processes: Map<Pid, Process>;
-}
+const Any = z.looseObject({});
 
-/** A channel that does everything that tests ask of it, by events. */
-export function roomChannel({ ended, processes }: RoomNotes = { ended: [], processes: new Map() }): Channel {
-  return {
-    join(payload, { process, topic }) {
-      processes.set(process.pid, process);
-      const { refused, crash } = asRecord(payload);
-      if (crash === true) throw new Error("join crashed on purpose");
-      if (typeof refused === "string") return refuse(refused);
-      return ok({ joined: topic });
-    },
-    handleIn(event, payload, context) {
-      switch (event) {
-        case "echo":
-          return ok(payload);
-        case "teapot":
-          return reply("teapot", { short: true });
-        case "refuse":
-          return refuse("no");
-        case "shout":
-          context.broadcast("shouted", payload);
-          return ok({});
-        case "shoutToOthers":
-          context.broadcastFrom("shouted", payload);
-          return undefined;
-        case "pushBack":
-          context.push("pushed", payload);
-          return undefined;
-        case "pushLong":
-          context.push("e".repeat(256), payload);
-          return undefined;
-        case "crash":
+/** Adds `room:*`, whose events exercise the server, and `lobby`, whose presence metadata is `as` of the join's params. */
+export function addRooms(app: Channels<User, never>, ended: string[] = []) {
+  return app
+    .channel("room:*", {
+      accepts: { echo: Any, refuse: Any, shout: Any, pushBack: Any, crash: Any },
+      emits: { shouted: Any, pushed: Any, said: Any, flood: Any },
+      join({ key, params, signal }) {
+        if (params["crash"] === true) throw new Error("join crashed on purpose");
+        if (params["refused"] !== undefined) return false;
+        signal.addEventListener("abort", () => ended.push(`room:${key}`));
+        return true;
+      },
+      on: {
+        echo: (input) => input,
+        refuse() {
+          throw Object.assign(new Error("no"), { code: "REFUSED" });
+        },
+        shout: (input, { broadcast }) => broadcast("shouted", input),
+        pushBack: (input, { push }) => push("pushed", input),
+        crash() {
           throw new Error("crashed on purpose");
-        case "stop":
-          context.stop();
-          return undefined;
-        case "pid":
-          return ok({ pid: context.process.pid });
-        default:
-          return undefined;
-      }
-    },
-    handleInfo(message, { push }) {
-      push("info", { message });
-      return "told";
-    },
-    terminate({ kind }, { topic }) {
-      ended.push(`${topic} ${kind}`);
-    },
-  };
+        },
+      },
+    })
+    .channel("lobby", {
+      presence: true,
+      accepts: { become: Any },
+      emits: {},
+      join({ params, track }) {
+        track({ as: params["as"] });
+        return true;
+      },
+      on: { become: (meta, { track }) => track(meta) },
+    });
 }
 
-export function asRecord(value: unknown): Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null ? (value as Readonly<Record<string, unknown>>) : {};
+/** Takes the user's id from the connection's `user` parameter. */
+export function connectByName({ params }: { readonly params: Record<string, string> }): User {
+  return { id: params["user"] ?? "ann" };
 }
 
-/** A channel that shows who is there: each by the key and the state that its join names. */
-export const lobbyChannel: Channel = {
-  presence: true,
-  join(payload, { assigns, presence }) {
-    const { key, as } = asRecord(payload);
-    assigns["key"] = String(key);
-    presence.track(String(key), { as });
-    return ok();
-  },
-  handleIn(_event, payload, { assigns, presence }) {
-    presence.update(String(assigns["key"]), (meta) => ({ ...meta, ...asRecord(payload) }));
-    return ok();
-  },
-};
+/** Adds `slow`, whose event `do` is answered when the test calls the function that it adds to `running`. */
+export function addSlow(app: Channels<User, unknown>, running: (() => void)[]): void {
+  app.channel("slow", {
+    accepts: { do: Any },
+    emits: {},
+    join: () => true,
+    on: { do: () => new Promise<void>((resolve) => running.push(resolve)) },
+  });
+}

@@ -85,6 +85,12 @@ export class TalkPage implements Disposable {
     this.#connection?.tell([joinRef, ref, topic, "phx_reply", { status, response }]);
   }
 
+  /** Admits a join, and sends the name that the server has accepted. */
+  welcome(join: Frame, payload: { readonly name: unknown; readonly problem?: string }): void {
+    this.answer(join, "ok");
+    this.#connection?.tell([join[0], null, join[2], "welcome", payload]);
+  }
+
   /** The channel has crashed: the client joins it again. */
   fail([joinRef, , topic]: Frame): void {
     this.#connection?.tell([joinRef, joinRef, topic, "phx_error", {}]);

@@ -60,12 +60,12 @@ const visit = {
 };
 
 const sayName = insisting("rename", () => ({ name: self.name }), {
-  accepted: ({ name }, said) => acceptName(name, said),
-  refused: ({ reason }, said) => refuseName(reason, said),
+  accepted: ({ value }, said) => acceptName(value, said),
+  refused: (response, said) => refuseName(reasonOf(response), said),
 });
 const sayRating = insisting("rate", () => ({ rating: self.rating }), {
   accepted: () => undefined,
-  refused: ({ reason }) => showHint(reason),
+  refused: (response) => showHint(reasonOf(response)),
 });
 const tellRating = throttled(sayRating, RATE_EVERY_MS);
 
@@ -82,7 +82,8 @@ begin({
   },
   cheer(emoji) {
     if (visit.channel === undefined) showHint("Not sent, because the page is not connected.");
-    visit.channel?.push("emoji", { emoji }).receive("error", ({ reason }) => {
+    visit.channel?.push("emoji", { emoji }).receive("error", (response) => {
+      const reason = reasonOf(response);
       showHint(reason === SLOW_DOWN ? "Not sent, because that was too many at once. Wait a moment." : reason);
     });
   },
@@ -136,29 +137,30 @@ function join(socket, node, moveOn) {
     if (error?.reason === "heartbeat_timeout") moveOn("silent");
   });
   channel.on("emoji", ({ emoji }) => fly(emoji));
+  channel.on("welcome", ({ name, problem }) => {
+    Object.assign(visit, { channel, failures: 0, refusal: undefined });
+    if (problem !== undefined) refuseName(problem, said);
+    acceptName(name, said);
+    showStatus("connected", `connected to ${node}`);
+    // Changes during the join could not be sent yet.
+    if (self.name !== visit.acceptedName) sayName();
+    if (self.rating !== said.rating) tellRating();
+  });
   channel
     .join()
-    .receive("ok", ({ name }) => {
-      Object.assign(visit, { channel, failures: 0, refusal: undefined });
-      acceptName(name, said);
-      showStatus("connected", `connected to ${node}`);
-      // The join was on its way, and there was no channel to say it in.
-      if (self.name !== visit.acceptedName) sayName();
-      if (self.rating !== said.rating) tellRating();
-    })
-    .receive("error", ({ field, reason }) => {
-      showStatus("moving", `refused: ${reason}`);
-      // The client joins again by itself, and does better then.
-      if (field === "name") refuseName(reason, said);
-    })
+    // The client joins again by itself.
+    .receive("error", () => showStatus("moving", "refused, trying again …"))
     .receive("timeout", () => moveOn("silent"));
 }
 
-/** Which nodes there are is presence, as are the visitors. */
+/** The reason in an error reply, without the name of the field that precedes a schema's message. */
+function reasonOf({ message = "The server failed." }) {
+  return message.split(": ").at(-1);
+}
+
 function followNodes(socket, own) {
   const channel = socket.channel(NODES);
-  const presence = new Presence(channel);
-  presence.onSync(() => showNodes(sites, { own, present: presence.list((name) => name) }));
+  channel.on("nodes", ({ names }) => showNodes(sites, { own, present: names }));
   channel.join();
 }
 
@@ -210,7 +212,7 @@ function insisting(event, whatToSay, { accepted, refused }) {
       ?.push(event, said)
       .receive("ok", (response) => accepted(response, said))
       .receive("error", (response) => {
-        if (response.reason === SLOW_DOWN) timer = setTimeout(say, SLOWER_MS);
+        if (response.message === SLOW_DOWN) timer = setTimeout(say, SLOWER_MS);
         else refused(response, said);
       });
   };

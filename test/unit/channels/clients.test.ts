@@ -1,60 +1,56 @@
 import type { IncomingMessage } from "node:http";
-import { beforeEach, describe, expect, test } from "vitest";
-import { Clients } from "../../../../../examples/phoenix-like-pubsub/channels/clients.ts";
-import { DEFAULT_LIMITS } from "../../../../../examples/phoenix-like-pubsub/channels/limits.ts";
-import { LongPollTransport } from "../../../../../examples/phoenix-like-pubsub/channels/longpoll.ts";
-import { servicesOf } from "../../../../support/channels-connection.ts";
-import { loggerTo } from "../../../../support/channels-stage.ts";
-import { Shells } from "../../../../support/shells.ts";
+import { beforeEach, expect, test } from "vitest";
+import { Clients } from "../../../src/channels/clients.ts";
+import type { User } from "../../../src/channels.ts";
+import { RecordingTransport, serveWithoutSockets } from "../../support/channels-connection.ts";
+import { Shells } from "../../support/shells.ts";
 
-describe("a client that was let in right before its node leaves", () => {
-  let clients: Clients;
+let clients: Clients;
+let result: unknown;
 
-  beforeEach(async () => {
-    const services = servicesOf(await new Shells("clients").start("a"), {});
-    clients = new Clients({
-      connect: undefined,
-      id: undefined,
-      checkOrigin: () => true,
-      services,
-      logger: loggerTo([]),
-    });
-  });
+beforeEach(async () => {
+  result = { id: "ann" };
+  const node = await new Shells("clients").start("a");
+  const { services, settings } = serveWithoutSockets(node, { connect: () => result as User });
+  clients = new Clients(settings, services);
+});
 
-  async function admit() {
-    const request = { headers: {}, socket: {} } as IncomingMessage;
-    const admission = await clients.admit(request, {
-      params: {},
-      authToken: undefined,
-      transport: "longpoll",
-    });
-    if (admission.kind !== "admitted") throw new Error(`it was not let in, but ${admission.kind}`);
-    return admission;
-  }
+const admit = () =>
+  clients.admit({ headers: {} } as IncomingMessage, new URLSearchParams("vsn=2.0.0"), undefined);
 
-  test("a client that was let in right before its node leaves is sent elsewhere at once, and nobody waits for it", async () => {
-    // 1. connect lets it in; 2. the node leaves, and closes all that are open; 3. this one is opened.
-    const admission = await admit();
-    clients.leave();
-    const causes: string[] = [];
-    const transport = new LongPollTransport(DEFAULT_LIMITS, (cause) => causes.push(cause));
-    admission.open(transport);
-    expect(causes).toEqual(["restart"]);
-    expect(await transport.poll(new AbortController().signal)).toEqual({ status: 410, messages: [] });
-    await clients.ended();
-    expect(clients.connections).toEqual([]);
-  });
+test.each([
+  ["a drain", () => clients.stopAccepting(), ["restart"]],
+  ["a disconnect", () => clients.disconnect("ann"), ["disconnected"]],
+  ["another user's disconnect", () => clients.disconnect("bob"), []],
+])("%s between admission and opening is not missed", async (_what, intervene, closes) => {
+  const admission = await admit();
+  intervene();
+  const transport = new RecordingTransport();
+  if (admission.kind === "admitted") admission.open(transport);
+  expect([admission.kind, transport.closes]).toEqual(["admitted", closes]);
+  clients.disconnect("ann");
+  await clients.ended();
+  expect(clients.connections).toEqual([]);
+});
 
-  test("a client that was let in right before its node leaves is served as long as the node stays", async () => {
-    const admission = await admit();
-    const causes: string[] = [];
-    const transport = new LongPollTransport(DEFAULT_LIMITS, (cause) => causes.push(cause));
-    admission.open(transport);
-    expect(clients.connections).toHaveLength(1);
-    expect(await transport.take(['[null,"1","phoenix","heartbeat",{}]'])).toBe(200);
-    expect((await transport.poll(new AbortController().signal)).messages).toHaveLength(1);
-    expect(causes).toEqual([]);
-    clients.connections[0]?.close("restart");
-    await clients.ended();
-  });
+test("a disconnect refuses a running connect, but not a later one", async () => {
+  result = Promise.resolve({ id: "ann" });
+  const earlier = admit();
+  clients.disconnect("ann");
+  const later = admit();
+  expect([(await earlier).kind, (await later).kind]).toEqual(["refused", "admitted"]);
+});
+
+test.each([
+  undefined,
+  null,
+  true,
+  {},
+  { id: 7 },
+  { id: "" },
+  { id: "a", expiresMs: 1 },
+  { id: "a", expiresMs: Number.NaN },
+])("a client is refused if connect returns %j", async (user) => {
+  result = user;
+  expect((await admit()).kind).toBe("refused");
 });

@@ -1,428 +1,335 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { type Answer, ok, refuse } from "../../../../../examples/phoenix-like-pubsub/channels/answer.ts";
-import type { Channel, ChannelContext } from "../../../../../examples/phoenix-like-pubsub/channels/types.ts";
-import { UnsendableError } from "../../../../../examples/phoenix-like-pubsub/channels/wire.ts";
-import type { ClusterNode, Process } from "../../../../../src/index.ts";
-import { connect, servicesOf } from "../../../../support/channels-connection.ts";
-import { loggerTo } from "../../../../support/channels-stage.ts";
-import { lobbyChannel } from "../../../../support/rooms.ts";
-import { Shells } from "../../../../support/shells.ts";
+import { z } from "zod";
+import type { Context, User } from "../../../src/channels.ts";
+import { type ClusterNode, checked, defineObject } from "../../../src/index.ts";
+import { type Served, serveWithoutSockets } from "../../support/channels-connection.ts";
+import { addSlow } from "../../support/rooms.ts";
+import { Shells } from "../../support/shells.ts";
 
-describe("the channels of a client", () => {
-  let shells: Shells;
-  let a: ClusterNode;
-  let b: ClusterNode;
+const Any = z.looseObject({});
+const OK = { status: "ok", response: {} };
+const FAILED = { status: "error", response: { outcome: "unknown" } };
+const SILENT = { accepts: {}, emits: {}, on: {} };
 
-  beforeEach(async () => {
-    shells = new Shells("channels");
-    [a, b] = await shells.startAll("a", "b");
-  });
+let shells: Shells;
+let a: ClusterNode;
+let b: ClusterNode;
+let here: Served;
 
-  afterEach(() => {
-    vi.useRealTimers();
-  });
+beforeEach(async () => {
+  shells = new Shells("channels");
+  [a, b] = await shells.startAll("a", "b");
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance", "Date"] });
+  here = serveWithoutSockets(a, { limits: { outboundBytes: 8_192 } });
+});
 
-  const joinedReply = (ref: string, topic = "room") => [
-    ref,
-    ref,
-    topic,
-    "phx_reply",
-    { status: "ok", response: {} },
-  ];
+afterEach(() => {
+  vi.useRealTimers();
+});
 
-  test("the channels of a client are let in when all nodes know that there are listeners here: nothing that is sent then is missed", async () => {
-    const here = servicesOf(a, { room: { join: () => ok() } });
-    const there = servicesOf(b, {});
-    const { send, transport } = connect(here);
-    send("1", "1", "room", "phx_join", {});
+/** Returns a client whose join has been answered, with the frames that it has got so far. */
+async function join(topic: string, { params = {}, served = here, user = { id: "ann" } as User } = {}) {
+  const client = served.connect(user);
+  client.send("1", "1", topic, "phx_join", params);
+  await shells.run(200);
+  const push = async (event: string, input: unknown = {}): Promise<unknown> => {
+    client.send("1", "2", topic, event, input);
+    await shells.run(200);
+    return client.transport.take().at(-1)?.[4];
+  };
+  return { ...client, push, first: client.transport.take() };
+}
+
+describe("joins", () => {
+  test("a join is answered once all nodes know of the subscription", async () => {
+    const { send, transport } = here.connect();
+    send("1", "1", "room:1", "phx_join", {});
     expect(transport.sent).toEqual([]);
     await shells.eventually(() => transport.sent.length > 0);
-    there.topics.broadcast("room", { event: "said", payload: { at: "once" } });
+    await serveWithoutSockets(b).app.to("room:1").broadcast("said", { n: 1 });
     await shells.run(100);
-    expect(transport.take()).toEqual([joinedReply("1"), [null, null, "room", "said", { at: "once" }]]);
+    expect(transport.take().slice(1)).toEqual([[null, null, "room:1", "said", { n: 1 }]]);
   });
 
-  test("the channels of a client of one topic and node share a subscription, which ends with the last; a frame is the same for all", async () => {
-    const here = servicesOf(a, { room: { join: () => ok() } });
-    const clients = [connect(here), connect(here), connect(here)];
-    for (const { send } of clients) send("1", "1", "room", "phx_join", {});
-    await shells.run(100);
-    expect(a.stats().subscriptions).toBe(1);
-    servicesOf(b, {}).topics.broadcast("room", { event: "said", payload: Uint8Array.of(1) });
-    await shells.run(100);
-    const frames = clients.map(({ transport }) => transport.sent.at(-1));
-    expect(frames[0]).toBeInstanceOf(Uint8Array);
-    for (const frame of frames) expect(frame).toBe(frames[0]);
-    expect(here.topics.size).toBe(1);
-    clients[0]?.connection.closed();
-    clients[1]?.connection.closed();
-    expect(here.topics.size).toBe(1);
-    clients[2]?.send("1", "2", "room", "phx_leave", {});
-    expect(here.topics.size).toBe(0);
-    expect(a.stats().subscriptions).toBe(0);
-    expect(here.counts.channels).toBe(0);
-  });
-
-  test("the channels of a client do one thing at a time, in the order in which it came, messages of others included", async () => {
-    const log: unknown[] = [];
-    const going: (() => void)[] = [];
-    let process: Process | undefined;
-    const channel: Channel = {
-      join(_payload, context) {
-        process = context.process;
-        return ok();
-      },
-      async handleIn(event) {
-        log.push(event);
-        await new Promise<void>((resolve) => going.push(resolve));
-        log.push(`${event} done`);
-        return undefined;
-      },
-      handleInfo(message) {
-        log.push(message);
-      },
-    };
-    const { send } = connect(servicesOf(a, { room: channel }));
-    send("1", "1", "room", "phx_join", {});
-    send("1", "2", "room", "first", {});
-    await shells.run(100);
-    if (process !== undefined) a.send(process, "info");
+  test("clients of a topic share one subscription and one encoded frame", async () => {
+    const before = a.stats();
+    const clients = [await join("room:1"), await join("room:1")];
+    expect(a.stats()).toMatchObject({
+      subscriptions: before.subscriptions + 1,
+      processes: before.processes + 1,
+    });
+    await here.app.to("room:1").broadcast("said", {});
+    expect(clients[0]?.transport.sent[0]).toBeInstanceOf(Buffer);
+    expect(clients[0]?.transport.sent[0]).toBe(clients[1]?.transport.sent[0]);
+    for (const { connection } of clients) connection.closed();
     await shells.run(10);
-    send("1", "3", "room", "second", {});
-    going.shift()?.();
-    await shells.run(10);
-    going.shift()?.();
-    await shells.run(10);
-    expect(log).toEqual(["first", "first done", "info", "second", "second done"]);
-  });
-
-  test("the channels of a client finish what they were given before a leave, with their process alive, and then end", async () => {
-    const log: unknown[] = [];
-    const note = (what: string, { process }: ChannelContext): void =>
-      void log.push([what, a.names.namesOf(process.pid)]);
-    const going: (() => void)[] = [];
-    const channel: Channel = {
-      async join(_payload, { process }) {
-        await a.names.register("held", process);
-        return ok();
-      },
-      async handleIn(event, _payload, context) {
-        await new Promise<void>((resolve) => going.push(resolve));
-        note(event, context);
-        return ok(event);
-      },
-      terminate: ({ kind }, context) => note(kind, context),
-    };
-    const { send, transport } = connect(servicesOf(a, { room: channel }));
-    send("1", "1", "room", "phx_join", {});
-    await shells.run(200);
-    send("1", "2", "room", "last", {});
-    send("1", "3", "room", "phx_leave", {});
-    expect(transport.take()).toEqual([joinedReply("1")]);
-    going.shift()?.();
-    await shells.run(10);
-    expect(log).toEqual([
-      ["last", ["held"]],
-      ["left", ["held"]],
-    ]);
-    expect(a.names.whereis("held")).toBeUndefined();
-    expect(transport.take()).toEqual([
-      ["1", "2", "room", "phx_reply", { status: "ok", response: "last" }],
-      ["1", "3", "room", "phx_reply", { status: "ok", response: {} }],
-      ["1", "1", "room", "phx_close", {}],
-    ]);
-  });
-
-  test("the channels of a client that do not finish are ended all the same, in time; the next join waits that long", async () => {
-    const signals: AbortSignal[] = [];
-    const channel: Channel = {
-      join: (_payload, { signal }) => {
-        signals.push(signal);
-        return ok();
-      },
-      handleIn: () => new Promise(() => {}),
-    };
-    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
-    const { send, transport } = connect(servicesOf(a, { room: channel }));
-    send("1", "1", "room", "phx_join", {});
-    await shells.run(100);
-    send("1", "2", "room", "hang", {});
-    send("3", "3", "room", "phx_join", {});
-    expect(signals.map(({ aborted }) => aborted)).toEqual([true]);
-    vi.advanceTimersByTime(99);
-    await shells.run(100);
-    expect(transport.take()).toEqual([joinedReply("1"), ["1", "1", "room", "phx_close", {}]]);
-    vi.advanceTimersByTime(1);
-    await shells.run(100);
-    expect(transport.take()).toEqual([joinedReply("3")]);
-  });
-
-  test("the channels of a client that are to end hear no more broadcasts", async () => {
-    const services = servicesOf(a, { room: { join: () => ok(), terminate: () => new Promise(() => {}) } });
-    const { send, transport } = connect(services);
-    send("1", "1", "room", "phx_join", {});
-    await shells.run(100);
-    transport.take();
-    send("1", "2", "room", "phx_leave", {});
-    services.topics.broadcast("room", { event: "said", payload: {} });
-    expect(transport.take()).toEqual([]);
-  });
-
-  test("the channels of a client that crash drop what waits for them, and make room for others", async () => {
-    const handled: string[] = [];
-    const channel: Channel = {
-      join: () => ok(),
-      handleIn(event) {
-        handled.push(event);
-        return Promise.reject(new Error("later"));
-      },
-    };
-    const services = servicesOf(a, { room: channel }, { inboundMessages: 3 });
-    const { send, transport } = connect(services);
-    send("1", "1", "room", "phx_join", {});
-    await shells.run(100);
-    for (const event of ["first", "second", "third"]) send("1", event, "room", event, {});
-    expect(transport.isPaused).toBe(true);
-    await shells.run(1);
-    expect(handled).toEqual(["first"]);
-    expect(transport.isPaused).toBe(false);
-  });
-
-  test("wait for whatever has a then, as await does", async () => {
-    const later = {
-      // biome-ignore lint/suspicious/noThenProperty: the test needs a thenable that is not a promise
-      then: (resolve: (answer: Answer) => void) => void shells.clock.after(5, () => resolve(ok("later"))),
-    };
-    const channel: Channel = { join: () => ok(), handleIn: () => later as unknown as PromiseLike<Answer> };
-    const { send, transport } = connect(servicesOf(a, { room: channel }));
-    send("1", "1", "room", "phx_join", {});
-    await shells.run(100);
-    transport.take();
-    send("1", "2", "room", "e", {});
-    await shells.run(100);
-    expect(transport.take()).toEqual([["1", "2", "room", "phx_reply", { status: "ok", response: "later" }]]);
-  });
-
-  test("crash when they cannot be told: no answer is what they gave, terminate still runs", async () => {
-    const ends: unknown[] = [];
-    const channel: Channel = {
-      join: () => ok(),
-      handleIn: () => "no answer" as unknown as undefined,
-      terminate: (end) => {
-        ends.push(end);
-        throw new Error("and again");
-      },
-    };
-    const services = servicesOf(a, { room: channel });
-    const { send, transport } = connect(services);
-    send("1", "1", "room", "phx_join", {});
-    await shells.run(100);
-    send("1", "2", "room", "e", {});
-    expect(transport.take()).toEqual([
-      joinedReply("1"),
-      ["1", "1", "room", "phx_error", { reason: "crashed" }],
-    ]);
-    expect(ends).toEqual([
-      {
-        kind: "error",
-        error: expect.objectContaining({ message: expect.stringMatching(/^handleIn must return/) }),
-      },
-    ]);
-    expect(services.counts.crashes).toBe(1);
+    expect(a.stats()).toMatchObject({ subscriptions: before.subscriptions, processes: before.processes });
+    expect(here.app.stats()).toMatchObject({ channels: 0, topics: 0 });
+    expect(vi.getTimerCount()).toBe(0);
   });
 
   test.each([
-    ["JSON cannot say", { n: 1n }],
-    ["is too long for any client", { text: "x".repeat(8 * 1024) }],
-  ])("crash when they refuse a client with what %s: it is answered all the same", async (_what, response) => {
-    const services = servicesOf(a, { room: { join: () => refuse(response) } }, { outboundBytes: 8 * 1024 });
-    const { send, transport } = connect(services);
-    send("1", "1", "room", "phx_join", {});
-    const crashed = { status: "error", response: { reason: "join crashed" } };
-    expect(transport.take()).toEqual([["1", "1", "room", "phx_reply", crashed]]);
-    expect(services.counts.channels).toBe(0);
-  });
-
-  test("the channels of a client are told their references when they refuse with as much as fits without them: they crash instead", async () => {
-    const limit = 8 * 1024;
-    const [joinRef, ref] = ["join-reference", "reference"];
-    const frame = (pad: string) =>
-      JSON.stringify([joinRef, ref, "room", "phx_reply", { status: "error", response: { pad } }]);
-    for (const over of [0, 1]) {
-      const pad = "x".repeat(limit - frame("").length + over);
-      const services = servicesOf(a, { room: { join: () => refuse({ pad }) } }, { outboundBytes: limit });
-      const { send, transport } = connect(services);
-      send(joinRef, ref, "room", "phx_join", {});
-      const response = over === 0 ? { pad } : { reason: "join crashed" };
-      expect(transport.take()).toEqual([[joinRef, ref, "room", "phx_reply", { status: "error", response }]]);
-      expect(services.counts).toMatchObject({ channels: 0, crashes: over });
-    }
-  });
-
-  test("the channels of a client are not there for a topic that is too long to be told back: nobody crashes", async () => {
-    const { send, transport } = connect(servicesOf(a, {}, { outboundBytes: 8 * 1024 }));
-    const topic = "x".repeat(8 * 1024);
-    send("1", "1", topic, "phx_join", {});
-    const unmatched = { status: "error", response: { reason: "unmatched topic" } };
-    expect(transport.take()).toEqual([["1", "1", topic, "phx_reply", unmatched]]);
-  });
-
-  test("the channels of a client that broadcast what is too long for any client crash, and nobody else hears of it", async () => {
-    const complaints: string[] = [];
-    const limits = { outboundBytes: 8 * 1024 };
-    const shout: Channel = {
-      join: () => ok(),
-      handleIn(_event, payload, { broadcast }) {
-        broadcast("said", payload);
-        return ok();
+    [true, ["phx_reply", "hello", "presence_state", "phx_reply"]],
+    [false, ["phx_reply"]],
+    ["yes", ["phx_reply"]],
+  ])("nothing is sent, tracked or run before join returns %j", async (verdict, events) => {
+    let decide = (): void => {};
+    const handler = vi.fn();
+    here.app.channel("gate", {
+      presence: true,
+      accepts: { early: Any },
+      emits: { hello: Any },
+      on: { early: handler },
+      async join({ push, track }) {
+        await push("hello", {});
+        track({ n: 1 });
+        return new Promise((resolve) => {
+          decide = () => resolve(verdict as boolean);
+        });
       },
-    };
-    const here = servicesOf(a, { room: shout }, limits, loggerTo(complaints));
-    const elsewhere = servicesOf(b, { room: shout }, limits);
-    const [ann, bob, eve] = [connect(here), connect(here), connect(elsewhere)];
-    for (const { send } of [ann, bob, eve]) send("1", "1", "room", "phx_join", {});
+    });
+    const { first, push, transport } = await join("gate");
+    expect([first, await push("early"), here.services.presence.list("gate")]).toEqual([[], undefined, {}]);
+    decide();
     await shells.run(200);
-    for (const { transport } of [ann, bob, eve]) transport.take();
-    ann.send("1", "2", "room", "e", { text: "x".repeat(8 * 1024) });
-    await shells.run(100);
-    expect(ann.transport.take()).toEqual([["1", "1", "room", "phx_error", { reason: "crashed" }]]);
-    expect(complaints).toEqual([
-      expect.stringMatching(/^A channel threw an error\.: The frame for said has 82\d\d bytes\./),
-    ]);
-    for (const { transport } of [bob, eve]) expect(transport.take()).toEqual([]);
+    expect(transport.takeEvents()).toEqual(events);
+    expect(handler).toHaveBeenCalledTimes(verdict === true ? 1 : 0);
+    expect(here.services.presence.getByKey("gate", "ann")).toMatchObject(verdict === true ? [{ n: 1 }] : []);
+    expect(here.app.stats().refused.join).toBe(verdict === true ? 0 : 1);
   });
 
-  test("the channels of a client hear the same of a broadcast on all nodes", async () => {
-    const payload = {
-      at: new Date(0),
-      error: Object.assign(new Error("x"), { code: "E" }),
-      gone: undefined,
-      odd: [undefined, Number.NaN],
-      deep: { null: null },
-    };
-    const services = [a, b].map((node) => servicesOf(node, { room: { join: () => ok() } }));
-    const clients = services.map((each) => connect(each));
-    for (const { send } of clients) send("1", "1", "room", "phx_join", {});
-    await shells.run(200);
-    for (const { transport } of clients) transport.take();
-    services[0]?.topics.broadcast("room", { event: "said", payload });
-    await shells.run(100);
-    const [here, there] = clients.map(({ transport }) => transport.sent.splice(0));
-    expect(here).toEqual([JSON.stringify([null, null, "room", "said", payload])]);
-    expect(there).toEqual(here);
+  test("a join that hangs fails after connectMs, and its signal aborts", async () => {
+    const aborted = vi.fn();
+    here.app.channel("hang", {
+      ...SILENT,
+      join: ({ signal }) => new Promise(() => signal.addEventListener("abort", aborted)),
+    });
+    const { transport } = await join("hang");
+    await vi.advanceTimersByTimeAsync(10_000);
+    expect(transport.take()[0]?.[4]).toEqual({ status: "error", response: { reason: "join crashed" } });
+    expect(aborted).toHaveBeenCalledOnce();
   });
 
-  class Told extends Error {
-    toJSON(): string {
-      return "told";
-    }
-  }
-  const self: Record<string, unknown> = {};
-  self["self"] = self;
-  test.each([
-    ["a Buffer", { list: [{ key: Buffer.from("ab") }] }, /payload\.list\[0\]\.key holds bytes/],
-    ["a view", { "a b": new Uint16Array(1) }, /payload\["a b"\] holds bytes/],
-    ["an ArrayBuffer", [new ArrayBuffer(1)], /payload\[0\] holds bytes/],
-    ["what says itself how it becomes JSON", { error: new Told() }, /payload\.error has a method toJSON/],
-    ["a cycle", self, /JSON/],
-  ])(
-    "the channels of a client cannot broadcast what would not be the same on all nodes: %s",
-    (_what, payload, message) => {
-      const { topics } = servicesOf(a, {});
-      const broadcast = () => topics.broadcast("room", { event: "said", payload });
-      expect(broadcast).toThrow(UnsendableError);
-      expect(broadcast).toThrow(message);
-    },
-  );
-
-  test("the channels of a client hear nothing of what another node may broadcast, but is too long here: it is logged", async () => {
-    const complaints: string[] = [];
-    const here = servicesOf(
-      a,
-      { room: { join: () => ok() } },
-      { outboundBytes: 8 * 1024 },
-      loggerTo(complaints),
-    );
-    const { send, transport } = connect(here);
-    send("1", "1", "room", "phx_join", {});
+  test("a connection that closes during a rejoin starts no channel", async () => {
+    const { connection, send, transport } = await join("room:1");
+    transport.send = () => connection.close("slow");
+    send("2", "2", "room:1", "phx_join", {});
     await shells.run(100);
-    transport.take();
-    servicesOf(b, {}).topics.broadcast("room", { event: "said", payload: { text: "x".repeat(8 * 1024) } });
-    await shells.run(100);
-    expect(transport.take()).toEqual([]);
-    expect(complaints).toEqual([
-      expect.stringMatching(/^A broadcast that cannot be sent to clients was dropped\.: The frame for /),
-    ]);
-  });
-
-  test("the channels of a client are sent elsewhere when their node stops, and are not told that they are closed", async () => {
-    const { send, transport } = connect(servicesOf(a, { room: { join: () => ok() } }));
-    send("1", "1", "room", "phx_join", {});
-    await shells.run(100);
-    await shells.until(a.stop());
-    expect(transport.closes).toEqual(["restart"]);
-  });
-
-  test("the channels of a client see who is there: a state that all diffs after it fit", async () => {
-    const here = servicesOf(a, { lobby: lobbyChannel });
-    const there = servicesOf(b, { lobby: lobbyChannel });
-    const ann = connect(here);
-    ann.send("1", "1", "lobby", "phx_join", { key: "ann", as: 1 });
-    await shells.run(100);
-    const watches = a.stats().watches;
-    const eve = connect(here);
-    const bob = connect(there);
-    bob.send("1", "1", "lobby", "phx_join", { key: "__proto__", as: 2 });
-    eve.send("1", "1", "lobby", "phx_join", { key: "eve", as: 3 });
-    await shells.run(200);
-    // One watch for all clients of a topic.
-    expect(a.stats().watches).toBe(watches);
-    expect([ann, eve, bob].map(({ transport }) => Object.keys(replay(transport.take())).sort())).toEqual(
-      Array.from({ length: 3 }, () => ["__proto__", "ann", "eve"]),
-    );
-    bob.connection.closed();
-    ann.send("1", "2", "lobby", "become", { as: 4 });
-    await shells.run(200);
-    const [reply, ...diffs] = ann.transport.take() as readonly (readonly unknown[])[];
-    expect(reply).toEqual(["1", "2", "lobby", "phx_reply", { status: "ok", response: {} }]);
-    expect(diffs.map((frame) => frame[3])).toEqual(["presence_diff", "presence_diff"]);
-    ann.connection.closed();
-    eve.connection.closed();
-    await shells.run(100);
-    expect(a.stats().watches).toBe(watches - 1);
+    expect(here.app.stats()).toMatchObject({ channels: 0, topics: 0 });
   });
 });
 
-/** As the client does it: by key, the references of who is there. */
-function replay(frames: readonly unknown[]): Record<string, string[]> {
-  const there = new Map<string, string[]>();
-  type Presences = Record<string, { metas: { phx_ref: string }[] }>;
-  let hasState = false;
-  for (const [, , , event, payload] of frames as readonly [null, null, string, string, unknown][]) {
-    if (event === "presence_state") {
-      hasState = true;
-      for (const [key, { metas }] of Object.entries(payload as Presences))
-        there.set(
-          key,
-          metas.map(({ phx_ref }) => phx_ref),
-        );
-    } else if (event === "presence_diff") {
-      expect(hasState).toBe(true);
-      const { joins, leaves } = payload as { joins: Presences; leaves: Presences };
-      for (const [key, { metas }] of Object.entries(joins))
-        for (const { phx_ref } of metas) {
-          expect(there.get(key) ?? []).not.toContain(phx_ref);
-          there.set(key, [...(there.get(key) ?? []), phx_ref]);
-        }
-      for (const [key, { metas }] of Object.entries(leaves))
-        for (const { phx_ref } of metas) {
-          expect(there.get(key) ?? []).toContain(phx_ref);
-          there.set(
-            key,
-            (there.get(key) ?? []).filter((ref) => ref !== phx_ref),
-          );
-        }
+describe("events", () => {
+  test("handlers run one at a time, and finish before a leave is answered", async () => {
+    const running: (() => void)[] = [];
+    addSlow(here.app, running);
+    const { send, transport } = await join("slow");
+    for (const [ref, event] of ["do", "do", "phx_leave"].entries()) send("1", `${ref}`, "slow", event, {});
+    for (const _ of [1, 2]) {
+      expect(running).toHaveLength(1);
+      running.shift()?.();
+      await shells.run(10);
     }
-  }
-  return Object.fromEntries(there);
-}
+    expect(transport.take().map((frame) => frame[1])).toEqual(["0", "1", "2", "1"]);
+  });
+
+  test("a rejoin waits at most closeMs for a handler, and gets no broadcasts meanwhile", async () => {
+    addSlow(here.app, []);
+    const { push, send, transport } = await join("slow");
+    await push("do");
+    send("3", "3", "slow", "phx_join", {});
+    here.services.topics.broadcast("slow", "said", "{}");
+    expect(transport.takeEvents()).toEqual(["phx_close"]);
+    vi.advanceTimersByTime(5_000);
+    await shells.run(100);
+    expect(transport.take()).toEqual([["3", "3", "slow", "phx_reply", OK]]);
+  });
+
+  test("handlers get the output of an asynchronous schema, and never invalid input", async () => {
+    const text = z.string().refine(async (text) => text !== "bad", "too bad");
+    here.app.channel("checked", {
+      accepts: { say: z.object({ text }) },
+      emits: {},
+      join: () => true,
+      on: { say: (input) => input },
+    });
+    const { push } = await join("checked");
+    expect(await push("say", { text: "hi", admin: true })).toEqual({
+      ...OK,
+      response: { value: { text: "hi" } },
+    });
+    const invalid = { outcome: "none", code: "INVALID_ARGUMENT" };
+    expect(await push("say", { text: "bad" })).toMatchObject({
+      response: { ...invalid, message: "input.text is invalid: too bad" },
+    });
+    for (const event of ["__proto__", "toString", "phx_reply"])
+      expect(await push(event)).toMatchObject({ response: invalid });
+    expect(here.app.stats().refused.event).toBe(4);
+  });
+
+  type Sender = Context<User, { said: Record<string, unknown> }>;
+  test.each<[string, (context: Sender) => unknown]>([
+    ["a result that is not plain JSON", () => new Date(0)],
+    ["a result over outboundBytes", () => "x".repeat(8_192)],
+    ["a broadcast that is not plain JSON", ({ broadcast }) => broadcast("said", { at: new Date(0) })],
+    ["a broadcast that its schema rejects", ({ broadcast }) => broadcast("said", 7 as never)],
+    ["a broadcast of an unknown event", ({ broadcast }) => broadcast("other" as never, {} as never)],
+    ["a push over outboundBytes", ({ push }) => push("said", { text: "x".repeat(8_192) })],
+    ["track without presence", ({ track }) => track({})],
+  ])("%s is logged once, and hidden from the client", async (_what, run) => {
+    here.app.channel("own", {
+      accepts: { run: Any },
+      emits: { said: Any },
+      join: () => true,
+      on: { run: (_input, context) => run(context) },
+    });
+    const { push } = await join("own");
+    expect(await push("run")).toEqual(FAILED);
+    expect(here.complaints).toHaveLength(1);
+    expect(here.app.stats()).toMatchObject({ channels: 1, errors: 1 });
+  });
+
+  test("a failed broadcast that nobody awaits is only logged", async () => {
+    void here.app.to("room:1").broadcast("said", { n: 1n });
+    await shells.run(10);
+    expect(here.complaints).toEqual([expect.stringMatching(/^Cannot send an event.*payload\.n/)]);
+  });
+
+  test("broadcasts keep their order behind an asynchronous schema", async () => {
+    const app = here.app.channel("ordered", {
+      ...SILENT,
+      emits: { slow: z.object({ n: z.number() }).refine(async ({ n }) => n > 0), fast: z.object({}) },
+      join: () => true,
+    });
+    const { transport } = await join("ordered");
+    const { broadcast } = app.to("ordered");
+    await Promise.allSettled([
+      broadcast("slow", { n: 1 }),
+      broadcast("slow", { n: 0 }),
+      broadcast("fast", { secret: 1 } as never),
+    ]);
+    expect(transport.take().map((frame) => frame.slice(3))).toEqual([
+      ["slow", { n: 1 }],
+      ["fast", {}],
+    ]);
+  });
+
+  test("another node's broadcast over outboundBytes is dropped and logged", async () => {
+    const { transport } = await join("room:1");
+    await serveWithoutSockets(b)
+      .app.to("room:1")
+      .broadcast("said", { text: "x".repeat(8_192) });
+    await shells.run(100);
+    expect([transport.sent, here.complaints]).toEqual([[], [expect.stringContaining("too large")]]);
+  });
+
+  test("applications on different paths share no topics", async () => {
+    const { transport } = await join("room:1");
+    await serveWithoutSockets(b, { path: "/other" }).app.to("room:1").broadcast("said", {});
+    await shells.run(100);
+    expect(transport.sent).toEqual([]);
+  });
+
+  test("a fast writer is paused at eventsPerSecond, and loses nothing", async () => {
+    const { send, transport } = await join("room:1");
+    vi.advanceTimersByTime(1_000);
+    for (let ref = 0; ref < 250; ref += 1) send("1", `${ref}`, "room:1", "echo", {});
+    expect([transport.sent.length, transport.isPaused]).toEqual([100, true]);
+    vi.advanceTimersByTime(1_000);
+    expect(transport.sent).toHaveLength(200);
+    vi.advanceTimersByTime(500);
+    expect(transport.take().map((frame) => Number(frame[1]))).toEqual([...Array(250).keys()]);
+    expect([transport.isPaused, here.app.stats().pauses]).toEqual([false, 1]);
+  });
+});
+
+describe("revoked access", () => {
+  test("a connection closes at expiresMs, even beyond the range of a timer", async () => {
+    const lifetimeMs = 2 ** 31 + 1_000;
+    const { transport } = here.connect({ id: "ann", expiresMs: Date.now() + lifetimeMs });
+    vi.advanceTimersByTime(lifetimeMs - 1);
+    expect(transport.closes).toEqual([]);
+    vi.advanceTimersByTime(1);
+    expect(transport.closes).toEqual(["expired"]);
+  });
+
+  test("nothing passes after expiresMs, although the timer is late", async () => {
+    const user = { id: "ann", expiresMs: Date.now() + 1_000 };
+    const [reader, writer, witness] = [
+      await join("room:1", { user }),
+      await join("room:2", { user }),
+      await join("room:2"),
+    ];
+    vi.setSystemTime(user.expiresMs);
+    await here.app.to("room:1").broadcast("said", {});
+    await writer.push("shout");
+    expect([reader.transport.sent, witness.transport.sent]).toEqual([[], []]);
+    expect(here.app.stats().closed.expired).toBe(2);
+  });
+
+  test("queued events do not start after a disconnect", async () => {
+    const running: (() => void)[] = [];
+    addSlow(here.app, running);
+    const { connection, push } = await join("slow");
+    await push("do");
+    await push("do");
+    connection.close("disconnected");
+    running.shift()?.();
+    await shells.run(10);
+    expect([running, here.app.stats().channels]).toEqual([[], 0]);
+  });
+});
+
+describe("feeds", () => {
+  test("a history channel replays from a cursor, with the join's ref", async () => {
+    const app = here.app.channel("log", { ...SILENT, emits: { said: Any }, history: true, join: () => true });
+    const { first, transport } = await join("log");
+    await shells.eventually(() => first.length + transport.sent.length === 2);
+    const [, reset] = [...first, ...transport.take()];
+    expect(reset).toEqual(["1", null, "log", "reset", { _cursor: expect.any(String) }]);
+    await shells.until(app.to("log").broadcast("said", { n: 1 }));
+    await expect(app.to("log").broadcast("said", { _cursor: "mine" })).rejects.toThrow("without _cursor");
+    const second = await join("log", { params: { since: Object(reset?.[4])._cursor } });
+    expect(second.first.slice(1)).toEqual([
+      ["1", null, "log", "said", { n: 1, _cursor: expect.any(String) }],
+    ]);
+  });
+
+  test("a live channel passes the user to calls, and ends when its read refuses", async () => {
+    const Door = defineObject("door", {
+      state: () => ({ banned: "" }),
+      calls: {
+        leave: checked(z.null(), (self, _input, user: User) => {
+          self.state.banned = user.id;
+        }),
+      },
+      reads: {
+        view(state, id: string) {
+          if (state.banned === id) throw Object.assign(new Error("banned"), { code: "REFUSED" });
+          return `hello ${id}`;
+        },
+      },
+    });
+    a.host(Door);
+    here.app.live("door:*", Door, {
+      join: () => true,
+      read: "view",
+      args: ({ user }) => [user.id],
+      calls: ["leave"],
+    });
+    const { first, push, send, transport } = await join("door:1");
+    await shells.eventually(() => first.length + transport.sent.length === 2);
+    expect([...first, ...transport.take()][1]).toMatchObject([
+      "1",
+      null,
+      "door:1",
+      "value",
+      { value: "hello ann" },
+    ]);
+    expect(await push("other")).toMatchObject({ response: { code: "INVALID_ARGUMENT" } });
+    send("1", "3", "door:1", "call", { name: "leave", input: null, id: "1" });
+    await shells.run(200);
+    expect(transport.takeEvents()).toEqual(["refused", "phx_reply", "phx_close"]);
+    expect(here.app.stats()).toMatchObject({ channels: 0, liveValues: 0 });
+  });
+});

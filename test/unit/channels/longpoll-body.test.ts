@@ -1,7 +1,8 @@
 import { EventEmitter, getEventListeners } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { beforeEach, describe, expect, test } from "vitest";
-import { Bodies, type Body } from "../../../../../examples/phoenix-like-pubsub/channels/longpoll-body.ts";
+import { Bodies } from "../../../src/channels/longpoll-body.ts";
+import type { Body } from "../../../src/web/body.ts";
 
 describe("bodies of requests", () => {
   let bodies: Bodies;
@@ -29,8 +30,8 @@ describe("bodies of requests", () => {
     expect(bodies.bytes).toBe(4);
     await new Promise((resolve) => setImmediate(resolve));
     expect(bodies.bytes).toBe(4);
-    done({ kind: "abandoned" });
-    expect(await body).toEqual({ kind: "whole", text: "äbc" });
+    done({ kind: "aborted" });
+    expect(await body).toEqual({ kind: "complete", bytes: Buffer.from("äbc") });
     expect(bodies.bytes).toBe(0);
   });
 
@@ -40,14 +41,14 @@ describe("bodies of requests", () => {
     for (const part of parts) request.emit("data", part);
     for (const part of parts) part.fill("?");
     end();
-    expect(await body).toEqual({ kind: "whole", text: "äbcdefgh" });
+    expect(await body).toEqual({ kind: "complete", bytes: Buffer.from("äbcdefgh") });
   });
 
   test("bodies of requests are too long as soon as more has come than one may have, and are kept no longer", async () => {
     const { body, request, send } = receive();
     send("12345");
     send("678901");
-    expect(await body).toEqual({ kind: "tooLong" });
+    expect(await body).toEqual({ kind: "tooLarge" });
     expect(request.eventNames()).toEqual([]);
     expect(bodies.bytes).toBe(0);
   });
@@ -64,9 +65,9 @@ describe("bodies of requests", () => {
     const third = receive();
     third.send("1234567");
     third.end();
-    expect(await third.body).toEqual({ kind: "whole", text: "1234567" });
+    expect(await third.body).toEqual({ kind: "complete", bytes: Buffer.from("1234567") });
     first.end();
-    expect(await first.body).toEqual({ kind: "whole", text: "12345678" });
+    expect(await first.body).toEqual({ kind: "complete", bytes: Buffer.from("12345678") });
     expect(bodies.bytes).toBe(0);
   });
 
@@ -87,7 +88,7 @@ describe("bodies of requests", () => {
       small.send("1");
       small.send("23");
       small.end();
-      expect(await small.body).toEqual({ kind: "whole", text: "123" });
+      expect(await small.body).toEqual({ kind: "complete", bytes: Buffer.from("123") });
     }
     for (const { end } of long) end();
     await Promise.all(long.map(({ body }) => body));
@@ -98,12 +99,12 @@ describe("bodies of requests", () => {
     const cut = receive();
     cut.send("1");
     cut.request.emit("close");
-    expect(await cut.body).toEqual({ kind: "abandoned" });
+    expect(await cut.body).toEqual({ kind: "aborted" });
     const unwanted = receive();
     unwanted.send("1");
     ending.abort();
-    expect(await unwanted.body).toEqual({ kind: "abandoned" });
-    expect(await receive().body).toEqual({ kind: "abandoned" });
+    expect(await unwanted.body).toEqual({ kind: "aborted" });
+    expect(await receive().body).toEqual({ kind: "aborted" });
     expect(bodies.bytes).toBe(0);
     expect(getEventListeners(ending.signal, "abort")).toEqual([]);
   });

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import type { Connection } from "../../../../../examples/phoenix-like-pubsub/channels/connection.ts";
-import { DEFAULT_LIMITS } from "../../../../../examples/phoenix-like-pubsub/channels/limits.ts";
-import { LongPollTransport } from "../../../../../examples/phoenix-like-pubsub/channels/longpoll.ts";
+import type { Connection } from "../../../src/channels/connection.ts";
+import { checkLimits } from "../../../src/channels/limits.ts";
+import { LongPollTransport } from "../../../src/channels/longpoll.ts";
 
 describe("a session of long polling", () => {
   const ended: string[] = [];
@@ -15,27 +15,27 @@ describe("a session of long polling", () => {
     vi.useRealTimers();
   });
 
-  function open(connection: Pick<Connection, "isBusy" | "receive" | "closed">): LongPollTransport {
-    const transport = new LongPollTransport({ ...DEFAULT_LIMITS, pollMs: 1_000 }, (cause) =>
-      ended.push(cause),
+  function open(connection: Partial<Connection>): LongPollTransport {
+    const transport = new LongPollTransport(checkLimits({ pollMs: 1_000 }), () => ended.push("ended"));
+    transport.serve(
+      Object.assign(connection, { isRevoked: () => false, closeIfDrained() {} }) as unknown as Connection,
     );
-    transport.serve(connection as Connection);
     return transport;
   }
 
   const never = (): AbortSignal => new AbortController().signal;
-  const idle = { isBusy: false, receive: () => true, closed: () => void ended.push("closed") };
+  const idle = { isPaused: false, receive: () => true, closed: () => void ended.push("closed") };
 
   test("a session of long polling ends when nothing is heard of its client for one and a half polls; a batch is something", async () => {
     const transport = open(idle);
     vi.advanceTimersByTime(1_499);
-    expect(await transport.take([])).toBe(200);
+    expect(await transport.receive([])).toBe(200);
     vi.advanceTimersByTime(1_499);
     expect(ended).toEqual([]);
     vi.advanceTimersByTime(1);
-    expect(ended).toEqual(["idle", "closed"]);
+    expect(ended).toEqual(["ended", "closed"]);
     expect(await transport.poll(never())).toEqual({ status: 410, messages: [] });
-    expect(await transport.take(["[]"])).toBe(410);
+    expect(await transport.receive(["[]"])).toBe(410);
   });
 
   test("a session of long polling lasts while its client polls, however long nothing happens", async () => {
@@ -51,15 +51,15 @@ describe("a session of long polling", () => {
   test("a session of long polling takes the rest of a batch as soon as there is room", async () => {
     const received: unknown[] = [];
     const connection = {
-      isBusy: true,
+      isPaused: true,
       receive: (frame: unknown) => received.push(frame) > 0,
       closed: () => {},
     };
     const transport = open(connection);
-    const taken = transport.take(["a", "b"]);
+    const taken = transport.receive(["a", "b"]);
     vi.advanceTimersByTime(900);
     expect(received).toEqual([]);
-    connection.isBusy = false;
+    connection.isPaused = false;
     transport.resume();
     expect(await taken).toBe(200);
     expect(received).toEqual(["a", "b"]);
@@ -68,13 +68,13 @@ describe("a session of long polling", () => {
   test("a session of long polling that is over does not let a batch wait for room", async () => {
     const received: unknown[] = [];
     const connection = {
-      isBusy: true,
+      isPaused: true,
       receive: (frame: unknown) => received.push(frame) > 0,
       closed: () => {},
     };
     const transport = open(connection);
-    const taken = transport.take(["a"]);
-    transport.close("disconnected");
+    const taken = transport.receive(["a"]);
+    transport.close();
     // No time has passed.
     expect(await taken).toBe(410);
     expect(received).toEqual([]);

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { PollBox, type PollInput } from "../../../../../examples/phoenix-like-pubsub/channels/poll-box.ts";
+import { PollBox, type PollInput } from "../../../src/channels/poll-box.ts";
 
 describe("a poll box", () => {
   let box: PollBox;

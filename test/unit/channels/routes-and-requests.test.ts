@@ -1,52 +1,63 @@
 import { describe, expect, test } from "vitest";
-import { checkLimits, DEFAULT_LIMITS } from "../../../../../examples/phoenix-like-pubsub/channels/limits.ts";
+import { checkLimits } from "../../../src/channels/limits.ts";
+import { originCheck } from "../../../src/channels/origin.ts";
 import {
-  type CheckOrigin,
-  originCheck,
-} from "../../../../../examples/phoenix-like-pubsub/channels/origin.ts";
-import {
-  paramsOf,
+  connectRequest,
   speaksVersion,
-  targetOf,
+  splitTarget,
   tokenOfProtocols,
-} from "../../../../../examples/phoenix-like-pubsub/channels/request.ts";
-import { Routes } from "../../../../../examples/phoenix-like-pubsub/channels/routes.ts";
-import { InvalidArgumentError } from "../../../../../src/index.ts";
+} from "../../../src/channels/request.ts";
+import { Routes } from "../../../src/channels/routes.ts";
+import { InvalidArgumentError } from "../../../src/index.ts";
+
+function routesOf(byPattern: Record<string, number>): Routes<number> {
+  const routes = new Routes<number>();
+  for (const [pattern, route] of Object.entries(byPattern)) routes.add(pattern, route);
+  return routes;
+}
 
 describe("routes", () => {
   test("routes of several that match the one that says most counts", () => {
-    const routes = new Routes({ "*": 1, "room:*": 2, "room:staff:*": 3, "room:lobby": 4 });
+    const routes = routesOf({ "*": 1, "room:*": 2, "room:staff:*": 3, "room:lobby": 4 });
     expect(
-      ["x", "room:1", "room:staff:1", "room:lobby", "room:lobby2"].map((topic) => routes.find(topic)),
-    ).toEqual([1, 2, 3, 4, 2]);
+      ["x", "room:1", "room:staff:1", "room:lobby", "room:lobby2"]
+        .map((topic) => routes.find(topic))
+        .map((match) => [match?.route, match?.key]),
+    ).toEqual([
+      [1, "x"],
+      [2, "1"],
+      [3, "1"],
+      [4, ""],
+      [2, "lobby2"],
+    ]);
   });
 
   test("routes match no topic that is too long, empty, not well formed, or that of heartbeats", () => {
-    const routes = new Routes({ "*": 1 });
-    expect(routes.find("ä".repeat(127))).toBe(1);
-    expect(routes.find("__proto__")).toBe(1);
+    const routes = routesOf({ "*": 1 });
+    expect(routes.find("ä".repeat(127))?.route).toBe(1);
+    expect(routes.find("__proto__")?.route).toBe(1);
     for (const topic of ["ä".repeat(128), "", "\udc00", "phoenix"])
       expect(routes.find(topic)).toBeUndefined();
-    expect(new Routes({ room: 1 }).find("__proto__")).toBeUndefined();
+    expect(routesOf({ room: 1 }).find("__proto__")).toBeUndefined();
   });
 
   test.each(["", "a*b", "**", "phoenix", "x".repeat(256)])("routes may not be %j", (pattern) => {
-    expect(() => new Routes({ [pattern]: 1 })).toThrow(InvalidArgumentError);
+    expect(() => routesOf({ [pattern]: 1 })).toThrow(InvalidArgumentError);
   });
 });
 
 describe("origins", () => {
   const HOST = "shop.example:8080";
 
-  test.each<[CheckOrigin, string | undefined, boolean]>([
-    [true, undefined, true],
-    [true, "http://shop.example:8080", true],
-    [true, "https://SHOP.example:8080", true],
-    [true, "http://shop.example", false],
-    [true, "http://shop.example:8080.evil.example", false],
-    [true, "null", false],
-    [true, "", false],
-    [false, "https://evil.example", true],
+  test.each<[string[] | undefined, string | undefined, boolean]>([
+    [undefined, undefined, true],
+    [undefined, "http://shop.example:8080", true],
+    [undefined, "https://SHOP.example:8080", true],
+    [undefined, "http://shop.example", false],
+    [undefined, "http://shop.example:8080.evil.example", false],
+    [undefined, "null", false],
+    [undefined, "", false],
+    [["*"], "https://evil.example", true],
     [["https://a.example"], "https://a.example", true],
     [["https://a.example"], "http://a.example", false],
     [["https://a.example"], "https://a.example:444", false],
@@ -58,9 +69,6 @@ describe("origins", () => {
     [["//*.a.example"], "https://a.example", false],
     [["//*.a.example"], "https://evila.example", false],
     [["https://b.example", "//a.example"], "http://a.example", true],
-    [(origin) => origin === "x", "x", true],
-    [(origin) => origin === "x", "y", false],
-    [() => false, undefined, true],
   ])("checked by %j: %s is let in: %s", (check, origin, isAllowed) => {
     expect(originCheck(check)(origin, HOST)).toBe(isAllowed);
   });
@@ -68,7 +76,7 @@ describe("origins", () => {
   test.each(["null", "", "file:///page", "http://shop.example"])(
     "origins are not those of a request that names no host: %j",
     (origin) => {
-      for (const host of [undefined, ""]) expect(originCheck(true)(origin, host)).toBe(false);
+      for (const host of [undefined, ""]) expect(originCheck()(origin, host)).toBe(false);
     },
   );
 
@@ -81,29 +89,31 @@ describe("origins", () => {
 });
 
 describe("requests", () => {
-  const params = (query: string) => paramsOf(new URLSearchParams(query), new Set(["vsn"]));
+  const request = (query: string, authToken?: string) =>
+    connectRequest({}, new URLSearchParams(query), authToken);
 
-  test("requests have parameters, nested ones too, without what is the protocol's own", () => {
-    expect(params("a=1&b%5Bc%5D=2&b[d][e]=3&vsn=2.0.0&a=4&empty=")).toEqual({
-      a: "4",
-      b: { c: "2", d: { e: "3" } },
-      empty: "",
-    });
-    expect(params("[x]=1&y[=2&z]=3")).toEqual({ "[x]": "1", "y[": "2", "z]": "3" });
-    expect(params("a=1&a[b]=2")).toEqual({ a: { b: "2" } });
+  test("parameters are flat strings, without vsn and without a prototype", () => {
+    const { params } = request("a=1&b%5Bc%5D=2&vsn=2.0.0&a=4&empty=&__proto__=x");
+    expect(Object.entries(params)).toEqual([
+      ["a", "4"],
+      ["b[c]", "2"],
+      ["empty", ""],
+      ["__proto__", "x"],
+    ]);
+    expect(params["toString"]).toBeUndefined();
   });
 
-  test("requests have parameters that do no harm, whatever they are called", () => {
-    const given = params("__proto__[admin]=1&constructor[prototype][admin]=1&__proto__=x");
-    expect(given["toString"]).toBeUndefined();
-    expect(Object.keys(given)).toEqual(["__proto__", "constructor"]);
-    expect(({} as { admin?: unknown }).admin).toBeUndefined();
-    expect(params(`a${"[b]".repeat(3_000)}=1&c=2`)).toEqual({ c: "2" });
+  test("the token is authToken, or else the parameter", () => {
+    expect([request("token=a", "b").token, request("token=a").token, request("").token]).toEqual([
+      "b",
+      "a",
+      undefined,
+    ]);
   });
 
   test("requests are for a path, whatever else is in their first line", () => {
     const paths = ["/a/b", "/\\a:99999/?x", "//a:99999/b?", "*", "?", "http://[", "/%", "/a?b?c=1"];
-    expect(paths.map((url) => targetOf({ url }).path)).toEqual([
+    expect(paths.map((url) => splitTarget(url)[0])).toEqual([
       "/a/b",
       "/\\a:99999/",
       "//a:99999/b",
@@ -113,8 +123,7 @@ describe("requests", () => {
       "/%",
       "/a",
     ]);
-    expect([...targetOf({ url: "/a?b=%&%5=1&c=%ff" }).query]).toHaveLength(3);
-    expect(targetOf({}).path).toBe("/");
+    expect(splitTarget()).toEqual(["/", ""]);
   });
 
   test("name the version that they speak", () => {
@@ -134,8 +143,8 @@ describe("requests", () => {
 
 describe("limits", () => {
   test("limits are as they are by default, but for those that are given", () => {
-    expect(checkLimits({ channels: 7 })).toEqual({ ...DEFAULT_LIMITS, channels: 7 });
-    expect(checkLimits()).toEqual(DEFAULT_LIMITS);
+    expect(checkLimits({ channels: 7, sockets: undefined })).toEqual({ ...checkLimits(), channels: 7 });
+    expect(checkLimits()).toMatchObject({ eventsPerSecond: 100, historyBytes: 262_144, historyMs: 300_000 });
   });
 
   test.each([

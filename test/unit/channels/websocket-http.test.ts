@@ -1,9 +1,9 @@
 import type { IncomingMessage } from "node:http";
 import { Duplex } from "node:stream";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import type { Clients } from "../../../../../examples/phoenix-like-pubsub/channels/clients.ts";
-import { DEFAULT_LIMITS } from "../../../../../examples/phoenix-like-pubsub/channels/limits.ts";
-import { WebSocketHttp } from "../../../../../examples/phoenix-like-pubsub/channels/websocket-http.ts";
+import type { Clients } from "../../../src/channels/clients.ts";
+import { checkLimits } from "../../../src/channels/limits.ts";
+import { WebSocketHttp } from "../../../src/channels/websocket-http.ts";
 
 describe("a WebSocket that is refused", () => {
   beforeEach(() => {
@@ -14,12 +14,12 @@ describe("a WebSocket that is refused", () => {
     vi.useRealTimers();
   });
 
-  const clients = { isFromAllowed: () => false } as unknown as Clients;
+  const clients = { checkOrigin: () => false } as unknown as Clients;
   const request = { headers: {} } as IncomingMessage;
 
   function refuse(socket: Duplex): void {
-    const http = new WebSocketHttp(clients, { ...DEFAULT_LIMITS, closeMs: 100 });
-    http.handle(request, socket, Buffer.alloc(0), new URLSearchParams());
+    const http = new WebSocketHttp(clients, checkLimits({ closeMs: 100 }));
+    void http.handle(request, socket, Buffer.alloc(0), new URLSearchParams());
   }
 
   test("by a peer that reads nothing is hung up on in time", () => {

@@ -1,18 +1,29 @@
 import { EventEmitter } from "node:events";
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { Duplex } from "node:stream";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { WebSocket } from "ws";
-import type { Connection } from "../../../../../examples/phoenix-like-pubsub/channels/connection.ts";
-import { DEFAULT_LIMITS } from "../../../../../examples/phoenix-like-pubsub/channels/limits.ts";
-import { WebSocketTransport } from "../../../../../examples/phoenix-like-pubsub/channels/websocket.ts";
+import type { Connection } from "../../../src/channels/connection.ts";
+import { checkLimits } from "../../../src/channels/limits.ts";
+import { WebSocketGroup, WebSocketTransport } from "../../../src/channels/websocket.ts";
 
-/** As much of a WebSocket as its transport sees: whoever is on the other side says goodbye, which is seen only if it is read. */
-class FakeSocket extends EventEmitter {
+/** The client answers a close frame, but the server sees that only while it reads. */
+class FakeWebSocket extends EventEmitter {
+  /** The number of frames in each write. */
+  readonly writes: number[] = [];
+  readonly socket = new Duplex({
+    writev: (chunks, done) => {
+      this.writes.push(chunks.length);
+      done();
+    },
+  });
   bufferedAmount = 0;
   isPaused = false;
   isTerminated = false;
   code: number | undefined;
 
-  send(): void {}
+  send(frame: string): void {
+    this.socket.write(frame);
+  }
 
   pause(): void {
     this.isPaused = true;
@@ -24,70 +35,71 @@ class FakeSocket extends EventEmitter {
 
   close(code: number): void {
     this.code = code;
-    queueMicrotask(() => {
-      if (!this.isPaused) this.emit("close", code, "");
-    });
+    queueMicrotask(() => this.isPaused || this.emit("close"));
   }
 
   terminate(): void {
     this.isTerminated = true;
-    this.emit("close", 1006, "");
+    this.emit("close");
   }
 }
 
-describe("a WebSocket's transport", () => {
-  let socket: FakeSocket;
-  let transport: WebSocketTransport;
-  const log: string[] = [];
+let webSocket: FakeWebSocket;
+let transport: WebSocketTransport;
+let connection: { isPaused: boolean; close(cause: string): void; closed(): void };
+let closes: string[];
 
-  beforeEach(() => {
-    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
-    log.length = 0;
-    socket = new FakeSocket();
-    const limits = { ...DEFAULT_LIMITS, idleMs: 1_000, closeMs: 100 };
-    transport = new WebSocketTransport(socket as unknown as WebSocket, limits, (cause) => log.push(cause));
-    transport.serve({ receive: () => true, closed: () => void log.push("closed") } as unknown as Connection);
-  });
+beforeEach(() => {
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "setImmediate", "performance"] });
+  closes = [];
+  webSocket = new FakeWebSocket();
+  const group = new WebSocketGroup(checkLimits({ idleMs: 1_000, closeMs: 100, outboundBytes: 8_192 }));
+  transport = new WebSocketTransport(webSocket as unknown as WebSocket, webSocket.socket, group);
+  connection = { isPaused: false, close: (cause) => closes.push(cause), closed() {} };
+  transport.serve(connection as Connection);
+});
 
-  afterEach(() => {
-    vi.useRealTimers();
-  });
+afterEach(() => {
+  vi.useRealTimers();
+});
 
-  test("a WebSocket's transport closes one that is silent", () => {
-    vi.advanceTimersByTime(999);
-    expect(log).toEqual([]);
-    vi.advanceTimersByTime(1);
-    expect(log[0]).toBe("idle");
-    expect(socket.code).toBe(1001);
-  });
+test("the frames of one turn take one write", () => {
+  for (const frame of ["a", "b", "c"]) transport.send(frame);
+  expect(webSocket.writes).toEqual([]);
+  vi.advanceTimersByTime(1);
+  expect(webSocket.writes).toEqual([3]);
+});
 
-  test("a WebSocket's transport takes nobody for silent whom it does not read, and waits as long again when it does", () => {
-    transport.pause();
-    vi.advanceTimersByTime(10_500);
-    expect(log).toEqual([]);
-    transport.resume();
-    vi.advanceTimersByTime(999);
-    expect(log).toEqual([]);
-    vi.advanceTimersByTime(1);
-    expect(log[0]).toBe("idle");
-  });
+test("a client that pings without reading is closed as slow", () => {
+  webSocket.bufferedAmount = 8_193;
+  webSocket.emit("ping");
+  expect(closes).toEqual(["slow"]);
+});
 
-  test("a WebSocket's transport reads on when it closes one that it did not read, to see the goodbye", async () => {
-    transport.pause();
-    transport.close("restart");
-    expect(socket).toMatchObject({ code: 1012, isPaused: false, isTerminated: false });
-    await Promise.resolve();
-    expect(vi.getTimerCount()).toBe(0);
-  });
+test("idle time does not count while reading is paused", () => {
+  connection.isPaused = true;
+  vi.advanceTimersByTime(10_500);
+  connection.isPaused = false;
+  transport.resume();
+  vi.advanceTimersByTime(999);
+  expect(closes).toEqual([]);
+  vi.advanceTimersByTime(1);
+  expect(closes).toEqual(["idle"]);
+});
 
-  test("a WebSocket's transport does not wait for a goodbye for ever, nor do the channels at all", () => {
-    socket.close = () => {};
-    transport.close("restart");
-    expect(log).toEqual(["restart", "closed"]);
-    vi.advanceTimersByTime(99);
-    expect(socket.isTerminated).toBe(false);
-    vi.advanceTimersByTime(1);
-    expect(socket.isTerminated).toBe(true);
-    expect(vi.getTimerCount()).toBe(0);
-  });
+test("closing resumes reading, to see the client's close frame", async () => {
+  transport.pause();
+  transport.close("expired");
+  await Promise.resolve();
+  expect(webSocket).toMatchObject({ code: 1001, isTerminated: false });
+  expect(vi.getTimerCount()).toBe(0);
+});
+
+test("a client that does not answer a close is cut off after closeMs", () => {
+  webSocket.close = () => {};
+  transport.close("restart");
+  vi.advanceTimersByTime(99);
+  expect(webSocket.isTerminated).toBe(false);
+  vi.advanceTimersByTime(1);
+  expect(webSocket.isTerminated).toBe(true);
 });

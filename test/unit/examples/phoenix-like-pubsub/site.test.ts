@@ -4,7 +4,7 @@ import { openSite } from "../../../../examples/phoenix-like-pubsub/site.ts";
 import { embeddedBus } from "../../../../src/index.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/free-port.ts";
-import { PhoenixClient, PresenceView } from "../../../support/phoenix-client.ts";
+import { PhoenixClient } from "../../../support/phoenix-client.ts";
 import { ask, portOf } from "./asking.ts";
 
 const VISITOR = { id: "0123456789abcdef" };
@@ -81,14 +81,17 @@ test("both nodes are present until they go, and a closed site takes nobody", asy
   const urls = ports.map((port) => `ws://127.0.0.1:${port}/socket`);
   using ann = new PhoenixClient(urls[1] ?? "", "websocket", { params: VISITOR });
   const following = ann.socket.channel("nodes");
-  const nodes = new PresenceView(following);
+  let nodes: string[] = [];
+  following.on("nodes", ({ names }: { names: string[] }) => {
+    nodes = names;
+  });
   following.join();
   await ann.join("talk:main", JOINING);
-  await eventually(() => Object.keys(nodes.shown).sort().join() === "talk-1,talk-2");
+  await eventually(() => nodes.sort().join() === "talk-1,talk-2");
   // There is one talk, and nobody opens another.
   for (const topic of ["other", "talk:other"])
     await expect(ann.join(topic, JOINING)).rejects.toThrow("unmatched topic");
   await first[Symbol.asyncDispose]();
-  await eventually(() => Object.keys(nodes.shown).join() === "talk-2");
+  await eventually(() => nodes.join() === "talk-2");
   expect(servers[0].listening).toBe(false);
 });

@@ -1,0 +1,40 @@
+import type { SchemaIssue, SchemaResult, StandardSchema } from "../index.ts";
+import { InvalidArgumentError } from "../kernel/errors.ts";
+import { isThenable } from "../kernel/user-code.ts";
+
+/** An issue can quote the input, and goes back to the client. */
+const MAX_ISSUE_CHARS = 500;
+
+export function isSchema(value: unknown): value is StandardSchema {
+  return typeof (value as Partial<StandardSchema> | undefined)?.["~standard"]?.validate === "function";
+}
+
+/** Continues with a value at once, or when its promise resolves. Synchronous schemas and handlers then cost no promise. */
+export function andThen<T, R>(value: T | PromiseLike<T>, next: (value: T) => R | Promise<R>): R | Promise<R> {
+  return isThenable(value) ? Promise.resolve(value as PromiseLike<T>).then(next) : next(value as T);
+}
+
+/** The schema's output, or the error that describes its first issue. */
+export type Validated = { readonly value: unknown } | { readonly error: InvalidArgumentError };
+
+/**
+ * @param path the name of the value in the error
+ * @throws what the schema throws
+ */
+export function validate(
+  schema: StandardSchema,
+  value: unknown,
+  path: string,
+): Validated | Promise<Validated> {
+  return andThen<SchemaResult<unknown>, Validated>(schema["~standard"].validate(value), (result) =>
+    result.issues === undefined ? { value: result.value } : { error: errorOf(result.issues[0], value, path) },
+  );
+}
+
+function errorOf(issue: SchemaIssue | undefined, value: unknown, root: string): InvalidArgumentError {
+  const keys = Array.from(issue?.path ?? [], (step) => (typeof step === "object" ? step.key : step));
+  const path = root + keys.map((key) => (typeof key === "number" ? `[${key}]` : `.${String(key)}`)).join("");
+  const expected = issue?.message ?? "no reason given";
+  const message = `${path} is invalid: ${expected}`.slice(0, MAX_ISSUE_CHARS);
+  return new InvalidArgumentError(path, value, expected, message);
+}

@@ -30,8 +30,8 @@ export type ChannelLimits = {
   /** The time for running handlers when a channel ends, and for a client to confirm a close. Default: 5,000. */
   readonly closeMs: number;
   /**
-   * How long the first join of a topic waits until the other nodes know of the subscription. After that the client is admitted,
-   * and may miss broadcasts of a lagging node. Default: 1,000.
+   * How long the node waits for the others to confirm new subscriptions. The first join of a topic waits for at most two such
+   * rounds. After that the client is admitted, and may miss broadcasts of a lagging node. Default: 1,000.
    */
   readonly settleMs: number;
   /** How long a poll waits for messages, and a batch for reading to resume. Clients give up after 20 s. Default: 10,000. */

@@ -30,6 +30,9 @@ export interface TopicsParts {
 export class Topics {
   readonly #parts: TopicsParts;
   readonly #topics = new Map<string, Topic>();
+  /** The last call of `node.settled`, and the one that waits for it to finish. */
+  #lastSettle: Promise<void> = Promise.resolve();
+  #nextSettle: Promise<void> | undefined;
 
   constructor(parts: TopicsParts) {
     this.#parts = parts;
@@ -88,14 +91,26 @@ export class Topics {
     );
     const topic: Topic = { subscription, receivers: new Set(), joins: 0, ready: undefined };
     this.#topics.set(name, topic);
-    topic.ready = this.#settled(name).then(() => {
+    topic.ready = this.#settled().then(() => {
       topic.ready = undefined;
     });
     return topic;
   }
 
-  /** Without this wait, a client could miss a broadcast that another node sends right after the join reply. */
-  async #settled(name: string): Promise<void> {
+  /**
+   * Without this wait, a client could miss a broadcast that another node sends right after the join reply. Topics that open during
+   * one round share the next, because the node's work grows with the square of the rounds in progress.
+   */
+  #settled(): Promise<void> {
+    this.#nextSettle ??= this.#lastSettle.then(() => {
+      this.#nextSettle = undefined;
+      this.#lastSettle = this.#settle();
+      return this.#lastSettle;
+    });
+    return this.#nextSettle;
+  }
+
+  async #settle(): Promise<void> {
     const { limits, logger, node } = this.#parts;
     try {
       await node.settled({ timeoutMs: limits.settleMs });
@@ -103,7 +118,7 @@ export class Topics {
       // A lagging node must not keep clients out. Any other error means that this node has stopped, which closes all clients.
       if (error instanceof TimeoutError)
         logger.warn(
-          { topic: name, lagging: error.lagging },
+          { lagging: error.lagging },
           "A client joined a topic before all nodes knew. It may miss messages.",
         );
     }

@@ -17,6 +17,10 @@ const CLOSE_CODES: Readonly<Record<CloseCause, number>> = {
   slow: 1008,
   tooLarge: 1009,
 };
+const TOO_LARGE_CODES = new Set<unknown>([
+  "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH",
+  "WS_ERR_UNSUPPORTED_DATA_PAYLOAD_LENGTH",
+]);
 const AS_TEXT = { binary: false };
 /** A corked socket is flushed early at this size. Larger writes save nothing, and would hold memory until the turn ends. */
 const MAX_CORKED_BYTES = 64 * 1024;
@@ -85,9 +89,7 @@ export class WebSocketTransport implements Transport {
       .on("pong", onControlFrame)
       // `ws` has already sent its close frame.
       .on("error", ({ code }: NodeJS.ErrnoException) =>
-        connection.close(
-          code?.endsWith("_LENGTH") && code.includes("UNSUPPORTED") ? "tooLarge" : "malformed",
-        ),
+        connection.close(TOO_LARGE_CODES.has(code) ? "tooLarge" : "malformed"),
       )
       .on("close", () => {
         this.#group.size -= 1;

@@ -51,6 +51,16 @@ describe("joins", () => {
     expect(transport.take().slice(1)).toEqual([[null, null, "room:1", "said", { n: 1 }]]);
   });
 
+  test("joins of many new topics share their wait for the other nodes", async () => {
+    const settled = vi.spyOn(a, "settled");
+    for (let index = 0; index < 20; index += 1) {
+      here.connect().send("1", "1", `room:${index}`, "phx_join", {});
+      await Promise.resolve();
+    }
+    await shells.run(200);
+    expect([settled.mock.calls.length, here.app.stats().topics]).toEqual([2, 20]);
+  });
+
   test("clients of a topic share one subscription and one encoded frame", async () => {
     const before = a.stats();
     const clients = [await join("room:1"), await join("room:1")];

@@ -57,9 +57,13 @@ export function generateChannels(seed: string): ChannelPlan {
   const isStored = draw.chance(0.65);
   const restAtMs = draw.between(4_000, 25_000);
   const kinds = draw.pick([["drain"], ["drain", "crash"], FAULTS, FAULTS, FAULTS] as const);
-  const faults = Array.from({ length: draw.pick([1, 1, 2, 3, 5]) }, () =>
-    drawFault(draw, draw.pick(kinds), restAtMs),
-  ).filter(({ kind }) => isStored || kind !== "store");
+  const maxDelayMs = draw.pick([1, 5, 20]);
+  const tour = draw.chance(0.4) ? drawTour(draw, restAtMs, maxDelayMs) : undefined;
+  const faults =
+    tour?.faults ??
+    Array.from({ length: draw.pick([1, 1, 2, 3, 5]) }, () =>
+      drawFault(draw, draw.pick(kinds), restAtMs),
+    ).filter(({ kind }) => isStored || kind !== "store");
   // Operations come in clusters, many of them around the start or end of a fault, so that they race.
   const edges = faults.flatMap(({ atMs, forMs }) => [atMs, atMs + forMs]).filter((atMs) => atMs < restAtMs);
   const operations = Array.from({ length: draw.between(2, 16) }, () => {
@@ -69,6 +73,7 @@ export function generateChannels(seed: string): ChannelPlan {
       drawOperation(draw, Math.min(restAtMs, atMs + draw.between(-spreadMs, spreadMs))),
     );
   }).flat();
+  operations.push(...(tour?.operations ?? []));
   // An object forgets an id only after 64 others and 15 s.
   if (restAtMs > 20_000 && draw.chance(0.5))
     operations.push(
@@ -86,11 +91,38 @@ export function generateChannels(seed: string): ChannelPlan {
     seed,
     isStored,
     historyBytes: draw.pick([400, LARGE_LOG, LARGE_LOG]),
-    delayMs: [0.2, draw.pick([1, 5, 20])],
+    delayMs: [0.2, maxDelayMs],
     restAtMs,
     operations: played.sort((one, other) => one.atMs - other.atMs),
     faults: faults.sort((one, other) => one.atMs - other.atMs),
   };
+}
+
+/** The same fault hits each node in turn, and so also the owners, while broadcasts and calls are on their way. */
+function drawTour(
+  draw: Draw,
+  restAtMs: number,
+  maxDelayMs: number,
+): Pick<ChannelPlan, "faults" | "operations"> {
+  const kind = draw.pick(["crash", "crash", "cut", "disconnect"] as const);
+  const stepMs = Math.floor((restAtMs - START_MS) / NODES);
+  const forMs = draw.between(20, draw.pick([100, stepMs - 200]));
+  const faults: ObjectFault[] = [];
+  const operations: ChannelOperation[] = [];
+  for (let node = 0; node < NODES; node += 1) {
+    const atMs = START_MS + node * stepMs + 100;
+    faults.push({ ...drawFault(draw, kind, restAtMs), atMs, forMs, ...{ node } });
+    for (let client = 0; client < CLIENTS; client += 1) {
+      const justBefore = (): number => atMs - draw.between(0, maxDelayMs + 10);
+      operations.push(
+        { kind: "broadcast", atMs: justBefore(), node: client % NODES, count: 1 },
+        { kind: "call", atMs: justBefore(), client, count: 1 },
+        { kind: "call", atMs: atMs + forMs + draw.between(-20, 50), client, count: 1 },
+        { kind: "rejoin", atMs: atMs + forMs + 100, client, node: draw.between(0, NODES - 1), afterMs: 0 },
+      );
+    }
+  }
+  return { faults, operations };
 }
 
 function drawOperation(draw: Draw, atMs: number): ChannelOperation {

@@ -6,6 +6,7 @@ import { Value } from "../../kernel/value.ts";
 import type { FeedParts, FeedSubscription } from "../feed.ts";
 import { isPlainObject } from "../json.ts";
 import { errorReply, isForClient, okReply, type Reply } from "../reply.ts";
+import { CallQueue } from "./call-queue.ts";
 import { type LiveSubscriber, LiveValue } from "./live-value.ts";
 
 /** With the refresh that follows, which takes at most 2 s, a call is answered within the client's 10 s. */
@@ -32,14 +33,6 @@ interface Call {
   readonly input: unknown;
   readonly id: string | undefined;
   readonly ageMs: number | undefined;
-}
-
-interface OpenCall {
-  /** Counts the calls of one subscription. */
-  readonly number: number;
-  readonly arrivedAtMs: number;
-  readonly controller: AbortController;
-  answered?: Promise<Reply>;
 }
 
 /** @throws InvalidArgumentError unless the read exists and all calls validate their input */
@@ -90,18 +83,7 @@ export class LiveObjects {
     this.#values.set(name, value);
     value.clients += 1;
     let hasLeft = false;
-    /** Settles when the last repeat has, and the calls behind it have started. */
-    let repeats: Promise<unknown> | undefined;
-    /** The calls that are waiting for the object, oldest first. */
-    const open = new Set<OpenCall>();
-    let calls = 0;
-    const answer = async (call: OpenCall, reply: Promise<Reply> | Reply): Promise<Reply> => {
-      const result = await reply;
-      open.delete(call);
-      if (!hasLeft) await value.refresh();
-      if (result.status === "ok") await giveUpEarlier(open, call.number);
-      return result;
-    };
+    const queue = new CallQueue(() => (hasLeft ? undefined : value.refresh()));
     return {
       ready: undefined,
       start: () => {
@@ -119,20 +101,10 @@ export class LiveObjects {
       call: (payload, user) => {
         const call = parseCall(payload, target.calls);
         if (call instanceof Error) return Promise.resolve(errorReply(call, "none"));
-        calls += 1;
-        const entry: OpenCall = {
-          number: calls,
-          arrivedAtMs: monotonicNow(this.#parts.clock),
-          controller: new AbortController(),
-        };
-        open.add(entry);
-        const run = (): Promise<Reply> | Reply =>
-          hasLeft ? notSent(call) : this.#call(target, call, user, entry);
-        const reply = repeats === undefined ? run() : repeats.then(run);
-        // A repeat's first attempt may still be on its way from another node, so later calls wait until the repeat is answered.
-        if (call.ageMs !== undefined) repeats = Promise.resolve(reply);
-        entry.answered = answer(entry, reply);
-        return entry.answered;
+        const arrivedAtMs = monotonicNow(this.#parts.clock);
+        return queue.add(call.ageMs !== undefined, async (signal) =>
+          hasLeft ? notSent(call) : this.#call(target, call, user, { arrivedAtMs, signal }),
+        );
       },
     };
   }
@@ -152,7 +124,7 @@ export class LiveObjects {
     { key, type }: LiveTarget,
     call: Call,
     user: { readonly id: string },
-    { arrivedAtMs, controller: { signal } }: OpenCall,
+    { arrivedAtMs, signal }: { readonly arrivedAtMs: number; readonly signal: AbortSignal },
   ): Promise<Reply> {
     const { clock, logger, node } = this.#parts;
     const { input, name } = call;
@@ -185,20 +157,6 @@ export class LiveObjects {
       return errorReply(thrown, isKnown ? (error.outcome ?? "none") : "unknown");
     }
   }
-}
-
-/**
- * Ends the calls before one that has succeeded, and resolves when they are answered. If one of them is still waiting for the object,
- * the bus has lost its request or its reply. It fails as `unknown`, because a repeat could run it after the later call.
- */
-async function giveUpEarlier(open: ReadonlySet<OpenCall>, succeeded: number): Promise<void> {
-  const replies: unknown[] = [];
-  for (const { answered, controller, number } of open) {
-    if (number > succeeded) break;
-    controller.abort();
-    replies.push(answered);
-  }
-  await Promise.all(replies);
 }
 
 function notSent({ ageMs }: Call): Reply {

@@ -15,7 +15,7 @@ import type { Mutant } from "./mutant.ts";
 
 const LOG = "src/channels/history/log.ts";
 const MIRROR = "src/channels/history/mirror.ts";
-const LIVE = "src/channels/live/live-objects.ts";
+const CALLS = "src/channels/live/call-queue.ts";
 const LOOP = "src/objects/caller/watch-loop.ts";
 const ACTIVATION = "src/objects/host/activation/activation.ts";
 
@@ -110,17 +110,17 @@ export const CHANNELS: readonly Mutant[] = [
     "a call is answered before the refresh",
     [INCLUDED],
     30,
-    LIVE,
-    "if (!hasLeft) await value.refresh();",
-    "",
+    CALLS,
+    "await this.#refresh();",
+    "await undefined;",
   ),
   planted(
     "a lost call is repeated after a later one",
     [CALL_ORDER],
     1_500,
-    LIVE,
-    "if (number > succeeded) break;",
-    "if (succeeded > 0) break;",
+    CALLS,
+    'if (reply.status !== "ok") return reply;',
+    "if (call.number > 0) return reply;",
   ),
   planted(
     "a repeat that was forgotten runs again",

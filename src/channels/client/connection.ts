@@ -120,6 +120,10 @@ export class Connection {
     // Otherwise a background tab would not reconnect after a missed heartbeat.
     Object.defineProperty(socket, "pageHidden", { value: false });
     socket.onClose((event: { code?: number } | undefined) => lost(event?.code));
+    // Not every WebSocket class emits `close` after a failed handshake.
+    socket.onError(() => {
+      if (this.#state === "opening") this.#retry();
+    });
     socket.onOpen(() => this.#opened());
     socket.onMessage((message) => {
       const frame = message as Frame;

@@ -100,6 +100,14 @@ test("URLs are tried in turn, also when one never answers", async () => {
   expect(sockets.map(({ url }) => new URL(url).port)).toEqual(["1", "2", "1"]);
 });
 
+test("an error without a close event ends an attempt", async () => {
+  const { client, sockets, attempt } = scripted({}, ["ws://127.0.0.1:1", "ws://127.0.0.1:2"]);
+  client.live("a").subscribe(ignore);
+  (await attempt()).onerror();
+  await advance(1);
+  expect(sockets).toHaveLength(2);
+});
+
 test("a silent connection turns stale and is replaced", async () => {
   const { client, sockets, accept } = scripted();
   const room = client.channel("a");

@@ -15,6 +15,7 @@ export class ScriptedSocket {
   readyState = 0;
   readonly frames: Sent[] = [];
   onopen = () => {};
+  onerror = () => {};
   onclose = (_event: { code: number }) => {};
   onmessage = (_event: { data: string }) => {};
 

@@ -1,4 +1,4 @@
-import { CallFailedError, checked, defineObject, type PubSub, type Self } from "rollcall";
+import { checked, defineObject, type Self } from "rollcall";
 import { z } from "zod";
 
 /** One list, as it is stored, and as pages get it. */
@@ -6,12 +6,16 @@ export interface TodoList {
   title: string;
   members: string[];
   todos: { id: string; text: string; done: boolean }[];
-  /** How often it was changed. Pages use it to ignore what is older than what they show. */
-  changes: number;
 }
 
-const Name = z.string().trim().min(1).max(40);
-const Id = z.string().min(1).max(40);
+/** The caller. The server passes it to each call, so a page cannot fake it. */
+interface User {
+  id: string;
+}
+
+export const Name = z.string().trim().min(1).max(40);
+export const Id = z.string().min(1).max(40);
+const Text = z.string().max(200);
 
 /** A person. Only knows which lists are theirs. */
 export const Person = defineObject("person", {
@@ -24,78 +28,59 @@ export const Person = defineObject("person", {
   reads: { lists: ({ lists }) => lists },
 });
 
-/** Where a person's pages hear of changes. */
-export const topicOf = (person: string) => `person:${person}`;
-
 /** A list. What browsers send comes here as it is, so every call checks its input. */
-export function defineList(topics: PubSub) {
-  return defineObject("list", {
-    state: (): TodoList => ({ title: "", members: [], todos: [], changes: 0 }),
-    // The node that had the list may have been killed after it saved a change, and before it told anybody.
-    onStart: tellMembers,
-    calls: {
-      create: checked(z.object({ user: Name, title: Name }), async (self, { user, title }) => {
-        if (self.state.members.length > 0) throw refusal("This list exists already.");
-        self.state.title = title;
-        await admit(self, user);
-        return changed(self);
-      }),
-      share: checked(z.object({ user: Name, friend: Name }), async (self, { user, friend }) => {
-        checkMember(self, user);
-        await admit(self, friend);
-        return changed(self);
-      }),
-      /** Adds a todo, changes its text, or removes it if no text is left. */
-      write: checked(z.object({ user: Name, todo: Id, text: z.string().max(200) }), (self, input) => {
-        checkMember(self, input.user);
-        const { todos } = self.state;
-        const known = todos.find(({ id }) => id === input.todo);
-        if (input.text === "") self.state.todos = todos.filter((todo) => todo !== known);
-        else if (known === undefined) todos.push({ id: input.todo, text: input.text, done: false });
-        else known.text = input.text;
-        return changed(self);
-      }),
-      tick: checked(z.object({ user: Name, todo: Id, done: z.boolean() }), (self, input) => {
-        checkMember(self, input.user);
-        for (const todo of self.state.todos) if (todo.id === input.todo) todo.done = input.done;
-        return changed(self);
-      }),
+export const List = defineObject("list", {
+  state: (): TodoList => ({ title: "", members: [], todos: [] }),
+  calls: {
+    create: checked(z.object({ title: Name }), async (self, { title }, user: User) => {
+      const [creator = user.id] = self.state.members;
+      if (creator !== user.id) throw refusal("This list exists already.");
+      self.state.title = title;
+      await admit(self, user.id);
+    }),
+    share: checked(z.object({ friend: Name }), async (self, { friend }, user: User) => {
+      checkMember(self.state, user.id);
+      await admit(self, friend);
+    }),
+    add: checked(z.object({ todo: Id, text: Text.min(1) }), ({ state }, { todo, text }, user: User) => {
+      checkMember(state, user.id);
+      state.todos.push({ id: todo, text, done: false });
+    }),
+    /** Sets a todo's text, or removes the todo if no text is left. Brings it back if another member removed it meanwhile. */
+    write: checked(z.object({ todo: Id, text: Text }), ({ state }, { todo, text }, user: User) => {
+      checkMember(state, user.id);
+      const known = state.todos.find(({ id }) => id === todo);
+      if (text === "") state.todos = state.todos.filter((each) => each !== known);
+      else if (known === undefined) state.todos.push({ id: todo, text, done: false });
+      else known.text = text;
+    }),
+    tick: checked(z.object({ todo: Id, done: z.boolean() }), ({ state }, { todo, done }, user: User) => {
+      checkMember(state, user.id);
+      for (const each of state.todos) if (each.id === todo) each.done = done;
+    }),
+  },
+  reads: {
+    /** Runs again after each change, so only current members see the list. Anyone can see an empty one, in order to create it. */
+    all(state, user: string) {
+      if (state.members.length > 0) checkMember(state, user);
+      return state;
     },
-    reads: { all: (state) => state },
-  });
+  },
+});
 
-  function changed(self: Self<TodoList>): number {
-    self.state.changes += 1;
-    tellMembers(self);
-    return self.state.changes;
-  }
-
-  function tellMembers(self: Self<TodoList>): void {
-    self.after((list) => {
-      for (const member of list.members) topics.broadcast(topicOf(member), { key: self.key, ...list });
-    });
-  }
-}
-
-/** Both steps can be repeated: if the node is killed in between, the page sends the call again. */
+/** Both steps can be repeated: if a node is killed in between, the page sends the call again. */
 async function admit(self: Self<TodoList>, person: string): Promise<void> {
-  await self.object(Person, person).take(String(self.key));
   if (!self.state.members.includes(person)) self.state.members.push(person);
+  // The person's page opens the list as soon as it learns of it, and must not be refused.
+  await self.save();
+  await self.object(Person, person).take(String(self.key));
 }
 
-function checkMember({ state }: Self<TodoList>, user: string): void {
-  if (!state.members.includes(user)) throw refusal(`${user} does not have this list.`);
+function checkMember({ members }: TodoList, user: string): void {
+  if (!members.includes(user)) throw refusal(`${user} does not have this list.`);
 }
 
-/** The `code` is how callers know it from an error that the next try may not meet. */
+/** Pages get the message of an error only if it has this `code`. */
 function refusal(message: string): Error {
   return Object.assign(new Error(message), { code: "REFUSED" });
-}
-
-/** Why a list refused a call. Undefined: it failed for another reason, for example because the node of a friend was killed. */
-export function refusalOf(error: unknown): string | undefined {
-  if (!(error instanceof CallFailedError)) return undefined;
-  const { code, message } = error.cause as Error & { code?: string };
-  // The second is that of `checked`, for wrong input.
-  return code === "REFUSED" || code === "INVALID_ARGUMENT" ? message : undefined;
 }

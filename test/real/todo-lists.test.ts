@@ -3,6 +3,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { WebSocket } from "ws";
+import type { TodoList } from "../../examples/todo-lists/todos.ts";
+import { connect, type Seen } from "../../src/channels-client.ts";
 import { programOf } from "../programs/program.ts";
 import { openBrowser } from "../support/chromium.ts";
 import { eventually } from "../support/eventually.ts";
@@ -25,7 +28,7 @@ afterEach(async () => {
   await Promise.all(browser.contexts().map((context) => context.close()));
 });
 
-test("nothing that two people type or share is lost when nodes are killed, with lists in files", async () => {
+test("nothing that two people type or share is lost or doubled when nodes are killed, with lists in files", async () => {
   const folder = mkdtempSync(join(tmpdir(), "todo-lists-"));
   try {
     await typeThroughKills({ DATA: folder });
@@ -61,17 +64,23 @@ async function typeThroughKills(env: Readonly<Record<string, string>>): Promise<
 
   const wanted: string[] = [];
   const members = ["ann", "bob"];
-  // Each node once. The second one is killed when the first is back.
+  // Each node once, so the list's owner is among them. The second one is killed when the first is back.
   for (const killed of [port, port + 1]) {
     const friends = FRIENDS.map((friend) => `${friend} ${killed}`);
     members.push(...friends);
+    // This call takes effect, but its reply is lost, so Bob's client repeats it after the kill.
+    await bob.evaluate("socket.onmessage = null");
+    await typeAll(bob, "1");
+    wanted.push("1");
+    await eventually(async () => (await todosOf(ann)).length === wanted.length);
     const working = Promise.all([
-      shareWithAll(ann, friends).then(() => typeAll(ann, "abcdefghijklmnop")),
-      typeAll(bob, "ABCDEFGHIJKLMNOP"),
+      shareWithAll(ann, friends).then(() => typeAll(ann, "abcdefghijkl")),
+      typeAll(bob, "ABCDEFGHIJKL"),
     ]);
-    wanted.push(..."abcdefghijklmnopABCDEFGHIJKLMNOP");
-    await says(bob, ".members", friends[0] ?? "");
+    wanted.push(..."abcdefghijklABCDEFGHIJKL");
+    await says(ann, ".members", friends[0] ?? "");
     process.kill(await pidOf(example, killed), "SIGKILL");
+    await bob.evaluate("socket.onmessage || socket.close()");
     await working;
     await eventually(
       async () => {
@@ -83,18 +92,35 @@ async function typeThroughKills(env: Readonly<Record<string, string>>): Promise<
     await says(bob, ".members", members.join(", "));
     await eventually(() => pidsOf(example, killed).length === 2);
   }
+  // A page shows a todo once even if the list has it twice.
+  const topic = `list:${await ann.locator("section").getAttribute("id")}`;
+  const { value } = await firstSeen(port, "bob", topic);
+  expect((value as TodoList).todos.map(({ text }) => text)).toEqual(await todosOf(ann));
+  for (const secret of [topic, "person:ann"])
+    expect(await firstSeen(port, "eve", secret)).toEqual({ status: "refused" });
   example.signal("SIGTERM");
   expect(await example.ended()).toBe(0);
-  expect(example.stderr).toBe("");
+  // A kill can interrupt `share` between its two saves. The server logs that, and the page calls again.
+  expect(example.stderr.replace(/^.*call to an object failed.*"call":"share".*\n/gm, "")).toBe("");
 }
 
 async function open(example: OsProcess, port: number, user: string): Promise<Page> {
   await pidOf(example, port);
   const { page } = await visit(browser, `http://127.0.0.1:${port}/`);
+  await page.addInitScript(
+    "WebSocket = class extends WebSocket { constructor(...args) { super(...args); window.socket = this; } }",
+  );
   await page.getByLabel("Who are you?").fill(user);
   await page.getByText("Continue").click();
   await says(page, "#status", "connected");
   return page;
+}
+
+async function firstSeen(port: number, user: string, topic: string): Promise<Seen<unknown>> {
+  const client = connect(`http://127.0.0.1:${port}/socket`, { token: () => user, transport: WebSocket });
+  const seen = await new Promise<Seen<unknown>>((resolve) => client.live(topic).subscribe(resolve));
+  client.close();
+  return seen;
 }
 
 /** Each letter is a todo: it is sent once, so none can be missed without being missing in the end. */

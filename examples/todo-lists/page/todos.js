@@ -1,60 +1,47 @@
+import { connect } from "rollcall/channels/client";
 import ports from "./ports.js";
 
 const user = new URLSearchParams(location.search).get("user")?.trim();
-/** Calls that were not answered yet, in order. */
-const waiting = [];
-/** Which node this page uses. */
-let current = ports.indexOf(Number(location.port));
+// The page's own node comes first. If it is gone, the client tries the next one.
+const urls = [...new Set([Number(location.port), ...ports])].map(
+  (port) => `//${location.hostname}:${port}/socket`,
+);
+const client = connect(urls, { token: () => user });
+/** Resolves when all calls so far are answered. */
+let queue = Promise.resolve();
 
 if (user) {
   document.querySelector("#login").hidden = true;
   document.querySelector("main").hidden = false;
-  connect();
+  client.live(`person:${user}`).subscribe(({ status, value = [] }) => {
+    showStatus(status === "live" ? `${user}, you are connected.` : "Reconnecting …");
+    for (const key of value) if (document.getElementById(key) === null) addList(key);
+  });
 }
 
-function addressOf(path) {
-  return `http://${location.hostname}:${ports[current]}/${path}?user=${encodeURIComponent(user)}`;
+function call(list, name, input) {
+  queue = queue.then(() => send(list, name, input));
 }
 
-/** Follows the user's lists. If the node is gone, the next one takes over. */
-function connect() {
-  const events = new EventSource(addressOf("lists"));
-  events.onopen = () => showStatus(`${user}, you are connected to port ${ports[current]}.`);
-  events.onmessage = ({ data }) => showList(JSON.parse(data));
-  events.onerror = () => {
-    events.close();
-    showStatus(`Port ${ports[current]} does not answer. Trying the next one …`);
-    current = (current + 1) % ports.length;
-    setTimeout(connect, 300);
-  };
-}
-
-/** Sends one call after the other. Each is repeated until it is answered; its `id` lets it happen only once. */
-async function call(list, name, input) {
-  waiting.push({ id: crypto.randomUUID(), list, call: name, input });
-  if (waiting.length > 1) return;
-  while (waiting.length > 0) {
-    const response = await fetch(addressOf("call"), {
-      method: "POST",
-      body: JSON.stringify(waiting[0]),
-    }).catch(() => undefined);
-    if (response?.status === 400) showStatus(await response.text());
-    if (response?.ok || response?.status === 400) waiting.shift();
-    else await new Promise((resolve) => setTimeout(resolve, 300));
+/** The client repeats a call across reconnects, but for 10 s at most. This page keeps trying, unless the list refuses. */
+async function send(list, name, input) {
+  try {
+    await client.live(`list:${list}`).calls[name](input);
+  } catch ({ code, message }) {
+    if (code === "REFUSED" || code === "INVALID_ARGUMENT") return showStatus(message);
+    await new Promise((resolve) => setTimeout(resolve, 300));
+    // The failed call may have taken effect. All calls but `add` are safe to make twice.
+    await send(list, name === "add" ? "write" : name, input);
   }
 }
 
-function showList({ key, title, members, todos, changes }) {
-  const section = document.getElementById(key) ?? addList(key);
-  // The same change can arrive twice, and late.
-  if (changes < Number(section.dataset.changes)) return;
-  section.dataset.changes = changes;
+function showList(section, { title, members, todos }) {
   section.querySelector("h2").textContent = title;
   section.querySelector(".members").textContent = members.join(", ");
   const rows = section.querySelector("ul");
   for (const row of [...rows.children]) if (!todos.some(({ id }) => id === row.id)) row.remove();
   for (const [index, { id, text, done }] of todos.entries()) {
-    const row = document.getElementById(id) ?? addTodo(key, id);
+    const row = document.getElementById(id) ?? addTodo(section.id, id);
     row.querySelector("span").textContent = text;
     row.querySelector("input").checked = done;
     if (rows.children[index] !== row) rows.insertBefore(row, rows.children[index] ?? null);
@@ -64,16 +51,24 @@ function showList({ key, title, members, todos, changes }) {
 function addList(key) {
   const section = copyOf("#list");
   section.id = key;
+  section.hidden = true;
   document.querySelector("#lists").append(section);
+  client.live(`list:${key}`).subscribe(({ value }) => {
+    section.hidden = value === undefined;
+    if (value !== undefined) showList(section, value);
+  });
   // Each letter is sent as it is typed. Enter begins the next todo.
-  let todo = crypto.randomUUID();
+  let todo;
   const add = section.querySelector(".add");
-  add.oninput = () => call(key, "write", { todo, text: add.text.value });
+  add.oninput = () => {
+    const name = todo === undefined ? "add" : "write";
+    todo ??= crypto.randomUUID();
+    call(key, name, { todo, text: add.text.value });
+  };
   onSubmit(add, () => {
-    todo = crypto.randomUUID();
+    todo = undefined;
   });
   onSubmit(section.querySelector(".share"), ({ friend }) => call(key, "share", { friend }));
-  return section;
 }
 
 function addTodo(list, todo) {

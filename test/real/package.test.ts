@@ -4,12 +4,17 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { createServer } from "vite";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { findProgram } from "../../scripts/optional-programs.ts";
+import { CHANNEL_MISUSES, CHANNEL_PROGRAMS } from "../support/channel-programs.ts";
+import { openBrowser } from "../support/chromium.ts";
 import { freePort } from "../support/free-port.ts";
 import { NatsServer } from "../support/nats-server.ts";
 import { SHORT_LIVED } from "../support/node-flags.ts";
 import { describeWith } from "../support/optional.ts";
+import { OsProcess } from "../support/os-process.ts";
+import { says, visit } from "../support/page-visit.ts";
 import { PostgresServer } from "../support/postgres-server.ts";
 import { RedisServer } from "../support/redis-server.ts";
 import { WeedServer } from "../support/weed-server.ts";
@@ -292,6 +297,97 @@ export async function typed(node: ClusterNode): Promise<string> {
       "--profile",
       "esm-only",
     ]);
+  });
+});
+
+describe("channels in a browser", () => {
+  let folder: string;
+  let port: number;
+  let compiled: string;
+  let open: (page: string) => ReturnType<typeof visit>;
+
+  const tsc = (...words: readonly string[]) =>
+    run(
+      join(BIN, "tsc"),
+      ["--strict", "--module", "nodenext", "--skipDefaultLibCheck", "--singleThreaded", ...words],
+      { cwd: folder },
+    )
+      .catch((error) => error)
+      .then(({ stdout }) => stdout as string);
+  const serve = async (name: string) => {
+    const { NATS_URL: _, ...env } = process.env;
+    return new OsProcess([join(folder, name)], {
+      cwd: folder,
+      env: { ...env, ROLLCALL_BUS_PORT: `${await freePort()}` },
+    });
+  };
+
+  beforeAll(async () => {
+    const { dependencies, optionalDependencies } = manifest;
+    folder = await install([
+      ...Object.keys({ ...dependencies, ...optionalDependencies }),
+      "@types/node",
+      "react",
+      "react-dom",
+    ]);
+    port = await freePort();
+    await writeFile(join(folder, "package.json"), '{"type": "module"}');
+    for (const [name, source] of Object.entries({ ...CHANNEL_PROGRAMS, "misuses.ts": CHANNEL_MISUSES })) {
+      const onFreePorts = source
+        .replace("listen(3000)", `listen(${port}, "127.0.0.1")`)
+        .replace("startNode({", 'startNode({bus: (await import("rollcall")).busFromEnvironment(), ');
+      await writeFile(join(folder, name), onFreePorts);
+      const script = `<link rel="icon" href="data:,"><script type="module" src="${name}"></script>`;
+      if (name.includes("-page")) await writeFile(join(folder, name.replace(/-page.*/, ".html")), script);
+    }
+    // Without `changeOrigin`, so that `Host` still matches `Origin`.
+    const proxy = { "/socket": { target: `http://127.0.0.1:${port}`, ws: true } };
+    const server = { host: "127.0.0.1", port: await freePort(), strictPort: true, watch: null, proxy };
+    const vite = await createServer({ root: folder, configFile: false, logLevel: "silent", server });
+    const compiling = tsc("--types", "node", "chat-page.ts", "todos-page.ts", "misuses.ts");
+    const [browser] = await Promise.all([openBrowser(), vite.listen()]);
+    compiled = await compiling;
+    open = (page) => visit(browser, `http://127.0.0.1:${server.port}/${page}.html`);
+    return () => browser.close().then(() => vite.close());
+  });
+
+  test("both programs compile, and misuses do not", () => {
+    expect(compiled).toBe("");
+  });
+
+  test("the client's types need no other package", async () => {
+    await writeFile(join(folder, "alone.ts"), 'export { connect } from "rollcall/channels/client";');
+    const files = (await tsc("--noEmit", "--listFiles", "--lib", "es2020", "alone.ts")).trim().split("\n");
+    expect(files.filter((file) => !/\/lib\.[\w.]+$|alone|dist\/channels.client/.test(file))).toEqual([]);
+  });
+
+  test("the chat runs", async () => {
+    await using _server = await serve("chat.js");
+    const { page, complaints } = await open("chat");
+    await page.mouse.click(1, 1);
+    await says(page, "body", "ann: hi");
+    expect(complaints.filter((text) => !text.includes("WebSocket connection"))).toEqual([]);
+  });
+
+  test("the todo list survives a restart, also in React and by long polling", async () => {
+    await using first = await serve("todos.js");
+    const [{ page: plain }, { page: react }] = await Promise.all([open("todos"), open("react")]);
+    await says(react, "body", "live:");
+    await plain.mouse.click(1, 1);
+    await says(react, "body", "live: milk");
+    const sent: string[] = [];
+    await react.routeWebSocket(/\/socket\//, (socket) => socket.close());
+    react.on("request", (request) => sent.push(request.postData() ?? ""));
+    await react.reload();
+    await says(react, "body", "live: milk");
+    expect(sent.join().match(/phx_join|phx_leave/g)).toEqual(["phx_join"]);
+    await first.kill();
+    await says(react, "body", "stale: milk");
+    await using _second = await serve("todos.js");
+    await says(react, "body", "live: milk");
+    await react.click("button");
+    await says(react, "body", /^live: milk,tea$/);
+    await says(plain, "body", /^milk tea$/);
   });
 });
 

@@ -10,7 +10,7 @@ import { expect, test } from "vitest";
 const BUDGETS: Readonly<Record<string, number>> = {
   src: 300,
   "src/bus": 3_500,
-  "src/channels": 5_600,
+  "src/channels": 5_700,
   "src/cli": 4_100,
   "src/clients": 1_300,
   "src/global": 5_000,

@@ -13,7 +13,7 @@ export class OsProcess implements AsyncDisposable {
   readonly child: ChildProcess;
   readonly #closed: Promise<unknown>;
 
-  constructor(words: readonly string[], options: Pick<SpawnOptions, "detached" | "env"> = {}) {
+  constructor(words: readonly string[], options: Pick<SpawnOptions, "cwd" | "detached" | "env"> = {}) {
     this.child = spawn(process.execPath, [...SHORT_LIVED, ...words], {
       ...options,
       stdio: ["pipe", "pipe", "pipe"],

@@ -5,8 +5,9 @@ import { type Summary, summarize } from "./statistics.ts";
 
 export interface ContestOptions {
   readonly items: number;
-  /** After one that warms up and does not count. */
   readonly rounds: number;
+  /** Begins with a further round that does not count. */
+  readonly warmsUp: boolean;
   /** Leaves the references out: for a profile. */
   readonly alone: boolean;
   onRound(number: number): void;
@@ -45,12 +46,12 @@ export interface Reference extends Outcome {
 
 /** Has the contestants take turns, so that whatever else the machine does meanwhile falls on all of them. */
 export async function runContest(crew: Crew, benchmark: Benchmark, options: ContestOptions): Promise<Row> {
-  const { items, rounds, alone } = options;
+  const { items, rounds, warmsUp, alone } = options;
   const contestants = alone ? [benchmark.ours] : contestantsOf(benchmark);
   for (const contestant of contestants) await crew.open(contestant);
   const laps = new Map<Contestant, Lap[]>(contestants.map((contestant) => [contestant, []]));
   let itemBytes: ItemBytes = { toAll: 0, toOne: 0 };
-  for (let number = 0; number <= rounds; number += 1) {
+  for (let number = warmsUp ? 0 : 1; number <= rounds; number += 1) {
     options.onRound(number);
     for (const contestant of contestants) {
       const lap = await crew.race(contestant, { number, items, itemBytes });

@@ -5,7 +5,7 @@ import type { Benchmark } from "./contest.ts";
 export const USAGE = `npm run bench -- [options]
 
   --only NAME        one benchmark; may be given again: ${BENCHMARKS.map(({ name }) => name).join(", ")}
-  --quick            few items and one round, several benchmarks at once: to see that it runs, not for figures
+  --quick            few items, one round, two benchmarks at once: to see that it runs, not for figures
   --rounds N         rounds that count, after one that warms up (default: what each benchmark says)
   --json             writes JSON to standard output, and the table to standard error
   --json-file FILE   writes JSON to a file besides

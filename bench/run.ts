@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { delimiter, resolve } from "node:path";
 import { NatsServer } from "../test/support/nats-server.ts";
+import { CROWDED } from "../test/support/node-flags.ts";
 import { PostgresServer } from "../test/support/postgres-server.ts";
 import { type Build, buildWorkers } from "./build.ts";
 import { type Benchmark, PLACES } from "./contest.ts";
@@ -19,8 +20,11 @@ const FAILED = 1;
 
 const DEFAULT_ROUNDS = 5;
 
-/** In a quick run, which measures nothing: most of the time of each is spent waiting for nodes to find each other. */
-const QUICK_AT_ONCE = 4;
+/**
+ * Contests at once in a quick run, which measures nothing. Each spends much of its time waiting for nodes to find each other, but
+ * each further one needs processes that load and compile the library.
+ */
+const QUICK_AT_ONCE = 2;
 
 // Debian puts servers where the PATH of an ordinary user does not look.
 process.env["PATH"] = [process.env["PATH"] ?? "", "/usr/sbin", "/usr/local/bin"].join(delimiter);
@@ -108,12 +112,17 @@ async function runBenchmark(
     serverPids: [...redis.pids, ...(nats.pid === undefined ? [] : [nats.pid])],
     benchmark: name,
     quick: options.quick,
-    nodeOptions: (index) => profiling(options.profile, `${name}-${index}`),
+    nodeOptions: (index) => [
+      ...(options.quick ? CROWDED : []),
+      ...profiling(options.profile, `${name}-${index}`),
+    ],
   });
   const rounds = options.rounds ?? benchmark.rounds ?? DEFAULT_ROUNDS;
   const contest = runContest(crew, benchmark, {
     items: options.quick ? benchmark.items.quick : benchmark.items.full,
     rounds,
+    // A first round also frees what earlier contests have left in the process, which can make a figure of memory negative.
+    warmsUp: !options.quick || benchmark.unit === "bytes",
     alone: options.profile !== undefined,
     onRound: (number) => progress(benchmark, number, rounds),
   });

@@ -35,7 +35,7 @@ function killing(name: string, advised: boolean, settings: string): Contestant {
         async prepare({ items }) {
           const setup: VictimSetup = { url, cluster, names: items, advised };
           if (index === 0) victim = fork(PROGRAM, [JSON.stringify(setup)], { execArgv: [] });
-          await until(() => node.names.count() === items);
+          await until(() => node.names.count() === items, 20);
         },
         async send() {
           victim?.kill("SIGKILL");

@@ -4,17 +4,20 @@ import { MirroredCluster } from "../mirrored-cluster.ts";
 /** Until the nodes have agreed on how seldom to beat. */
 const SETTLING_S = 60;
 
+/** The most nodes in a quick run. */
+const FEW = 30;
+
 function idling(nodes: number): Contestant {
   // In virtual time each round finds the same.
   let found: Findings | undefined;
   return {
     name: `${nodes} nodes`,
     does: `what one node of ${nodes} receives on average, probes of its connection included`,
-    async open() {
+    async open({ quick }) {
       return {
         async prepare() {},
         async send({ items: seconds }) {
-          found ??= idle(nodes, seconds);
+          found ??= idle(quick ? Math.min(nodes, FEW) : nodes, seconds);
           return found;
         },
         async arrived() {},

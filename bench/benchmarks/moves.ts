@@ -41,7 +41,7 @@ function moving(cluster: string, strict: boolean, does: string, end: End): Conte
           if (index === 1) heir = node.host(Counter, { store });
           else {
             leaver = fork(PROGRAM, [JSON.stringify(setup), String(round.number)], { execArgv: [] });
-            await until(() => node.groups.count(`objects:${Counter.name}`) === 2);
+            await until(() => node.groups.count(`objects:${Counter.name}`) === 2, 20);
             await sendInLanes(round.items, IN_FLIGHT, adder(round));
           }
         },

@@ -23,7 +23,8 @@ const sources = fingerprint();
 if (!existsSync(BUILT_OF) || !existsSync(join(ROOT, "build")) || readFileSync(BUILT_OF, "utf8") !== sources) {
   for (const folder of ["dist", "build"]) rmSync(join(ROOT, folder), { recursive: true, force: true });
   const compiler = join("node_modules", "typescript", "bin", "tsc");
-  run(compiler, "-p", "tsconfig.build.json");
+  // `npm run types` checks these files, which takes longer than all the rest of a build.
+  run(compiler, "-p", "tsconfig.build.json", "--noCheck");
   run(compiler, "-p", join("tools", "tsconfig.json"));
   // The contents of `src` are at the top of `build`.
   for (const file of filesIn(join("build", "tools")))

@@ -39,6 +39,17 @@ const WORKING = [
   "real/changed-intrinsics",
 ];
 
+/** These follow all files of `real`, because a worker is replaced whenever the project changes. */
+const LONG_UNIT = [
+  "unit/sim/",
+  "unit/objects/store-overload",
+  "unit/objects/moving",
+  "unit/objects/neighbours",
+  "unit/node/load-shedding",
+  "unit/monitor/detection",
+  "style/rules",
+];
+
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const left = new Set(await super.sort(files));
@@ -51,7 +62,12 @@ class LongestFirst extends BaseSequencer {
     const working = WORKING.flatMap(take);
     const rounds = Math.max(waiting.length, working.length);
     const long = Array.from({ length: rounds }, (_, index) => [waiting[index], working[index]]).flat();
-    return [...long.filter((file) => file !== undefined), ...left];
+    return [
+      ...long.filter((file) => file !== undefined),
+      ...take("real/"),
+      ...LONG_UNIT.flatMap(take),
+      ...left,
+    ];
   }
 }
 

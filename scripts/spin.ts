@@ -13,6 +13,8 @@ export interface ModelRun {
   readonly define: readonly string[];
   /** `holds`: nothing is found in any state. Else the claim that is broken. */
   readonly expected: "holds" | Claim;
+  /** It has so few states that optimising the search takes far longer than running it. */
+  readonly isSmall?: boolean;
 }
 
 export interface Search {
@@ -93,7 +95,8 @@ export function search(model: string, run: ModelRun, shown = false): Search {
     const made = call("spin", ["-a", ...define, "model.pml"]);
     // Breadth first finds a shortest counterexample; depth first needs less memory where there is none.
     const breadth = run.expected === "holds" ? [] : ["-DBFS"];
-    const options = ["-O2", "-w", "-DSAFETY", `-DMEMLIM=${MOST_MEGABYTES}`, ...breadth];
+    const optimisation = run.isSmall === true ? "-O0" : "-O2";
+    const options = [optimisation, "-w", "-DSAFETY", `-DMEMLIM=${MOST_MEGABYTES}`, ...breadth];
     const compiled = call("gcc", [...options, "-o", "pan", "pan.c"]);
     // It may end in any state. Some 2^25 states are looked up at full speed.
     const output = call("./pan", ["-E", "-m100000", "-w25"]);

@@ -9,11 +9,12 @@ const reason =
   missing === "" ? undefined : `the model checker needs ${missing}. On Debian: apt-get install spin gcc`;
 
 /** Small ones. `npm run model` has the others. */
-const SOUND: ModelRun = { name: "sound", define: ["ACQUISITIONS=2"], expected: "holds" };
+const SOUND: ModelRun = { name: "sound", define: ["ACQUISITIONS=2"], expected: "holds", isSmall: true };
 const BROKEN: ModelRun = {
   name: "broken",
   define: ["ACQUISITIONS=2", "NAIVE_SESSION"],
   expected: "isOnlyHolder",
+  isSmall: true,
 };
 
 // `npm test` provides both programs. Only a direct run of vitest can lack them.

@@ -11,7 +11,7 @@ import { CHANNEL_MISUSES, CHANNEL_PROGRAMS } from "../support/channel-programs.t
 import { openBrowser } from "../support/chromium.ts";
 import { freePort } from "../support/free-port.ts";
 import { NatsServer } from "../support/nats-server.ts";
-import { SHORT_LIVED } from "../support/node-flags.ts";
+import { CROWDED, SHORT_LIVED } from "../support/node-flags.ts";
 import { describeWith } from "../support/optional.ts";
 import { OsProcess } from "../support/os-process.ts";
 import { says, visit } from "../support/page-visit.ts";
@@ -68,6 +68,8 @@ beforeAll(async () => {
     "socket.io",
     "socket.io-adapter",
   ]);
+  // Puts the command where npx looks for it.
+  await run("npm", ["rebuild", "--ignore-scripts", "rollcall"], { cwd: program });
   await cp(new URL("package", import.meta.url), program, { recursive: true });
 });
 
@@ -91,13 +93,13 @@ async function install(packages: readonly string[]): Promise<string> {
     await symlink(join(ROOT, "node_modules", name), link);
   }
   await writeFile(join(folder, "package.json"), JSON.stringify({ dependencies: { rollcall: "*" } }));
-  // Puts the command where npx looks for it.
-  await run("npm", ["rebuild", "--ignore-scripts", "rollcall"], { cwd: folder });
   return folder;
 }
 
 const rollcall = (folder: string, ...words: readonly string[]) =>
-  run(join(folder, "node_modules", ".bin", "rollcall"), words).catch((error) => error);
+  run(process.execPath, [...CROWDED, join(folder, "node_modules/rollcall/dist/cli/main.js"), ...words]).catch(
+    (error) => error,
+  );
 
 test("the package has what is run and read, and nothing else", async () => {
   const files = await readdir(join(program, "node_modules", "rollcall"), { recursive: true });
@@ -290,13 +292,7 @@ export async function typed(node: ClusterNode): Promise<string> {
     const { stdout } = await run(join(BIN, "publint"), ["run", own, "--pack", "false", "--strict"]);
     expect(stdout).toContain("All good!");
     // Whoever requires it gets an ES module: Node.js can do that, older versions of TypeScript do not know.
-    await run(process.execPath, [
-      "--single-threaded-gc",
-      join(BIN, "attw"),
-      tarball,
-      "--profile",
-      "esm-only",
-    ]);
+    await run(process.execPath, [...CROWDED, join(BIN, "attw"), tarball, "--profile", "esm-only"]);
   });
 });
 

@@ -13,12 +13,12 @@ import type { Summary } from "../../tools/sim/summary.ts";
 import type { Tier } from "../../tools/sim/tier.ts";
 import { onTier, TIERS, type TierName } from "../../tools/sim/tiers.ts";
 import { shippedProgram } from "../programs/program.ts";
-import { STDERR_AS_TERMINAL } from "../support/node-flags.ts";
+import { CROWDED, STDERR_AS_TERMINAL } from "../support/node-flags.ts";
 import { OsProcess } from "../support/os-process.ts";
 
 /** `npm run sim`, as it was built, in an OS process of its own. Unlike most programs, it is much slower unoptimized. */
 const begin = (words: readonly string[], flags: readonly string[] = []) =>
-  new OsProcess(["--opt", ...flags, shippedProgram("tools/sim/cli/main.js"), ...words]);
+  new OsProcess(["--opt", ...CROWDED, ...flags, shippedProgram("tools/sim/cli/main.js"), ...words]);
 
 async function run(...words: readonly string[]) {
   const simulator = begin(words);

@@ -18,6 +18,7 @@ function sourcesIn(folder: string): readonly { readonly file: string; readonly s
 }
 
 const library = ["src", "tools"].flatMap(sourcesIn);
+const importers = library.map(({ file, source }) => ({ file, packages: packagesImported(file, source) }));
 const around = ["test", "bench", "examples"].flatMap(sourcesIn);
 const breaches = [
   ...library.flatMap(({ file, source }) => findBreaches(file, source, "library")),
@@ -59,12 +60,10 @@ describe("the code keeps its rules", () => {
     >;
     const always = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
     const optional = Object.keys(manifest.optionalDependencies ?? {});
-    const missing = library.flatMap(({ file, source }) => {
+    const missing = importers.flatMap(({ file, packages }) => {
       const isProgram = /^(?:src\/channels|src\/cli|src\/http|tools)\//.test(file);
       const declared = new Set([...always, ...(isProgram ? optional : [])]);
-      return packagesImported(file, source)
-        .filter((name) => !declared.has(name))
-        .map((name) => `${file}: ${name}`);
+      return packages.filter((name) => !declared.has(name)).map((name) => `${file}: ${name}`);
     });
     expect(missing).toEqual([]);
   });
@@ -86,7 +85,7 @@ describe("the code keeps its rules", () => {
   ])(
     "%s is optional: it is loaded by the sub-path that needs it, and by nothing else",
     (name, files, reaches, entrance) => {
-      const needing = library.filter(({ file, source }) => packagesImported(file, source).includes(name));
+      const needing = importers.filter(({ packages }) => packages.includes(name));
       expect(needing.map(({ file }) => file)).toEqual(files);
       const reaching = library.filter(
         ({ file, source }) =>

@@ -1,6 +1,6 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { build, type Plugin } from "vite";
+import { build, type Plugin } from "rolldown";
 import { allEdits, applyEdits, type Mutant } from "./mutant.ts";
 
 const root = new URL("../../../", import.meta.url).pathname;
@@ -25,27 +25,24 @@ export async function bundleMutant(
   const loaded = new Set<string>();
   const plugin: Plugin = {
     name: "mutant",
-    enforce: "pre",
     load(id) {
       const source = sources.get(id);
       if (source !== undefined) loaded.add(id);
       return source;
     },
   };
-  const output = await build({
-    root,
-    configFile: false,
-    logLevel: "error",
+  const { output } = await build({
+    input: join(root, `test/sim/mutants/${entry}.ts`),
+    platform: "node",
+    logLevel: "silent",
     plugins: [plugin],
-    ssr: { noExternal: true },
-    build: { ssr: join(root, `test/sim/mutants/${entry}.ts`), write: false, minify: false, target: "node20" },
+    transform: { target: "node20" },
+    write: false,
   });
   for (const path of sources.keys()) {
     if (!loaded.has(path)) throw new Error(`mutant "${mutant.name}": ${path} is no part of the simulator`);
   }
-  const chunk = [output].flat().flatMap((one) => ("output" in one ? one.output : []))[0];
-  if (chunk?.type !== "chunk") throw new Error(`mutant "${mutant.name}" came to no code`);
   const path = join(folder, `${entry}-${mutant.name.replaceAll(/\W+/g, "-")}.mjs`);
-  await writeFile(path, chunk.code);
+  await writeFile(path, output[0].code);
   return path;
 }

@@ -5,6 +5,7 @@ import { guarded, LeakError } from "../../../tools/sim/guard.ts";
 import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
 import type { Plan } from "../../../tools/sim/plan.ts";
 import { runSeed } from "../../../tools/sim/run.ts";
+import { CROWDED } from "../../support/node-flags.ts";
 import { repeated } from "../marathon.ts";
 
 const SAMPLE = Array.from({ length: repeated(8) }, (_, index) => `sample ${index}`);
@@ -27,10 +28,8 @@ describe("a run repeats", () => {
       import { runSeed } from "${root}tools/sim/run.ts";
       const prints = ${JSON.stringify(SAMPLE)}.map((seed) => runSeed(seed)).map(({ hash, events }) => hash + " " + events);
       process.stdout.write(JSON.stringify(prints));`;
-    const said = execFileSync(process.execPath, ["--import", "tsx", "--input-type=module", "-e", program], {
-      cwd: root,
-      encoding: "utf8",
-    });
+    const words = [...CROWDED, "--import", "tsx", "--input-type=module", "-e", program];
+    const said = execFileSync(process.execPath, words, { cwd: root, encoding: "utf8" });
     expect(JSON.parse(said)).toEqual(SAMPLE.map(fingerprintOf));
   });
 

@@ -1,4 +1,5 @@
 import { calls, hotObject, objectCalls, objectStarts } from "./benchmarks/calls.ts";
+import { channelRows } from "./benchmarks/channels.ts";
 import { crowd, textCrowd } from "./benchmarks/crowd.ts";
 import { death } from "./benchmarks/death.ts";
 import { deliveries, textDeliveries } from "./benchmarks/deliveries.ts";
@@ -28,6 +29,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   ...postgresRows,
   ...overloads,
   ...socketIoRows,
+  ...channelRows,
   callLatency,
   ...registerLatencies,
   crowd,

@@ -7,6 +7,7 @@ export const USAGE = `npm run bench -- [options]
   --only NAME        one benchmark; may be given again: ${BENCHMARKS.map(({ name }) => name).join(", ")}
   --quick            few items, one round, two benchmarks at once: to see that it runs, not for figures
   --rounds N         rounds that count, after one that warms up (default: what each benchmark says)
+  --items N          items in a round, such as the clients of channel-recovery (default: what each benchmark says)
   --json             writes JSON to standard output, and the table to standard error
   --json-file FILE   writes JSON to a file besides
   --docs FILE        puts the table into a Markdown file besides, in place of the one that is there
@@ -17,6 +18,7 @@ export interface BenchOptions {
   readonly quick: boolean;
   /** Undefined: as many as each benchmark says. */
   readonly rounds: number | undefined;
+  readonly items: number | undefined;
   readonly json: boolean;
   readonly jsonFile: string | undefined;
   readonly docs: string | undefined;
@@ -25,6 +27,7 @@ export interface BenchOptions {
 
 const QUICK_ROUNDS = 1;
 const MOST_ROUNDS = 1_000;
+const MOST_ITEMS = 100_000_000;
 
 /** What was asked for cannot be done. The message says why: no stack is needed. */
 export class UsageError extends Error {}
@@ -40,7 +43,8 @@ export function readOptions(argv: readonly string[]): BenchOptions | undefined {
   return {
     benchmarks: values.only === undefined ? BENCHMARKS : values.only.map(find),
     quick: values.quick,
-    rounds: readRounds(values.rounds, values.quick ? QUICK_ROUNDS : undefined),
+    rounds: readCount("--rounds", values.rounds, MOST_ROUNDS) ?? (values.quick ? QUICK_ROUNDS : undefined),
+    items: readCount("--items", values.items, MOST_ITEMS),
     json: values.json,
     jsonFile: values["json-file"],
     docs: values.docs,
@@ -55,6 +59,7 @@ function parse(argv: readonly string[]) {
       only: { type: "string", multiple: true },
       quick: { type: "boolean", default: false },
       rounds: { type: "string" },
+      items: { type: "string" },
       json: { type: "boolean", default: false },
       "json-file": { type: "string" },
       docs: { type: "string" },
@@ -75,13 +80,11 @@ function find(name: string): Benchmark {
   throw new UsageError(`no benchmark is called ${JSON.stringify(name)}\n\n${USAGE}`);
 }
 
-function readRounds(given: string | undefined, byDefault: number | undefined): number | undefined {
-  if (given === undefined) return byDefault;
-  const rounds = Number(given);
-  if (!Number.isInteger(rounds) || rounds < 1 || rounds > MOST_ROUNDS) {
-    throw new UsageError(
-      `--rounds is ${JSON.stringify(given)}: a whole number from 1 to ${MOST_ROUNDS} is right`,
-    );
+function readCount(option: string, given: string | undefined, most: number): number | undefined {
+  if (given === undefined) return undefined;
+  const count = Number(given);
+  if (!Number.isInteger(count) || count < 1 || count > most) {
+    throw new UsageError(`${option} is ${JSON.stringify(given)}: a whole number from 1 to ${most} is right`);
   }
-  return rounds;
+  return count;
 }

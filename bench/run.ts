@@ -119,7 +119,7 @@ async function runBenchmark(
   });
   const rounds = options.rounds ?? benchmark.rounds ?? DEFAULT_ROUNDS;
   const contest = runContest(crew, benchmark, {
-    items: options.quick ? benchmark.items.quick : benchmark.items.full,
+    items: options.items ?? (options.quick ? benchmark.items.quick : benchmark.items.full),
     rounds,
     // A first round also frees what earlier contests have left in the process, which can make a figure of memory negative.
     warmsUp: !options.quick || benchmark.unit === "bytes",

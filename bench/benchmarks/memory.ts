@@ -10,7 +10,7 @@ const GROUPS = 1_000;
 const PLACES = 2;
 
 /** After all garbage is gone. */
-function heapBytes(): number {
+export function heapBytes(): number {
   globalThis.gc?.();
   // Buffers that one collection finds are counted until the next.
   globalThis.gc?.();

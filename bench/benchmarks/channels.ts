@@ -1,0 +1,106 @@
+import type { ServerKind } from "../channels/servers.ts";
+import type { Benchmark, Contestant, Part, Place } from "../contest.ts";
+
+// The contestants are loaded late, because the workers of all other rows import this file too.
+
+const CLIENTS = { full: 1_000, quick: 4 } as const;
+const TODOS = 1_000;
+const BROADCAST_EVERY_MS = 100;
+
+const SERVERS: Readonly<Record<ServerKind, readonly [name: string, does: string]>> = {
+  rollcall: ["rollcall", "a channel of rollcall/channels over NATS, which validates each payload with zod"],
+  history: ["rollcall", "a channel with history: true over NATS, saved in Redis"],
+  ws: ["ws", "a plain NATS subscription that calls send() of each WebSocket with the same bytes"],
+  plain: ["Socket.IO", "a room, over WebSockets, with @socket.io/redis-adapter"],
+  streams: [
+    "Socket.IO",
+    "a room, over WebSockets, with @socket.io/redis-streams-adapter and connectionStateRecovery",
+  ],
+};
+
+function contestants(
+  ours: ServerKind,
+  references: readonly ServerKind[],
+  open: (place: Place, kind: ServerKind) => Promise<Part>,
+): Pick<Benchmark, "ours" | "references"> {
+  const contestant = (kind: ServerKind): Contestant => {
+    const [name, does] = SERVERS[kind];
+    return { name, does, open: (place) => open(place, kind) };
+  };
+  return { ours: contestant(ours), references: references.map(contestant) };
+}
+
+const COMMON = { servers: { redis: 1, leases: false }, family: "socket.io" } as const;
+
+function deliveries(name: string, ours: ServerKind, references: readonly ServerKind[]): Benchmark {
+  return {
+    ...COMMON,
+    name,
+    what: `broadcasts of 140 bytes, one in a turn, to ${CLIENTS.full} WebSocket clients on two servers. The clients are in two further processes, and only count frames`,
+    unit: "deliveries a second",
+    better: "more",
+    wanted: { ratio: 1 },
+    items: { full: 500, quick: 5 },
+    unitsPerItem: CLIENTS.full,
+    places: 4,
+    quickPlaces: 2,
+    ...contestants(ours, references, async (place, kind) => {
+      const { deliveries } = await import("../channels/fan-out.ts");
+      return deliveries(place, name, kind, CLIENTS[place.quick ? "quick" : "full"]);
+    }),
+  };
+}
+
+export const channelRows: readonly Benchmark[] = [
+  deliveries("channel-deliveries", "rollcall", ["plain", "ws"]),
+  deliveries("channel-history", "history", ["streams"]),
+  {
+    ...COMMON,
+    name: "channel-memory",
+    what: "heap and buffers of a server for each idle WebSocket client that has joined one room",
+    unit: "bytes",
+    better: "less",
+    wanted: { ratio: 1 },
+    items: { full: 5_000, quick: 100 },
+    places: 2,
+    rounds: 3,
+    ...contestants("rollcall", ["plain"], async (place, kind) =>
+      (await import("../channels/fan-out.ts")).idleMemory(place, "channel-memory", kind),
+    ),
+  },
+  {
+    ...COMMON,
+    name: "channel-recovery",
+    what: "SIGKILL of the server that has all clients and owns their room's history, until each client has a broadcast from after the kill. An item is a client",
+    unit: "ms",
+    better: "less",
+    wanted: { figure: 3_000, extras: { losses: 0, duplicates: 0, resets: 0 } },
+    items: CLIENTS,
+    places: 2,
+    rounds: 3,
+    ours: {
+      name: "rollcall",
+      does: `clients of rollcall/channels/client, all in one process, move to a second server, which loads the history from Redis and broadcasts every ${BROADCAST_EVERY_MS} ms. Requests are the calls and reads that the history's new owner runs`,
+      open: async (place) =>
+        (await import("../channels/recovery.ts")).recovery(place, "channel-recovery", BROADCAST_EVERY_MS),
+    },
+    references: [],
+  },
+  {
+    ...COMMON,
+    name: "channel-patch",
+    what: `what a client of a live object receives when one of ${TODOS} todos is ticked`,
+    unit: "bytes per client",
+    better: "less",
+    wanted: { figure: 200 },
+    items: { full: 100, quick: 2 },
+    places: 1,
+    rounds: 1,
+    ours: {
+      name: "rollcall",
+      does: "a live route whose read returns the whole list. WebSocket frame headers count",
+      open: async (place) => (await import("../channels/todos.ts")).ticks(place, TODOS),
+    },
+    references: [],
+  },
+];

@@ -16,6 +16,7 @@ const DIST = fileURLToPath(new URL("../../dist", import.meta.url));
 
 const STARTED_OFTEN = [
   "test/support/worker",
+  "test/support/channels-faults-server",
   "test/support/ledger-host",
   "test/support/channels-server",
   "test/support/singleton-program",

@@ -53,6 +53,11 @@ export class TcpProxy implements AsyncDisposable {
     return this.#forwarded;
   }
 
+  /** New connections go to this port. */
+  redirect(targetPort: number): void {
+    this.#target.port = targetPort;
+  }
+
   cut(): void {
     this.#state = "cut";
     for (const pair of this.#pairs) {

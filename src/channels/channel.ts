@@ -29,6 +29,7 @@ export interface ChannelOwner {
   readonly user: User;
   /** True if the user has expired or was disconnected. No further handler may start. */
   isRevoked(): boolean;
+  readonly isCongested: boolean;
   send(frame: Frame): void;
   report(input: SessionInput): void;
   /** Changes the number of unanswered events. */
@@ -51,6 +52,7 @@ export class Channel {
   #phase: "joining" | "joined" | "ending" | "ended" = "joining";
   #unanswered = 0;
   #hasCrashed = false;
+  #isRefused = false;
   // The remaining fields are created on demand, to keep idle clients small.
   #prefix: string | undefined;
   #tasks: TaskQueue | undefined;
@@ -94,13 +96,14 @@ export class Channel {
   }
 
   handle(message: ClientMessage): void {
-    this.#unanswered += 1;
-    this.#owner.countEvents(1);
+    const { weight = 1 } = message;
+    this.#unanswered += weight;
+    this.#owner.countEvents(weight);
     if (this.#phase === "joining") {
       this.#heldEvents ??= [];
       this.#heldEvents.push(message);
     } else if (this.#phase === "joined") this.#dispatch(message);
-    else this.#reply(message.ref, NOT_STARTED);
+    else this.#reply(message, NOT_STARTED);
   }
 
   /** Stops sending to the client, and ends the channel once its events are answered, or after `closeMs`. */
@@ -113,6 +116,10 @@ export class Channel {
     this.#phase = "ending";
     this.#cancelTimer = clock.after(this.#services.limits.closeMs, () => this.#end());
     this.#release();
+  }
+
+  get isCongested(): boolean {
+    return this.#owner.isCongested;
   }
 
   /** Sends an event with this join's `join_ref`. */
@@ -134,7 +141,9 @@ export class Channel {
       this.#end("refused");
       return;
     }
-    this.push("refused", "{}");
+    // A call may have ended its caller's own access. Its reply goes first, because clients give up their calls at `refused`.
+    if (this.#unanswered > 0) this.push("stale", "{}");
+    this.#isRefused = true;
     this.stop();
   }
 
@@ -149,6 +158,8 @@ export class Channel {
       return this.refuse();
     }
     const definition = this.#definition;
+    // An object's key cannot be empty.
+    if (definition.kind === "live" && (definition.fixedKey ?? this.#key) === "") return this.refuse();
     const feed = definition.kind === "live" ? this.#watch(definition) : this.#subscribe(definition);
     this.#feed = feed;
     // Subscribing can end the channel.
@@ -212,26 +223,27 @@ export class Channel {
     this.#presenceFeed?.start();
     for (const event of events) {
       if (this.#phase === "joined") this.#dispatch(event);
-      else this.#reply(event.ref, NOT_STARTED);
+      else this.#reply(event, NOT_STARTED);
     }
   }
 
-  #dispatch({ event, payload, ref }: ClientMessage): void {
+  #dispatch(message: ClientMessage): void {
+    const { event, payload } = message;
     const definition = this.#definition;
     const feed = this.#feed;
     if (definition.kind === "channel") {
       this.#tasks ??= new TaskQueue();
       this.#tasks.add(() =>
-        andThen(this.#run(definition, event, payload), (reply) => this.#reply(ref, reply)),
+        andThen(this.#run(definition, event, payload), (reply) => this.#reply(message, reply)),
       );
-    } else if (this.#owner.isRevoked()) this.#reply(ref, NOT_STARTED);
+    } else if (this.#owner.isRevoked()) this.#reply(message, NOT_STARTED);
     else if (event !== "call" || feed === undefined || !("call" in feed))
-      this.#reply(ref, this.#unknown(event));
+      this.#reply(message, this.#unknown(event));
     else
       void feed.call(payload, this.#owner.user).then((reply) => {
         if (reply.status === "error" && JSON.parse(reply.json).code === "INVALID_ARGUMENT")
           this.#services.counts.refused.event += 1;
-        this.#reply(ref, reply);
+        this.#reply(message, reply);
       });
   }
 
@@ -282,7 +294,7 @@ export class Channel {
     return reply;
   }
 
-  #reply(ref: Ref, reply: Reply): void {
+  #reply({ ref, weight = 1 }: ClientMessage, reply: Reply): void {
     if (this.#phase === "ended") return;
     const topic = this.#topic;
     let sendable = reply;
@@ -296,9 +308,9 @@ export class Channel {
       sendable = FAILED;
     }
     this.#owner.report({ kind: "replied", topic, ref, reply: sendable });
-    this.#unanswered -= 1;
+    this.#unanswered -= weight;
     if (this.#phase === "ending" && this.#unanswered === 0) this.#end();
-    this.#owner.countEvents(-1);
+    this.#owner.countEvents(-weight);
   }
 
   #crash(error: unknown): void {
@@ -324,6 +336,8 @@ export class Channel {
     this.#heldEvents = undefined;
     this.#release();
     const topic = this.#topic;
+    if (this.#isRefused)
+      this.#owner.send(encodePush(framePrefix(this.#joinRef, null, topic), "refused", "{}"));
     this.#owner.report(
       refusal === undefined
         ? { kind: "ended", topic, crashed: this.#hasCrashed }

@@ -15,6 +15,8 @@ import { decodeBinaryHeader, decodeText, encode, MalformedFrameError } from "./w
 export interface Transport {
   /** True if `close` would discard frames that were sent. */
   readonly hasUnsent: boolean;
+  /** The size of the frames that the client has not read yet. */
+  readonly unreadBytes: number;
   /** Starts passing the client's frames to the connection. */
   serve(connection: Connection): void;
   send(frame: Frame): void;
@@ -34,6 +36,10 @@ export interface ConnectionOwner {
 /** A frame from a client: text, or binary. */
 export type Incoming = string | Uint8Array;
 
+const JOIN_TOO_LARGE = JSON.stringify({
+  reason: "refused",
+  message: "The join is too large (limits.joinBytes).",
+});
 const BINARY_MESSAGE = "Binary frames are not supported. Send JSON.";
 const BINARY_REPLY = errorReply(new InvalidArgumentError("payload", "bytes", "JSON", BINARY_MESSAGE), "none");
 
@@ -42,6 +48,8 @@ export class Connection implements ChannelOwner {
   readonly user: User;
   /** Copied from `user`, which the application may change. */
   readonly userId: string;
+  /** True once the client has joined a history or a live object, whose frames it must get without a gap. */
+  needsAllFrames = false;
   readonly #expiresMs: number | undefined;
   readonly #services: Services;
   readonly #transport: Transport;
@@ -54,6 +62,8 @@ export class Connection implements ChannelOwner {
   #unanswered = 0;
   /** True from `inboundMessages` unanswered events until half of them are answered. */
   #isOverloaded = false;
+  /** When the number of unanswered events last changed while there were too many. */
+  #progressAtMs = 0;
   /** `draining`: new frames are ignored, and the connection closes once its events are answered. */
   #phase: "open" | "draining" | "closed" = "open";
   #cause: CloseCause | undefined;
@@ -72,6 +82,15 @@ export class Connection implements ChannelOwner {
     const { eventsPerSecond } = services.limits;
     this.#bucket = new TokenBucket(eventsPerSecond, eventsPerSecond, monotonicMs());
     if (user.expiresMs !== undefined) this.#armExpiry(user.expiresMs);
+  }
+
+  get isCongested(): boolean {
+    return this.#phase === "closed" || this.#transport.unreadBytes > this.#services.limits.outboundBytes / 2;
+  }
+
+  /** How long reading has been paused for handlers of which none has finished. */
+  get stalledMs(): number {
+    return this.#isOverloaded ? monotonicMs() - this.#progressAtMs : 0;
   }
 
   get isPaused(): boolean {
@@ -121,6 +140,7 @@ export class Connection implements ChannelOwner {
       // Not synchronously: the channel that called may be in the middle of a step.
       queueMicrotask(() => this.#processBacklog());
     }
+    if (this.#isOverloaded) this.#progressAtMs = monotonicMs();
     this.closeIfDrained();
   }
 
@@ -210,7 +230,7 @@ export class Connection implements ChannelOwner {
     const { counts, limits, logger } = this.#services;
     try {
       if (typeof frame === "string") {
-        this.report({ kind: "received", message: decodeText(frame, limits.payloadDepth) });
+        this.#onMessage(decodeText(frame, limits.payloadDepth), Buffer.byteLength(frame));
         return;
       }
       const { joinRef, ref, topic } = decodeBinaryHeader(frame);
@@ -221,6 +241,16 @@ export class Connection implements ChannelOwner {
       logger.info({ error }, "A client sent an invalid frame.");
       this.close("malformed");
     }
+  }
+
+  /** Parsed JSON can take twenty times the memory of its text, so the size counts wherever a message is kept. */
+  #onMessage(message: ClientMessage, bytes: number): void {
+    const { counts, limits } = this.#services;
+    if (message.event === "phx_join" && bytes > limits.joinBytes) {
+      const { joinRef, ref, topic } = message;
+      counts.refused.join += 1;
+      this.send(encode({ kind: "reply", joinRef, ref, topic, status: "error", json: JOIN_TOO_LARGE }));
+    } else this.report({ kind: "received", message: { ...message, weight: 1 + Math.floor(bytes / 1_024) } });
   }
 
   #carryOut(effect: SessionEffect): void {
@@ -248,6 +278,7 @@ export class Connection implements ChannelOwner {
     invariant(match !== undefined, "a session starts only topics that have a route");
     const channel = new Channel(this.#services, this, match, join);
     this.#channels.set(join.topic, channel);
+    this.needsAllFrames ||= match.route.kind === "live" || match.route.history;
     this.#services.counts.channels += 1;
     // Once closed, the channel is about to be stopped.
     if (this.#phase !== "closed") channel.start();

@@ -9,6 +9,8 @@ export interface Subscriber {
    * @param json the payload, encoded once for all subscribers
    */
   push(event: string, json: string): void;
+  /** True while so much waits for the client that a replay should pause. */
+  readonly isCongested?: boolean;
 }
 
 /** A subscription to the messages or values of a topic. */

@@ -6,6 +6,8 @@ import { checkKeys } from "../kernel/options.ts";
 export type ChannelLimits = {
   /** The size of a frame from a client. A larger one closes the connection. Default: 256 KiB. */
   readonly frameBytes: number;
+  /** The size of a join, whose parameters are kept while the client stays. A larger one is refused. Default: 8 KiB. */
+  readonly joinBytes: number;
   /** The nesting depth of a client's payload. Default: 100. */
   readonly payloadDepth: number;
   /** Connections of both transports, including those whose `connect` is running. Default: 10,000. */
@@ -14,7 +16,10 @@ export type ChannelLimits = {
   readonly channels: number;
   /** Frames per second from one connection, and the size of a burst. Reading from a faster client pauses. Default: 100. */
   readonly eventsPerSecond: number;
-  /** Unanswered events per connection. At the limit, reading pauses until half of them are answered. Default: 1,000. */
+  /**
+   * Unanswered events per connection, where each KiB of an event counts as one more. At the limit, reading pauses until half of
+   * them are answered. Default: 1,000.
+   */
   readonly inboundMessages: number;
   /** Broadcasts from other nodes that are queued per topic without history. Further ones are dropped. Default: 100,000. */
   readonly mailbox: number;
@@ -57,6 +62,7 @@ export type ChannelLimits = {
 
 const DEFAULT_LIMITS: ChannelLimits = {
   frameBytes: 256 * 1024,
+  joinBytes: 8 * 1024,
   payloadDepth: 100,
   sockets: 10_000,
   channels: 100,

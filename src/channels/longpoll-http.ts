@@ -9,7 +9,7 @@ import { headerOf } from "./request.ts";
 import { clock, randomText } from "./system.ts";
 
 /** Distinguishes a session's token from an application's own `token` parameter. */
-const TOKEN = /^phx-poll\.[\w-]{43}$/;
+const TOKEN = /^(phx-poll\.[\w-]{43})(?:\.(\d+))?$/;
 const TOKEN_BYTES = 32;
 const TOKEN_HEADER = "x-phoenix-longpoll-token";
 const AUTH_HEADER = "x-phoenix-authtoken";
@@ -88,17 +88,21 @@ export class LongPollHttp {
   }
 
   async #get(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): Promise<void> {
-    const token = tokenOf(request, query);
+    const [token, sequence] = tokenOf(request, query);
     const session = token === undefined ? undefined : this.#sessions.get(token);
     if (token === undefined || session === undefined) {
       if (token === undefined) await this.#begin(request, response, query);
       else this.#refuse(response, { status: 410, token: null, messages: [] });
       return;
     }
+    // Clients poll with the token of the last response. An older one means that a browser or proxy has repeated a request.
+    if (sequence !== undefined && Number(sequence) !== session.deliveries) session.onResponseLost();
     const gone = new AbortController();
     response.once("close", () => gone.abort());
     const { messages, status } = await session.poll(gone.signal);
-    answer(response, { status, token, messages });
+    if (status === 200) session.deliveries += 1;
+    const next = session.sequence === undefined ? token : `${token}.${session.sequence}`;
+    answer(response, { status, token: next, messages });
   }
 
   async #begin(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): Promise<void> {
@@ -116,7 +120,7 @@ export class LongPollHttp {
   }
 
   async #post(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): Promise<void> {
-    const token = tokenOf(request, query);
+    const [token] = tokenOf(request, query);
     const session = token === undefined ? undefined : this.#sessions.get(token);
     if (session === undefined) {
       // The body of an unknown client is not read.
@@ -168,9 +172,13 @@ function toFrame(line: string): Incoming {
 }
 
 /** Takes the last `token`, because the client appends the session's after the application's parameters. */
-function tokenOf(request: IncomingMessage, query: URLSearchParams): string | undefined {
+function tokenOf(
+  request: IncomingMessage,
+  query: URLSearchParams,
+): [token?: string | undefined, sequence?: string | undefined] {
   const token = headerOf(request.headers, TOKEN_HEADER) ?? query.getAll("token").at(-1);
-  return token !== undefined && TOKEN.test(token) ? token : undefined;
+  const [, session, sequence] = TOKEN.exec(token ?? "") ?? [];
+  return [session, sequence];
 }
 
 function allowOrigin(response: ServerResponse, origin: string): void {

@@ -15,6 +15,8 @@ export type BatchStatus = 200 | 400 | 408 | 410;
 
 /** Carries frames for one long-polling client. */
 export class LongPollTransport implements Transport {
+  /** How many polls were answered with messages. */
+  deliveries = 0;
   readonly #limits: ChannelLimits;
   readonly #box: PollBox;
   readonly #onEnd: () => void;
@@ -42,6 +44,20 @@ export class LongPollTransport implements Transport {
 
   get hasUnsent(): boolean {
     return this.#box.hasMessages;
+  }
+
+  get unreadBytes(): number {
+    return this.#box.bytes;
+  }
+
+  /** The number for the token of the next poll, if the client must get every frame. */
+  get sequence(): number | undefined {
+    return this.#connection?.needsAllFrames === true ? this.deliveries : undefined;
+  }
+
+  /** Ends the session, because the client has not received the last response. It then rejoins and recovers. */
+  onResponseLost(): void {
+    this.#connection?.close("idle");
   }
 
   serve(connection: Connection): void {

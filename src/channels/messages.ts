@@ -9,6 +9,8 @@ export interface ClientMessage {
   readonly event: string;
   /** Parsed JSON. */
   readonly payload: unknown;
+  /** How much it counts against `limits.inboundMessages`. Default: 1. */
+  readonly weight?: number;
 }
 
 /** A message to a client. `json` is the encoded response or payload. */

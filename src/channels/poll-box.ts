@@ -54,6 +54,10 @@ export class PollBox {
     return this.#deadlineMs;
   }
 
+  get bytes(): number {
+    return this.#bytes;
+  }
+
   get hasMessages(): boolean {
     return this.#messages.length > 0;
   }

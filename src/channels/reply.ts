@@ -7,6 +7,9 @@ export interface Reply {
   readonly json: string;
 }
 
+/** Rollcall's errors about a state or a result have the code of invalid input. Only their text survives the bus. */
+const ABOUT_THE_SERVER = /^(?:The state of the object|self\.state|answer)\b/;
+
 /** @throws InvalidArgumentError if the value is not plain JSON */
 export function okReply(value: unknown): Reply {
   return { status: "ok", json: value === undefined ? "{}" : `{"value":${toJson(value, "result")}}` };
@@ -19,6 +22,6 @@ export function errorReply(error: unknown, outcome: Outcome): Reply {
 
 /** True if the error's code says that the client may read its message. Any other message could reveal the server's secrets. */
 export function isForClient(error: unknown): error is { readonly code: string; readonly message: unknown } {
-  const { code } = (error ?? {}) as { readonly code?: unknown };
-  return code === "REFUSED" || code === "INVALID_ARGUMENT";
+  const { code, message } = (error ?? {}) as { readonly code?: unknown; readonly message?: unknown };
+  return code === "REFUSED" || (code === "INVALID_ARGUMENT" && !ABOUT_THE_SERVER.test(String(message)));
 }

@@ -71,6 +71,10 @@ export class WebSocketTransport implements Transport {
     return false;
   }
 
+  get unreadBytes(): number {
+    return this.#webSocket.bufferedAmount;
+  }
+
   serve(connection: Connection): void {
     this.#connection = connection;
     this.#group.size += 1;
@@ -146,8 +150,9 @@ export class WebSocketTransport implements Transport {
 
   #armIdle(delayMs: number): void {
     this.#cancelTimer = clock.after(delayMs, () => {
-      // While reading is paused, the silence is not the client's.
-      const silentMs = this.#connection?.isPaused === true ? 0 : monotonicMs() - this.#lastReadMs;
+      // While reading is paused, the silence is not the client's. But its close would go unseen behind handlers that hang.
+      const silentMs =
+        this.#connection?.isPaused === true ? this.#connection.stalledMs : monotonicMs() - this.#lastReadMs;
       const { idleMs } = this.#group.limits;
       if (silentMs >= idleMs) this.#connection?.close("idle");
       else this.#armIdle(idleMs - silentMs);

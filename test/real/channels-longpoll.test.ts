@@ -46,6 +46,18 @@ describe("long polling", () => {
     ]);
   });
 
+  test("a repeated poll ends a session that has joined a history", async () => {
+    const { app, http } = await stage.start();
+    app.channel("log", { accepts: {}, emits: {}, on: {}, history: true, join: () => true });
+    const client = await RawPoller.open(http);
+    const poll = async (token: unknown) => (await fetch(`${http}/longpoll?vsn=2.0.0&token=${token}`)).json();
+    await client.post(["1", "1", "log", "phx_join", {}]);
+    const { token } = (await poll(client.token)) as { token: string };
+    await client.post([null, "2", "phoenix", "heartbeat", {}]);
+    expect(await poll(token)).toMatchObject({ status: 200 });
+    expect(await poll(token)).toMatchObject({ status: 410 });
+  });
+
   test("long polling answers 204 when nothing happens for as long as a poll waits", async () => {
     const { http } = await stage.start({ limits: { pollMs: 300 } });
     const client = await RawPoller.open(http);

@@ -13,6 +13,7 @@ type ParsedFrame = readonly [joinRef: unknown, ref: unknown, topic: string, even
 /** Records what a client would see. */
 export class RecordingTransport implements Transport {
   readonly hasUnsent = false;
+  readonly unreadBytes = 0;
   readonly sent: Frame[] = [];
   readonly closes: string[] = [];
   isPaused = false;

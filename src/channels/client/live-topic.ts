@@ -12,13 +12,13 @@ export class LiveTopic extends Topic<unknown> {
       get: (calls, name) => {
         // `await` and `JSON.stringify` look for these two, and must not call the object.
         if (typeof name === "string" && !(name in calls) && name !== "then" && name !== "toJSON")
-          calls[name] = (input: unknown) => this.request("call", { name, input, id: randomId() });
+          calls[name] = (input: unknown) => this.#call(name, input);
         return calls[name];
       },
     }),
   };
   /** The server's last value in this join, to which its next patch applies. It may be held back. */
-  #base: { readonly value: unknown } | undefined;
+  #base: { readonly value: unknown; readonly version: string } | undefined;
   /** The version of the last value shown. */
   #version: string | undefined;
   #isHoldingBack = false;
@@ -39,8 +39,25 @@ export class LiveTopic extends Topic<unknown> {
   protected message(event: string, { value, ops, version }: Record<string, unknown>): void {
     if (event === "value") this.#accept(value, String(version));
     else if (event === "patch") this.#patch(ops as Operation[], String(version));
-    else if (event === "stale") this.showStale();
-    else if (event === "refused") this.refuse();
+    else if (event === "stale") {
+      this.#base = undefined;
+      this.showStale();
+    } else if (event === "refused") this.refuse();
+  }
+
+  #call(name: string, input: unknown): Promise<unknown> {
+    const shown = this.#version;
+    const result = this.request("call", { name, input, id: randomId() });
+    // The store has saved this call after the value that is shown. If its version is still lower, the store was emptied or restored.
+    const startOver = (): void => {
+      if (!this.#isHoldingBack || this.#version !== shown || this.#base === undefined) return;
+      this.#version = undefined;
+      this.#accept(this.#base.value, this.#base.version);
+    };
+    return result.then((value) => {
+      startOver();
+      return value;
+    });
   }
 
   #patch(operations: Operation[], version: string): void {
@@ -55,7 +72,7 @@ export class LiveTopic extends Topic<unknown> {
   }
 
   #accept(value: unknown, version: string): void {
-    this.#base = { value };
+    this.#base = { value, version };
     if (this.#version !== undefined && isOlder(version, this.#version)) {
       // A former owner answered. The new owner's value may be equal, and then no patch follows, so only a rejoin ends the wait.
       if (!this.#isHoldingBack) this.joinTimer.set(HOLD_BACK_MS, () => this.join());

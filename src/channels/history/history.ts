@@ -4,11 +4,13 @@ import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import type { FeedParts, FeedSubscription, Subscriber } from "../feed.ts";
 import { Appender, type AppendLimits } from "./appender.ts";
-import { defineLog, type LogType } from "./log.ts";
+import { defineLog, type LogType, parseBatch } from "./log.ts";
 import { type Joiner, Mirror } from "./mirror.ts";
 
 /** A join waits this long for the log. The client is then admitted, and gets its replay or `reset` later. */
 const JOIN_MS = 5_000;
+/** How often a replay to a congested client is continued. */
+const REPLAY_PAUSE_MS = 50;
 const READ_MS = 3_000;
 const RETRY_MS = { first: 25, last: 500 } as const;
 /** No cursor is longer. */
@@ -58,7 +60,7 @@ export class History {
     return {
       ready: reader.prepare(joiner),
       start: () => {
-        if (!hasLeft) reader.mirror.add(joiner);
+        if (!hasLeft) reader.add(joiner);
       },
       leave: () => {
         if (hasLeft) return;
@@ -97,6 +99,7 @@ class LogReader {
   readonly #joins = new Map<Joiner, () => void>();
   #needsRead = false;
   #isReading = false;
+  #isReplaying = false;
 
   constructor(parts: FeedParts, type: LogType, topic: string) {
     this.#parts = parts;
@@ -122,6 +125,21 @@ class LogReader {
       const cancel = this.#parts.clock.after(JOIN_MS, done);
       this.#joins.set(joiner, done);
     });
+  }
+
+  add(joiner: Joiner): void {
+    this.mirror.add(joiner);
+    void this.#continueReplays();
+  }
+
+  async #continueReplays(): Promise<void> {
+    if (this.#isReplaying) return;
+    this.#isReplaying = true;
+    while (this.mirror.hasWaiting && !this.#closing.signal.aborted) {
+      await pause(this.#parts.clock, REPLAY_PAUSE_MS, this.#closing.signal);
+      this.mirror.serveWaiting();
+    }
+    this.#isReplaying = false;
   }
 
   close(): void {
@@ -152,7 +170,8 @@ class LogReader {
       try {
         const log = node.object(this.#type, this.#topic, { signal, timeoutMs: READ_MS });
         const page = await log.after(this.mirror.head);
-        this.mirror.apply(page, this.reads);
+        this.mirror.apply({ ...page, batches: page.batches.map(parseBatch) }, this.reads);
+        void this.#continueReplays();
         // While messages keep coming, reading on saves the round trip of the watch.
         this.#needsRead ||= page.hasMore || page.batches.length > 1;
         failures = 0;

@@ -15,23 +15,24 @@ export interface Batch {
   /** Random, and chosen by the owner. If a split forks the log, a repeated append gets another tag in each fork. */
   readonly tag: string;
   readonly atMs: number;
-  readonly bytes: number;
   readonly messages: readonly Message[];
 }
 
 interface Log {
   /** The cursor just before the first message: that of the last trimmed one, or a random one, so that a lost log never matches. */
   base: string;
-  batches: Batch[];
+  /** Each as one string, because every append decodes and encodes the whole log. */
+  batches: string[];
+  bytes: number;
   /** The last batch number of each writer. */
   writers: Map<string, readonly [number: number, atMs: number]>;
 }
 
-export interface Page {
+export interface Page<B = Batch> {
   /** False if the log does not have the reader's cursor. The batches then start at `base`. */
   readonly continues: boolean;
   readonly base: string;
-  readonly batches: readonly Batch[];
+  readonly batches: readonly B[];
   readonly hasMore: boolean;
 }
 
@@ -55,6 +56,19 @@ export function bytesOf([event, json]: Message): number {
   return Buffer.byteLength(event) + Buffer.byteLength(json) + 8;
 }
 
+/** Returns lines: the tag, the time, and each message's event and payload. JSON has no line breaks of its own. */
+function formatBatch({ atMs, messages, tag }: Batch): string {
+  return [tag, atMs, ...messages.flatMap(([event, json]) => [JSON.stringify(event), json])].join("\n");
+}
+
+export function parseBatch(text: string): Batch {
+  const [tag = "", atMs, ...lines] = text.split("\n");
+  const messages: Message[] = [];
+  for (let line = 0; line < lines.length; line += 2)
+    messages.push([JSON.parse(lines[line] ?? ""), lines[line + 1] ?? ""]);
+  return { tag, atMs: Number(atMs), messages };
+}
+
 /** Defines the object that orders and keeps the messages of one topic. */
 export function defineLog(settings: LogSettings) {
   const { historyMs, isStored, name, random } = settings;
@@ -63,13 +77,16 @@ export function defineLog(settings: LogSettings) {
     if (isStored) self.alarm(historyMs + ORPHAN_MS);
   };
   return defineObject(`rollcall.history.${name}`, {
-    state: (): Log => ({ base: random(), batches: [], writers: new Map() }),
+    state: (): Log => ({ base: random(), batches: [], bytes: 0, writers: new Map() }),
     idleMs: historyMs,
     onStart: setAlarm,
     onAlarm: setAlarm,
     onStop(self, why) {
       // A log may also be stopped early to free memory.
-      const isExpired = (self.state.batches.at(-1)?.atMs ?? 0) <= self.nowMs - historyMs;
+      const isExpired = self.state.batches
+        .slice(-1)
+        .map(parseBatch)
+        .every(({ atMs }) => atMs <= self.nowMs - historyMs);
       if (why === "idle" && isExpired) self.end({ forget: true });
     },
     calls: {
@@ -77,15 +94,16 @@ export function defineLog(settings: LogSettings) {
         // A repeat, or a batch that its writer has given up and that must not follow a later one.
         if (number <= (state.writers.get(writer)?.[0] ?? 0)) return;
         state.writers.set(writer, [number, nowMs]);
-        const bytes = messages.reduce((sum, message) => sum + bytesOf(message), 0);
-        state.batches.push({ tag: random(), atMs: nowMs, bytes, messages });
+        const batch = formatBatch({ tag: random(), atMs: Math.round(nowMs), messages });
+        state.batches.push(batch);
+        state.bytes += Buffer.byteLength(batch);
         trim(state, nowMs, settings);
       },
     },
     reads: {
       head: ({ base, batches }): string => {
         const last = batches.at(-1);
-        return last === undefined ? base : cursorOf(last);
+        return last === undefined ? base : cursorOf(parseBatch(last));
       },
       after: pageAfter,
     },
@@ -93,11 +111,11 @@ export function defineLog(settings: LogSettings) {
 }
 
 function trim(log: Log, nowMs: number, { historyBytes, historyMs }: LogSettings): void {
-  let bytes = log.batches.reduce((sum, batch) => sum + batch.bytes, 0);
   let dropped = 0;
-  for (const batch of log.batches.slice(0, -1)) {
-    if (bytes <= historyBytes && batch.atMs > nowMs - historyMs) break;
-    bytes -= batch.bytes;
+  for (const text of log.batches.slice(0, -1)) {
+    const batch = parseBatch(text);
+    if (log.bytes <= historyBytes && batch.atMs > nowMs - historyMs) break;
+    log.bytes -= Buffer.byteLength(text);
     log.base = cursorOf(batch);
     dropped += 1;
   }
@@ -106,11 +124,12 @@ function trim(log: Log, nowMs: number, { historyBytes, historyMs }: LogSettings)
 }
 
 /** @param cursor the end of a batch, or a base */
-function pageAfter({ base, batches }: Readonly<Log>, cursor: string | undefined): Page {
-  const start = batches.findLastIndex((batch) => cursorOf(batch) === cursor) + 1;
+function pageAfter({ base, batches }: Readonly<Log>, cursor: string | undefined): Page<string> {
+  const firstLine = `${cursor?.split(".")[0]}\n`;
+  const start = batches.findLastIndex((batch) => batch.startsWith(firstLine)) + 1;
   let end = start;
   for (let bytes = 0; end < batches.length; end += 1) {
-    bytes += batches[end]?.bytes ?? 0;
+    bytes += Buffer.byteLength(batches[end] ?? "");
     if (bytes > PAGE_BYTES && end > start) break;
   }
   const continues = start > 0 || cursor === base;

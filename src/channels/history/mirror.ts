@@ -42,8 +42,24 @@ export class Mirror {
     }
     this.#waiting.delete(subscriber);
     this.#current.add(subscriber);
-    if (since !== undefined && this.#has(since)) this.#replay(subscriber, since);
-    else subscriber.push("reset", JSON.stringify({ _cursor: this.#head }));
+    if (since === undefined || !this.#has(since)) {
+      subscriber.push("reset", JSON.stringify({ _cursor: this.#head }));
+      return;
+    }
+    const last = this.#replay(subscriber, since);
+    if (last !== this.#head && this.#current.delete(subscriber))
+      this.#waiting.set(subscriber, { subscriber, since: last, firstRead: 0 });
+  }
+
+  /** True if clients wait for a read, or for the rest of their replay. */
+  get hasWaiting(): boolean {
+    return this.#waiting.size > 0;
+  }
+
+  /** Serves the waiting clients as far as possible. */
+  serveWaiting(): void {
+    for (const joiner of [...this.#waiting.values()])
+      if (this.#waiting.has(joiner.subscriber)) this.add(joiner);
   }
 
   remove(subscriber: Subscriber): void {
@@ -65,8 +81,7 @@ export class Mirror {
     for (const batch of batches) this.#append(batch);
     if (!hasMore) {
       this.#completeRead = read;
-      for (const joiner of [...this.#waiting.values()])
-        if (this.#waiting.has(joiner.subscriber)) this.add(joiner);
+      this.serveWaiting();
     }
     this.#trim(base);
   }
@@ -96,16 +111,23 @@ export class Mirror {
     return batch?.messages[index] !== undefined && cursorOf(batch, index) === cursor;
   }
 
-  #replay(subscriber: Subscriber, since: string): void {
-    if (since === this.#head) return;
+  /** Sends the messages after `since`, until the client is congested. @returns the cursor of the last message that it has */
+  #replay(subscriber: Subscriber, since: string): string {
+    let sent = since;
+    if (since === this.#head) return sent;
     const [tag, last] = parseCursor(since);
     let isAfter = since === this.#base;
     for (const batch of this.#batches.values()) {
       if (!isAfter && batch.tag !== tag) continue;
-      for (const [index, message] of batch.messages.entries())
-        if (isAfter || index > last) subscriber.push(...withCursor(message, cursorOf(batch, index)));
+      for (const [index, message] of batch.messages.entries()) {
+        if (!(isAfter || index > last)) continue;
+        if (subscriber.isCongested === true) return sent;
+        sent = cursorOf(batch, index);
+        subscriber.push(...withCursor(message, sent));
+      }
       isAfter = true;
     }
+    return sent;
   }
 }
 

@@ -2,8 +2,11 @@
 import { compare } from "fast-json-patch/commonjs/duplex.js";
 import { immutableJSONPatch, type JSONPatchDocument } from "immutable-json-patch";
 
+/** Each operation copies the containers on its path, so a long patch would take quadratic time. */
+const MAX_OPERATIONS = 50;
+
 /**
- * Returns an RFC 6902 patch as JSON, or undefined if the whole value should be sent. The patch is tried with the client's library,
+ * Returns an RFC 6902 patch as JSON, or undefined if the whole value should be sent. The patch is tried once,
  * because some keys, such as `-`, break patches, and a patch can change the order of keys.
  *
  * @param afterJson `after` as JSON
@@ -12,7 +15,9 @@ export function patchBetween(before: unknown, after: unknown, afterJson: string)
   if (typeof before !== "object" || before === null || typeof after !== "object" || after === null)
     return undefined;
   try {
-    const json = JSON.stringify(compare(before, after));
+    const operations = compare(before, after);
+    if (operations.length > MAX_OPERATIONS) return undefined;
+    const json = JSON.stringify(operations);
     if (json.length >= afterJson.length) return undefined;
     const patched: unknown = immutableJSONPatch(before, JSON.parse(json) as JSONPatchDocument);
     return JSON.stringify(patched) === afterJson ? json : undefined;

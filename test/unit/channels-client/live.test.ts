@@ -124,3 +124,14 @@ test("awaiting or printing `calls` calls nothing", async () => {
   expect(list.calls["add"]).toBe(list.calls["add"]);
   expect(socket.sent("call")).toEqual([]);
 });
+
+test("a saved call ends the wait for a version that the store has lost", async () => {
+  const { list, shown, socket } = await liveList();
+  socket.push("value", { value: [], version: "1.0" });
+  const added = list.calls["add"]?.(2);
+  socket.push("value", { value: [2], version: "1.1" });
+  expect(shown.at(-1)).toBe("stale [1]");
+  socket.reply(socket.sent("call")[0]);
+  await added;
+  expect(shown.at(-1)).toBe("live [2]");
+});

@@ -339,7 +339,44 @@ describe("feeds", () => {
     expect(await push("other")).toMatchObject({ response: { code: "INVALID_ARGUMENT" } });
     send("1", "3", "door:1", "call", { name: "leave", input: null, id: "1" });
     await shells.run(200);
-    expect(transport.takeEvents()).toEqual(["refused", "phx_reply", "phx_close"]);
+    expect(transport.takeEvents()).toEqual(["stale", "phx_reply", "refused", "phx_close"]);
     expect(here.app.stats()).toMatchObject({ channels: 0, liveValues: 0 });
+  });
+});
+
+describe("what a client can make the server hold", () => {
+  test("a join over joinBytes is refused", async () => {
+    const { first } = await join("room:1", { params: { text: "x".repeat(9_000) } });
+    expect(first).toMatchObject([{ 4: { status: "error", response: { reason: "refused" } } }]);
+  });
+
+  test("large events pause reading sooner, and handlers that hang count as silence", async () => {
+    here.app.channel("stuck", {
+      ...SILENT,
+      accepts: { wait: Any },
+      join: () => true,
+      on: { wait: () => new Promise(() => {}) },
+    });
+    const { connection, send, transport } = await join("stuck");
+    for (let sent = 0; sent < 6; sent += 1) send("1", "2", "stuck", "wait", { text: "x".repeat(250_000) });
+    vi.advanceTimersByTime(5_000);
+    expect([transport.isPaused, connection.stalledMs]).toEqual([true, 5_000]);
+  });
+
+  test("an empty key is refused, and errors about the state stay hidden", async () => {
+    const Club = defineObject("club", {
+      state: () => ({ members: 1 }),
+      schema: z.object({ members: z.number().min(0) }),
+      calls: { leave: checked(z.number(), (self, count) => (self.state.members -= count)) },
+      reads: { members: ({ members }) => members },
+    });
+    b.host(Club);
+    here.app.live("club:*", Club, { join: () => true, read: "members", calls: ["leave"] });
+    expect((await join("club:")).first).toMatchObject([{ 4: { response: { reason: "refused" } } }]);
+    const { push } = await join("club:1");
+    expect(await push("call", { name: "leave", input: 2 })).toEqual({
+      status: "error",
+      response: { outcome: "unsaved" },
+    });
   });
 });

@@ -132,3 +132,25 @@ test("each broadcast that is not saved rejects after 10 s", async () => {
     ["TIMEOUT", 10_000],
   ]);
 });
+
+test("a replay pauses while its client is congested", async () => {
+  const { history, say, shells, visit } = await start("congested");
+  const { cursor } = await visit();
+  await shells.until(Promise.all([0, 1, 2, 3].map((n) => say(n))));
+  const got: number[] = [];
+  let room = 2;
+  const subscription = history.subscribe("room", cursor, {
+    push: (_event, json) => got.push(JSON.parse(json).n),
+    get isCongested() {
+      return got.length >= room;
+    },
+  });
+  await shells.until(Promise.resolve(subscription.ready));
+  subscription.start();
+  await shells.until(say(4));
+  await shells.run(500);
+  expect(got).toEqual([0, 1]);
+  room = 100;
+  await shells.run(100);
+  expect(got).toEqual([0, 1, 2, 3, 4]);
+});

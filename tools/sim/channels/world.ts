@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { History } from "../../../src/channels/history/history.ts";
-import { type Batch, cursorOf } from "../../../src/channels/history/log.ts";
+import { cursorOf, parseBatch } from "../../../src/channels/history/log.ts";
 import { LiveObjects } from "../../../src/channels/live/live-objects.ts";
 import { randomId } from "../../../src/kernel/random.ts";
 import { Value } from "../../../src/kernel/value.ts";
@@ -187,9 +187,9 @@ export class ChannelWorld extends ObjectWorld {
       this.#storedBoards.add((state as { entries: string[] }).entries.join());
       return;
     }
-    const { base, batches } = state as { base: string; batches: Batch[] };
+    const { base, batches } = state as { base: string; batches: string[] };
     const cursors = [base];
-    for (const batch of batches)
+    for (const batch of batches.map(parseBatch))
       for (const [index, [, json]] of batch.messages.entries()) {
         const [cursor, { text }] = [cursorOf(batch, index), JSON.parse(json) as { text: string }];
         if (!this.#links.has(cursor) && this.#storedTexts.has(text)) this.fail(WRITER_ORDER, `${text} twice`);

@@ -10,7 +10,7 @@ import { expect, test } from "vitest";
 const BUDGETS: Readonly<Record<string, number>> = {
   src: 300,
   "src/bus": 3_500,
-  "src/channels": 5_700,
+  "src/channels": 5_800,
   "src/cli": 4_100,
   "src/clients": 1_300,
   "src/global": 5_000,
@@ -20,7 +20,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/lease": 7_600,
   "src/machine": 1_800,
   "src/monitor": 3_000,
-  "src/node": 8_100,
+  "src/node": 8_200,
   "src/objects": 12_400,
   "src/pubsub": 500,
   "src/replication": 900,

@@ -1,12 +1,12 @@
 // Not the main module: tsx resolves that to an `index.ts` that the package ships without its imports.
 import { compare } from "fast-json-patch/commonjs/duplex.js";
-import { immutableJSONPatch, type JSONPatchDocument } from "immutable-json-patch";
+import { applyPatch, type Operation } from "../client/patch.ts";
 
 /** Each operation copies the containers on its path, so a long patch would take quadratic time. */
 const MAX_OPERATIONS = 50;
 
 /**
- * Returns an RFC 6902 patch as JSON, or undefined if the whole value should be sent. The patch is tried once,
+ * Returns an RFC 6902 patch as JSON, or undefined if the whole value should be sent. The patch is tried with the client's code,
  * because some keys, such as `-`, break patches, and a patch can change the order of keys.
  *
  * @param afterJson `after` as JSON
@@ -19,7 +19,7 @@ export function patchBetween(before: unknown, after: unknown, afterJson: string)
     if (operations.length > MAX_OPERATIONS) return undefined;
     const json = JSON.stringify(operations);
     if (json.length >= afterJson.length) return undefined;
-    const patched: unknown = immutableJSONPatch(before, JSON.parse(json) as JSONPatchDocument);
+    const patched: unknown = applyPatch(before, JSON.parse(json) as Operation[]);
     return JSON.stringify(patched) === afterJson ? json : undefined;
   } catch {
     return undefined;

@@ -51,7 +51,7 @@ test("a watch yields the value, then each different one", async () => {
   const { c, doc, shells } = await start("values");
   const seen = collect(c.watch(Doc, "x", "text"));
   for (const call of [() => doc.touch(), () => doc.touch(), () => doc.write("two")]) {
-    await shells.until(call());
+    await shells.until<unknown>(call());
     await shells.run(100);
   }
   await shells.run(60_000);
@@ -109,7 +109,7 @@ test("a read that throws makes the watch stale, and one that refuses ends it", a
     () => doc.write("two"),
     () => doc.remove(),
   ]) {
-    await shells.until(call());
+    await shells.until<unknown>(call());
     await shells.run(1_100);
   }
   expect(seen).toEqual(["live one", "stale one", "live two", "refused undefined", "end"]);
@@ -151,7 +151,7 @@ test("a watch never runs a call, and ends with its node", async () => {
 
 test("checked passes on the schema's output and further arguments", async () => {
   const { doc, shells } = await start("checked");
-  expect(await shells.until(doc.sign("input", "ann"))).toEqual([null, "ann"]);
+  expect(await shells.until(doc.sign("input" as never, "ann"))).toEqual([null, "ann"]);
 });
 
 test("a call with an id runs once, even after 64 or 1,024 others", async () => {

@@ -1,4 +1,4 @@
-import { immutableJSONPatch, type JSONPatchDocument } from "immutable-json-patch";
+import { applyPatch, type Operation } from "../../../src/channels/client/patch.ts";
 import type { FeedSubscription } from "../../../src/channels/feed.ts";
 import type { LiveSubscription } from "../../../src/channels/live/live-objects.ts";
 import { LARGE_LOG } from "./plan.ts";
@@ -166,7 +166,7 @@ export class Client {
     else if (event === "value") this.#onValue(connection, value, version);
     else if (event === "patch") {
       this.#world.marks.add("a patch");
-      this.#onValue(connection, immutableJSONPatch(connection.entries, ops), version);
+      this.#onValue(connection, applyPatch(connection.entries, ops), version);
     } else {
       if (event === "reset") this.#onReset();
       else this.#onMessage(_cursor, text);
@@ -217,7 +217,7 @@ interface Payload {
   readonly _cursor: string;
   readonly text: string;
   readonly value: readonly string[];
-  readonly ops: JSONPatchDocument;
+  readonly ops: Operation[];
   readonly version: string;
 }
 

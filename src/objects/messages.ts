@@ -83,8 +83,8 @@ export type HostReply =
   | readonly [kind: typeof MOVED, outcome: Outcome, isFinal?: boolean | undefined]
   /** Not started: the type has no call or read of that name. */
   | readonly [kind: typeof NO_METHOD, known: readonly string[]]
-  /** The call's return value, encoded as a `Value`. */
-  | readonly [kind: typeof RETURNED, answer: Uint8Array]
+  /** The call's return value, encoded as a `Value`. For a call with an `id`, also the owner's claim number in the store. */
+  | readonly [kind: typeof RETURNED, answer: Uint8Array, turn?: bigint]
   /** The call threw after it had saved some of its changes. */
   | readonly [kind: typeof PARTLY_SAVED, cause: unknown]
   /** The reply to a watch: the read's encoded value, unless the version is the known one or older. */

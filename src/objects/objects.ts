@@ -237,6 +237,7 @@ export class Objects {
         routes.close(() => undefined);
         this.#routes.delete(type);
       },
+      onSaved: (key, turn) => this.#watches.onSaved(type, key, turn),
       onUnhosted: () => this.#unhosted.add(type),
     });
     this.#routes.set(type, routes);

@@ -17,8 +17,7 @@ const TRIED: readonly Tried[] = [
   { name: "leases", folder: "./regressions/leases/", fresh: 40 },
   { name: "shell", folder: "./regressions/shell/", fresh: 8 },
   { name: "objects", folder: "./regressions/objects/", fresh: 16 },
-  // No fresh seeds while about 1 in 150 breaks a rule: see the open failures in docs/simulator.md.
-  { name: "channels", folder: "./regressions/channels/", fresh: 0 },
+  { name: "channels", folder: "./regressions/channels/", fresh: 10 },
 ];
 
 /** Other sources get other seeds, and the same sources the same: a failure is no matter of chance, and comes again. */

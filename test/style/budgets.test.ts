@@ -21,7 +21,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/machine": 1_800,
   "src/monitor": 3_000,
   "src/node": 8_200,
-  "src/objects": 12_400,
+  "src/objects": 12_500,
   "src/pubsub": 500,
   "src/replication": 900,
   "src/resolve": 200,

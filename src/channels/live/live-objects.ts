@@ -6,7 +6,6 @@ import { Value } from "../../kernel/value.ts";
 import type { FeedParts, FeedSubscription } from "../feed.ts";
 import { isPlainObject } from "../json.ts";
 import { errorReply, isForClient, okReply, type Reply } from "../reply.ts";
-import { CallQueue } from "./call-queue.ts";
 import { type LiveSubscriber, LiveValue } from "./live-value.ts";
 
 /** With the refresh that follows, which takes at most 2 s, a call is answered within the client's 10 s. */
@@ -24,7 +23,7 @@ export interface LiveTarget {
 }
 
 export interface LiveSubscription extends FeedSubscription {
-  /** Handles the event `call`. Calls start in the order in which they are passed here. Never rejects. */
+  /** Handles the event `call`. Calls run one at a time, in order. Never rejects. */
   call(payload: unknown, user: { readonly id: string }): Promise<Reply>;
 }
 
@@ -83,7 +82,8 @@ export class LiveObjects {
     this.#values.set(name, value);
     value.clients += 1;
     let hasLeft = false;
-    const queue = new CallQueue(() => (hasLeft ? undefined : value.refresh()));
+    // One call at a time. A call that is lost or sent back would otherwise be repeated behind later ones.
+    let lastCall: Promise<unknown> = Promise.resolve();
     return {
       ready: undefined,
       start: () => {
@@ -102,9 +102,14 @@ export class LiveObjects {
         const call = parseCall(payload, target.calls);
         if (call instanceof Error) return Promise.resolve(errorReply(call, "none"));
         const arrivedAtMs = monotonicNow(this.#parts.clock);
-        return queue.add(call.ageMs !== undefined, async (signal) =>
-          hasLeft ? notSent(call) : this.#call(target, call, user, { arrivedAtMs, signal }),
+        const result = lastCall.then(() =>
+          hasLeft ? notSent(call) : this.#call(target, call, user, arrivedAtMs),
         );
+        lastCall = result;
+        return result.then(async (reply) => {
+          if (!hasLeft) await value.refresh();
+          return reply;
+        });
       },
     };
   }
@@ -124,11 +129,11 @@ export class LiveObjects {
     { key, type }: LiveTarget,
     call: Call,
     user: { readonly id: string },
-    { arrivedAtMs, signal }: { readonly arrivedAtMs: number; readonly signal: AbortSignal },
+    arrivedAtMs: number,
   ): Promise<Reply> {
     const { clock, logger, node } = this.#parts;
     const { input, name } = call;
-    // The time behind earlier repeats counts. With too low an age, a repeat that the object has forgotten would run again.
+    // The time behind earlier calls counts. With too low an age, a repeat that the object has forgotten would run again.
     const waitedMs = Math.floor(monotonicNow(clock) - arrivedAtMs);
     if (waitedMs >= CALL_MS) return notSent(call);
     const ageMs = call.ageMs === undefined ? undefined : call.ageMs + waitedMs;
@@ -141,7 +146,7 @@ export class LiveObjects {
         .slice(0, 22);
     let hasRun = false;
     try {
-      const object = node.object(type, key, { id, ageMs, signal, timeoutMs: CALL_MS - waitedMs });
+      const object = node.object(type, key, { id, ageMs, timeoutMs: CALL_MS - waitedMs });
       const result = await (object as Record<string, (...args: unknown[]) => Promise<unknown>>)[name]?.(
         input,
         user,

@@ -6,6 +6,7 @@ import { groupOf, TOGETHER_DIFFERS } from "../host-meta.ts";
 import { CALL, type HostReply, type HostRequest, NOT_OWNER } from "../messages.ts";
 import { Placement } from "../placement.ts";
 import { hasRoom } from "../queue-capacity.ts";
+import type { Key } from "../store.ts";
 
 /** Retry interval after a host replies that it does not own a shard. It covers the loss of the update that names the new owner. */
 const RETRY_MS = 100;
@@ -61,6 +62,8 @@ interface RouterListener {
   onUnused(): void;
   /** Called when a call timed out because no node hosts the type. */
   onUnhosted(): void;
+  /** Called when an owner with this claim number has saved a call. */
+  onSaved(key: Key, turn: bigint): void;
 }
 
 /** Routes calls for one object type to the nodes that own the objects. */
@@ -103,6 +106,10 @@ export class CallRouter {
     const owner = this.#placement.ownerOf(shard);
     if (owner === undefined) this.#sweepLater();
     return owner !== undefined && this.#cluster.isUp(owner.node) ? owner.pid : undefined;
+  }
+
+  onSaved(key: Key, turn: bigint): void {
+    this.#listener.onSaved(key, turn);
   }
 
   /** Reports that a call timed out. @returns true if the reason is that no node hosts the type */

@@ -147,6 +147,7 @@ export class ObjectCall implements RoutedCall {
         this.#resolve(mutableCopy(answer[1]));
         break;
       case RETURNED:
+        if (answer[2] !== undefined) this.#routes.onSaved(key, answer[2]);
         this.#end();
         this.#resolve(Value.fromBytes(answer[1]).mutableCopy());
         break;

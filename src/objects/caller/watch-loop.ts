@@ -66,7 +66,7 @@ export class WatchLoop {
   /** The latest version that is known to have the value in `state`. */
   version: Version | undefined;
   readonly #parts: WatchLoopParts;
-  readonly #target: WatchTarget;
+  readonly target: WatchTarget;
   readonly #closing = new AbortController();
   #shard: number;
   /** False if the next request must be answered at once, to confirm or replace the value. */
@@ -80,11 +80,13 @@ export class WatchLoop {
   #cancelStale: Cancel | undefined;
   /** The last answer with an older version than the known one. */
   #behind: { readonly owner: Pid; readonly version: Version } | undefined;
+  /** The first version of the latest owner that has saved a call of this node. */
+  #called: Version | undefined;
   #failures = 0;
 
   constructor(parts: WatchLoopParts, target: WatchTarget) {
     this.#parts = parts;
-    this.#target = target;
+    this.target = target;
     this.#shard = target.shard;
     void this.#run();
   }
@@ -102,6 +104,15 @@ export class WatchLoop {
       this.#confirmSoon();
       if (this.#request?.isWaiting === true) this.#request.controller.abort();
     }
+  }
+
+  /** Just after a split heals, a call and the following refresh can reach different owners. The former one must not count. */
+  onSaved(turn: bigint): void {
+    if (turn > (this.#called?.[2] ?? -1n)) this.#called = [-1, 0, turn];
+  }
+
+  get #newest(): Version | undefined {
+    return this.version === undefined || isOlder(this.version, this.#called) ? this.#called : this.version;
   }
 
   /** Asks again if the answer may never come: the object has another owner, or the bus has reconnected. */
@@ -123,7 +134,7 @@ export class WatchLoop {
     // Without this, the object would stay active until the request expires.
     if (request?.isWaiting === true)
       cluster
-        .call(request.owner, [UNWATCH, this.#target.key, id], { timeoutMs: STALE_MS })
+        .call(request.owner, [UNWATCH, this.target.key, id], { timeoutMs: STALE_MS })
         .catch(() => undefined);
   }
 
@@ -140,13 +151,13 @@ export class WatchLoop {
   /** @returns the delay before the next request */
   async #ask(): Promise<number> {
     const { cluster, id, ownerOf } = this.#parts;
-    const { args, key, read } = this.#target;
+    const { args, key, read } = this.target;
     const owner = ownerOf(this.#shard);
     if (owner === undefined) return this.#retryAfterMove();
     const controller = new AbortController();
     const { signal } = controller;
     const isWaiting = this.#mayWait;
-    const watch = [id, this.version, isWaiting ? WAIT_MS : 0] as const;
+    const watch = [id, this.#newest, isWaiting ? WAIT_MS : 0] as const;
     const message: HostRequest = [
       CALL,
       key,
@@ -174,7 +185,7 @@ export class WatchLoop {
   #onReply(reply: HostReply, owner: Pid): number {
     switch (reply[0]) {
       case WATCHED:
-        if (isOlder(reply[1], this.version)) return this.#onOlder(reply[1], owner);
+        if (isOlder(reply[1], this.#newest)) return this.#onOlder(reply[1], owner);
         if (reply[2] === undefined) this.#onValue(this.version, this.state.bytes);
         else this.#onValue(reply[1], reply[2]);
         return 0;
@@ -187,7 +198,7 @@ export class WatchLoop {
       case NOT_STARTED:
         return this.#onError(new CallFailedError(owner, reply[1]));
       case NO_METHOD:
-        return this.#fail(`The type has no read ${quote(this.#target.read)}.`);
+        return this.#fail(`The type has no read ${quote(this.target.read)}.`);
       default:
         return this.#fail(reply[0] === FULL ? `The owner has reached its limit ${reply[1]}.` : undefined);
     }
@@ -210,7 +221,10 @@ export class WatchLoop {
    * has lost data or was restored from a backup. The watch then starts over, because it would otherwise be stale forever.
    */
   #onOlder(version: Version, owner: Pid): number {
-    if (this.#behind?.owner === owner && this.#behind.version[0] !== version[0]) this.version = undefined;
+    if (this.#behind?.owner === owner && this.#behind.version[0] !== version[0]) {
+      this.version = undefined;
+      this.#called = undefined;
+    }
     this.#behind = { owner, version };
     return this.#fail(undefined);
   }
@@ -227,7 +241,7 @@ export class WatchLoop {
   }
 
   #fail(error: string | undefined): number {
-    const { key, read, type } = this.#target;
+    const { key, read, type } = this.target;
     if (error !== undefined) this.#parts.cluster.logger.warn({ object: type, key, read, error }, READ_FAILED);
     this.#mayWait = false;
     this.#turnStale();

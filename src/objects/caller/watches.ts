@@ -4,6 +4,7 @@ import { getOrCreate } from "../../kernel/get-or-create.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { Value } from "../../kernel/value.ts";
 import type { Cluster } from "../cluster.ts";
+import type { Key } from "../store.ts";
 import type { ObjectWatch, Seen } from "../types.ts";
 import { formatVersion } from "../version.ts";
 import { WatchLoop, type WatchState, type WatchTarget } from "./watch-loop.ts";
@@ -18,6 +19,8 @@ export class Watches {
   readonly #cluster: Cluster;
   readonly #ownerOf: (type: string, shard: number) => Pid | undefined;
   readonly #shared = new Map<string, { readonly loop: WatchLoop; readonly watchers: Set<Watcher> }>();
+  /** The loops by type and key. */
+  readonly #byObject = new Map<string, Set<WatchLoop>>();
   #opened = 0;
   #cancelCheck: Cancel | undefined;
 
@@ -40,11 +43,16 @@ export class Watches {
       watchers.delete(watcher);
       if (watchers.size > 0) return;
       loop.close();
-      if (this.#shared.get(name)?.loop === loop) this.#remove(name);
+      if (this.#shared.get(name)?.loop === loop) this.#remove(name, loop);
     });
     watchers.add(watcher);
     if (signal?.aborted === true) void watcher.return();
     return watcher;
+  }
+
+  onSaved(type: string, key: Key, turn: bigint): void {
+    if (this.#shared.size === 0) return;
+    for (const loop of this.#byObject.get(JSON.stringify([type, key])) ?? []) loop.onSaved(turn);
   }
 
   /** Ends all watches, because the node has stopped. */
@@ -59,18 +67,23 @@ export class Watches {
     const watchers = new Set<Watcher>();
     const onChange = (): void => {
       // A refused loop has ended, so a later watch needs a new one.
-      if (loop.isClosed) this.#remove(name);
+      if (loop.isClosed) this.#remove(name, loop);
       for (const watcher of watchers) watcher.onChange();
     };
     this.#opened += 1;
     const id = `${cluster.id} ${this.#opened}`;
     const ownerOf = (shard: number): Pid | undefined => this.#ownerOf(target.type, shard);
     const loop = new WatchLoop({ cluster, id, ownerOf, onChange }, target);
+    getOrCreate(this.#byObject, JSON.stringify([target.type, target.key]), () => new Set()).add(loop);
     this.#checkLater();
     return { loop, watchers };
   }
 
-  #remove(name: string): void {
+  #remove(name: string, loop: WatchLoop): void {
+    const object = JSON.stringify([loop.target.type, loop.target.key]);
+    const loops = this.#byObject.get(object);
+    loops?.delete(loop);
+    if (loops?.size === 0) this.#byObject.delete(object);
     this.#shared.delete(name);
     if (this.#shared.size > 0) return;
     this.#cancelCheck?.();

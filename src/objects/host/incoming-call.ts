@@ -116,7 +116,8 @@ export class IncomingCall implements PendingRequest, Turn {
   }
 
   answer({ bytes }: Value): void {
-    this.#resolve(new Envelope([RETURNED, bytes]));
+    const turn = this.id === undefined ? undefined : this.#activation?.saver.turn;
+    this.#resolve(new Envelope<HostReply>(turn === undefined ? [RETURNED, bytes] : [RETURNED, bytes, turn]));
   }
 
   fail(error: unknown, hasSaved: boolean): void {

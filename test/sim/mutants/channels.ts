@@ -15,7 +15,7 @@ import type { Mutant } from "./mutant.ts";
 
 const LOG = "src/channels/history/log.ts";
 const MIRROR = "src/channels/history/mirror.ts";
-const CALLS = "src/channels/live/call-queue.ts";
+const CALLS = "src/channels/live/live-objects.ts";
 const LOOP = "src/objects/caller/watch-loop.ts";
 const ACTIVATION = "src/objects/host/activation/activation.ts";
 
@@ -111,17 +111,10 @@ export const CHANNELS: readonly Mutant[] = [
     [INCLUDED],
     30,
     CALLS,
-    "await this.#refresh();",
+    "await value.refresh();",
     "await undefined;",
   ),
-  planted(
-    "a lost call is repeated after a later one",
-    [CALL_ORDER],
-    1_500,
-    CALLS,
-    'if (reply.status !== "ok") return reply;',
-    "if (call.number > 0) return reply;",
-  ),
+  planted("a lost call is repeated after a later one", [CALL_ORDER], 1_500, CALLS, "lastCall = result;", ""),
   planted(
     "a repeat that was forgotten runs again",
     [AT_MOST_ONCE],

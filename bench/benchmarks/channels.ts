@@ -80,7 +80,7 @@ export const channelRows: readonly Benchmark[] = [
     rounds: 3,
     ours: {
       name: "rollcall",
-      does: `clients of rollcall/channels/client, all in one process, move to a second server, which loads the history from Redis and broadcasts every ${BROADCAST_EVERY_MS} ms. Requests are the calls and reads that the history's new owner runs`,
+      does: `clients of rollcall/channels/client, all in one process, move to a second server, which loads the history from Redis and broadcasts every ${BROADCAST_EVERY_MS} ms per 1,000 clients. Requests are the calls and reads that the history's new owner runs`,
       open: async (place) =>
         (await import("../channels/recovery.ts")).recovery(place, "channel-recovery", BROADCAST_EVERY_MS),
     },

@@ -60,7 +60,7 @@ export async function recovery(place: Place, row: string, everyMs: number): Prom
         clients: items,
       } satisfies Joining);
     },
-    async send() {
+    async send({ items }) {
       const saved: Promise<void>[] = [];
       const broadcast = () => saved.push(app.to(topic).broadcast("message", messageOf(saved.length + 1)));
       while (saved.length < IN_FLIGHT) broadcast();
@@ -68,7 +68,8 @@ export async function recovery(place: Place, row: string, everyMs: number): Prom
       requests.count = 0;
       const killedMs = performance.now();
       victim?.kill("SIGKILL");
-      const timer = setInterval(broadcast, everyMs);
+      // All clients share one process, which would be busy parsing if the deliveries grew with their number.
+      const timer = setInterval(broadcast, everyMs * Math.max(1, items / 1_000));
       await ask(place, `${row}.reach`, broadcast()).finally(() => clearInterval(timer));
       const figure = performance.now() - killedMs;
       const extras = {

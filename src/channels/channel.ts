@@ -14,7 +14,7 @@ import type { FeedSubscription } from "./feed.ts";
 import { isPlainObject, toJson } from "./json.ts";
 import type { LiveSubscription } from "./live/live-objects.ts";
 import type { ClientMessage, Frame, Ref } from "./messages.ts";
-import { errorReply, isForClient, okReply, type Reply } from "./reply.ts";
+import { errorReply, isForClient, isRefusal, okReply, type Reply } from "./reply.ts";
 import type { Match } from "./routes.ts";
 import { andThen, validate } from "./schema.ts";
 import type { Services } from "./services.ts";
@@ -318,6 +318,10 @@ export class Channel {
     const details = { topic: this.#topic, error };
     if (this.#phase === "ending" || this.#phase === "ended") {
       logger.debug(details, "A channel failed after it had stopped.");
+      return;
+    }
+    if (this.#phase === "joining" && isRefusal(error)) {
+      this.refuse();
       return;
     }
     emitter.report(details, this.#phase === "joining" ? "A join failed." : "A channel failed.");

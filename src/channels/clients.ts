@@ -3,11 +3,15 @@ import { SetsByKey } from "../kernel/sets-by-key.ts";
 import { isThenable } from "../kernel/user-code.ts";
 import { Connection, type ConnectionOwner, type Transport } from "./connection.ts";
 import type { Settings } from "./options.ts";
+import { isRefusal } from "./reply.ts";
 import { connectRequest, headerOf, speaksVersion } from "./request.ts";
 import type { Services } from "./services.ts";
 import type { RefusalCause } from "./stats.ts";
 import { monotonicMs, wallMs, withinConnectMs } from "./system.ts";
 import type { User } from "./types.ts";
+
+/** A lower `expiresMs` is in 1973 or before, and so is a duration or in seconds. */
+const MIN_EXPIRES_MS = 1e11;
 
 export type Admission =
   /** Call exactly one of the two methods, once. */
@@ -47,6 +51,10 @@ export class Clients implements ConnectionOwner {
     });
   }
 
+  get isAccepting(): boolean {
+    return this.#isAccepting;
+  }
+
   stopAccepting(): void {
     this.#isAccepting = false;
   }
@@ -69,8 +77,15 @@ export class Clients implements ConnectionOwner {
 
   checkOrigin({ headers }: IncomingMessage): boolean {
     const isAllowed = this.#settings.isAllowedOrigin(headerOf(headers, "origin"), headers.host);
-    if (!isAllowed) this.countRefusal("origin");
-    return isAllowed;
+    if (isAllowed) return true;
+    this.countRefusal("origin");
+    // Only the first, because anybody can cause these.
+    if (this.#services.counts.refused.origin === 1)
+      this.#services.logger.warn(
+        { origin: headers.origin, host: headers.host },
+        "A page of another origin was refused. To allow it, list it in `origins`.",
+      );
+    return false;
   }
 
   /** Never rejects. */
@@ -92,7 +107,7 @@ export class Clients implements ConnectionOwner {
         isThenable(result) ? await withinConnectMs("connect", limits.connectMs, result) : result,
       );
     } catch (error) {
-      logger.error({ error }, "connect failed. The client was refused.");
+      if (!isRefusal(error)) logger.error({ error }, "connect failed. The client was refused.");
     }
     if (user === undefined || this.#isRevoked(user, startedMs)) {
       this.#endPending();
@@ -156,7 +171,9 @@ function checkUser(result: unknown): User | undefined {
   const { expiresMs, id } = result as Partial<Record<keyof User, unknown>>;
   if (typeof id !== "string" || id === "")
     throw new TypeError("connect must return undefined, or a user whose id is a non-empty string.");
-  if (expiresMs !== undefined && (typeof expiresMs !== "number" || Number.isNaN(expiresMs)))
-    throw new TypeError("A user's expiresMs must be a number of milliseconds since 1970.");
+  if (expiresMs !== undefined && !(typeof expiresMs === "number" && expiresMs >= MIN_EXPIRES_MS))
+    throw new TypeError(
+      "A user's expiresMs must be a number of milliseconds since 1970, not seconds or a duration.",
+    );
   return result as User;
 }

@@ -17,7 +17,15 @@ export function toJson(value: unknown, path: string): string {
   if (found.keys.length >= MAX_DEPTH)
     throw new InvalidArgumentError(path, "an object", `nested at most ${MAX_DEPTH} levels deep`);
   const keys = found.keys.reverse().map((key) => (typeof key === "number" ? `[${key}]` : `.${key}`));
-  throw new InvalidArgumentError(path + keys.join(""), found.part, PLAIN_JSON);
+  const where = path + keys.join("");
+  // As JSON, a date would look like a valid string, and a promise like an empty object.
+  const kind = typeof found.part === "object" ? found.part?.constructor?.name : undefined;
+  throw new InvalidArgumentError(
+    where,
+    found.part,
+    PLAIN_JSON,
+    kind && `${where} is a ${kind}. It must be ${PLAIN_JSON}.`,
+  );
 }
 
 /** Returns the first part that is not plain JSON, with its path from the inside out. */

@@ -43,7 +43,7 @@ export class LongPollHttp {
     request.on("error", () => {});
     this.#limitTransfer(request, response);
     if (!this.#clients.checkOrigin(request)) {
-      answer(response, { status: 403 });
+      this.#answer(response, { status: 403 });
       return;
     }
     if (origin !== undefined) allowOrigin(response, origin);
@@ -82,9 +82,18 @@ export class LongPollHttp {
     );
   }
 
+  #answer(response: ServerResponse, body: object): void {
+    if (response.destroyed || response.headersSent) return;
+    // A kept-alive connection would tie the client to this server, and keep `server.close()` from finishing.
+    if (!this.#clients.isAccepting) response.setHeader("connection", "close");
+    response
+      .writeHead(200, { "content-type": "application/json; charset=utf-8", "cache-control": "no-store" })
+      .end(JSON.stringify(body));
+  }
+
   #refuse(response: ServerResponse, body: object): void {
     this.#clients.countRefusal("request");
-    answer(response, body);
+    this.#answer(response, body);
   }
 
   async #get(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): Promise<void> {
@@ -102,21 +111,21 @@ export class LongPollHttp {
     const { messages, status } = await session.poll(gone.signal);
     if (status === 200) session.deliveries += 1;
     const next = session.sequence === undefined ? token : `${token}.${session.sequence}`;
-    answer(response, { status, token: next, messages });
+    this.#answer(response, { status, token: next, messages });
   }
 
   async #begin(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): Promise<void> {
     const admission = await this.#clients.admit(request, query, headerOf(request.headers, AUTH_HEADER));
     if (admission.kind !== "admitted") {
       // The client retries after 500.
-      answer(response, { status: admission.kind === "full" ? 500 : 403 });
+      this.#answer(response, { status: admission.kind === "full" ? 500 : 403 });
       return;
     }
     const token = `phx-poll.${randomText(TOKEN_BYTES)}`;
     const session = new LongPollTransport(this.#limits, () => this.#sessions.delete(token));
     this.#sessions.set(token, session);
     admission.open(session);
-    answer(response, session.ended.aborted ? { status: 500 } : { status: 410, token, messages: [] });
+    this.#answer(response, session.ended.aborted ? { status: 500 } : { status: 410, token, messages: [] });
   }
 
   async #post(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): Promise<void> {
@@ -138,7 +147,7 @@ export class LongPollHttp {
     // Do not wait for the rest of a refused body.
     if (!request.complete) response.setHeader("connection", "close");
     if (status === 408) this.#refuse(response, { status });
-    else answer(response, { status });
+    else this.#answer(response, { status });
   }
 
   async #receive(
@@ -187,11 +196,4 @@ function allowOrigin(response: ServerResponse, origin: string): void {
   response.setHeader("access-control-allow-methods", "GET, POST, OPTIONS");
   response.setHeader("access-control-allow-headers", `content-type, ${AUTH_HEADER}, ${TOKEN_HEADER}`);
   response.setHeader("access-control-max-age", String(MAX_AGE_S));
-}
-
-function answer(response: ServerResponse, body: object): void {
-  if (response.destroyed || response.headersSent) return;
-  response
-    .writeHead(200, { "content-type": "application/json; charset=utf-8", "cache-control": "no-store" })
-    .end(JSON.stringify(body));
 }

@@ -25,3 +25,7 @@ export function isForClient(error: unknown): error is { readonly code: string; r
   const { code, message } = (error ?? {}) as { readonly code?: unknown; readonly message?: unknown };
   return code === "REFUSED" || (code === "INVALID_ARGUMENT" && !ABOUT_THE_SERVER.test(String(message)));
 }
+
+export function isRefusal(error: unknown): boolean {
+  return isForClient(error) && error.code === "REFUSED";
+}

@@ -24,6 +24,8 @@ const TOO_LARGE_CODES = new Set<unknown>([
 const AS_TEXT = { binary: false };
 /** A corked socket is flushed early at this size. Larger writes save nothing, and would hold memory until the turn ends. */
 const MAX_CORKED_BYTES = 64 * 1024;
+const MIN_FLUSH_PAUSE_MS = 2;
+const MAX_FLUSH_PAUSE_MS = 100;
 
 /** The state that the WebSockets of one application share. */
 export class WebSocketGroup {
@@ -31,20 +33,31 @@ export class WebSocketGroup {
   /** The number of WebSockets whose TCP connection is open. */
   size = 0;
   #corked: WebSocketTransport[] = [];
+  #nextFlushMs = 0;
 
   constructor(limits: ChannelLimits) {
     this.limits = limits;
   }
 
-  /** All frames for a socket in one turn of the event loop then take one system call. */
-  flushAtEndOfTurn(transport: WebSocketTransport): void {
+  /**
+   * All frames for a socket in one turn of the event loop then take one system call. After a long flush, the next one waits as
+   * long again. Node.js accepts one connection per turn, so constant flushing would starve clients that reconnect.
+   */
+  flushSoon(transport: WebSocketTransport): void {
     if (this.#corked.push(transport) > 1) return;
-    clock.endOfTurn(() => {
-      const corked = this.#corked;
-      this.#corked = [];
-      for (const each of corked) each.flush();
-    });
+    const waitMs = this.#nextFlushMs - monotonicMs();
+    if (waitMs >= MIN_FLUSH_PAUSE_MS) clock.after(waitMs, this.#flush);
+    else clock.endOfTurn(this.#flush);
   }
+
+  readonly #flush = (): void => {
+    const startMs = monotonicMs();
+    const corked = this.#corked;
+    this.#corked = [];
+    for (const each of corked) each.flush();
+    const endMs = monotonicMs();
+    this.#nextFlushMs = endMs + Math.min(endMs - startMs, MAX_FLUSH_PAUSE_MS);
+  };
 }
 
 /** Carries frames over one WebSocket. */
@@ -106,7 +119,7 @@ export class WebSocketTransport implements Transport {
     if (!this.#isCorked) {
       this.#isCorked = true;
       this.#socket.cork();
-      this.#group.flushAtEndOfTurn(this);
+      this.#group.flushSoon(this);
     }
     this.#webSocket.send(frame, AS_TEXT);
     this.#corkedBytes += frame.length;

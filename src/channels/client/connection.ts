@@ -59,6 +59,8 @@ export class Connection {
 
   constructor(urls: readonly string[], options: ConnectOptions) {
     if (urls.length === 0) throw new TypeError("connect() needs at least one URL.");
+    if (typeof (options.token ?? Object) !== "function")
+      throw new TypeError("token must be a function that returns the token.");
     for (const url of urls) endpointOf(url, "http://localhost");
     this.#urls = urls;
     this.#options = options;

@@ -31,6 +31,7 @@ const MOVING_MS = { first: 10, last: 100 } as const;
 /** Hosts of earlier releases reply at once, so they are polled. */
 const POLL_MS = 1_000;
 
+const NO_HOST = "A watch is stale, because no reachable node has called node.host() for its type.";
 const READ_FAILED = "The read of a watched object failed. The watch is stale, and will be retried.";
 
 export interface WatchTarget {
@@ -260,6 +261,8 @@ export class WatchLoop {
     this.#cancelStale ??= clock.after(Math.max(0, STALE_MS - waitedMs), () => {
       // The request in flight is older than the queued refreshes, so its answer must not make the watch live again.
       if (this.#queued.length > 0) this.#request?.controller.abort();
+      const { cluster, ownerOf } = this.#parts;
+      if (ownerOf(this.#shard) === undefined) cluster.logger.warn({ object: this.target.type }, NO_HOST);
       this.#turnStale();
     });
   }

@@ -350,6 +350,15 @@ describe("what a client can make the server hold", () => {
     expect(first).toMatchObject([{ 4: { status: "error", response: { reason: "refused" } } }]);
   });
 
+  test("a REFUSED error in join refuses the client", async () => {
+    here.app.channel("club", {
+      ...SILENT,
+      join: () => Promise.reject(Object.assign(new Error("no"), { code: "REFUSED" })),
+    });
+    expect((await join("club")).first).toMatchObject([{ 4: { response: { reason: "refused" } } }]);
+    expect(here.complaints).toEqual([]);
+  });
+
   test("large events pause reading sooner, and handlers that hang count as silence", async () => {
     here.app.channel("stuck", {
       ...SILENT,

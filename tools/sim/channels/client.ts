@@ -23,8 +23,6 @@ interface Call {
   readonly text: string;
   sentMs?: number;
   outcome?: string;
-  /** True if a later call succeeded while this one was unanswered. */
-  isOvertaken?: boolean;
 }
 
 /** A model of a browser in the topic and on the board. It rejoins with its cursor, and repeats unanswered calls with their age. */
@@ -99,18 +97,14 @@ export class Client {
   checkCalls(): void {
     const { entries, name } = this;
     let last = -1;
-    let wasOvertaken = false;
-    for (const { isOvertaken = false, outcome = "unknown", text } of this.#calls) {
+    for (const { outcome = "unknown", text } of this.#calls) {
       const index = entries.indexOf(text);
       const isWrong = outcome === "done" ? index === -1 && this.#world.isDurable : index !== -1;
       if (outcome !== "unknown" && isWrong)
         this.#world.fail(AT_MOST_ONCE, `${text}: ${outcome}, [${entries}]`);
       if (outcome !== "done" || !this.#world.isDurable) continue;
-      // If the bus loses one call, and the reply to the next is lost too, nobody knows that their repeats are out of order.
-      if (index < last && (wasOvertaken || !this.#world.maySplit))
-        this.#world.fail(CALL_ORDER, `${text} is out of order, ${name} has [${entries}]`);
+      if (index < last) this.#world.fail(CALL_ORDER, `${text} is out of order, ${name} has [${entries}]`);
       last = index;
-      wasOvertaken = isOvertaken;
     }
   }
 
@@ -147,11 +141,6 @@ export class Client {
         world.marks.add(`a call fails: ${outcome}`);
         return world.onFailure(member, `${text}: ${json}`);
       }
-
-      world.nodes.clock.after(0, () => {
-        for (const earlier of this.#calls.slice(0, this.#calls.indexOf(call)))
-          earlier.isOvertaken ||= earlier.outcome === undefined;
-      });
       if (ageMs !== undefined) world.marks.add("a repeat succeeds");
       world.calls.push({ text, sentMs, atMs: world.nodes.nowMs });
       if (world.isDurable && this.isLive && !this.entries.includes(text))

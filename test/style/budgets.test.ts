@@ -30,7 +30,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_300,
   "src/web": 100,
   "src/wire": 3_200,
-  test: 74_800,
+  test: 74_900,
   tools: 19_000,
 };
 

@@ -19,7 +19,7 @@ const Counter = defineObject("counter", {
 test("stats tell what a node hosts, and what became of its objects", async () => {
   const shells = new Shells("object stats");
   const [a] = await shells.startAll("a");
-  const nothing = { types: 0, shards: 0, active: 0, starts: 0, ends: 0, saves: 0 };
+  const nothing = { watches: 0, types: 0, shards: 0, active: 0, starts: 0, ends: 0, saves: 0 };
   expect(a.stats().objects).toEqual({
     ...nothing,
     failedSaves: 0,
@@ -41,7 +41,7 @@ test("stats tell what a node hosts, and what became of its objects", async () =>
   };
   a.host(Counter, { store, maxObjects: 2 });
   for (const key of ["one", "two"]) await shells.until(a.object(Counter, key).add(1));
-  const here = { types: 1, shards: 2, active: 2, starts: 2, ends: 0, saves: 2, failedSaves: 2 };
+  const here = { watches: 0, types: 1, shards: 2, active: 2, starts: 2, ends: 0, saves: 2, failedSaves: 2 };
   expect(a.stats().objects).toEqual({
     ...here,
     sentOn: 0,

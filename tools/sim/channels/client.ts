@@ -155,7 +155,7 @@ export class Client {
     else if (event === "value") this.#onValue(connection, value, version);
     else if (event === "patch") {
       this.#world.marks.add("a patch");
-      this.#onValue(connection, applyPatch(connection.entries, ops), version);
+      this.#onValue(connection, applyPatch(connection.entries, ops) as string[], version);
     } else {
       if (event === "reset") this.#onReset();
       else this.#onMessage(_cursor, text);

@@ -94,6 +94,7 @@ export type {
 } from "./node/types.ts";
 export type { ObjectStats } from "./objects/counts.ts";
 export { checked, defineObject, objectNamed } from "./objects/define.ts";
+export type { MethodStats, ObjectTypeStats } from "./objects/metrics.ts";
 export type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore, StoreRequest } from "./objects/store.ts";
 export { fileObjects } from "./objects/stores/file.ts";
 export { memoryObjects } from "./objects/stores/memory.ts";
@@ -137,6 +138,9 @@ export {
 } from "./resolve/resolvers.ts";
 export type { Clash, Contender, Registration, Resolver, Verdict } from "./resolve/types.ts";
 export type { Logger } from "./runtime/logger.ts";
+export type { CallStats, Histogram } from "./runtime/metrics.ts";
+export { LATENCY_BUCKETS_MS } from "./runtime/metrics.ts";
+export type { Telemetry } from "./runtime/telemetry.ts";
 export type {
   Handler,
   HandlerContext,

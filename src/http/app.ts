@@ -2,6 +2,7 @@ import { OpenAPIHono } from "@hono/zod-openapi";
 import type { Context, MiddlewareHandler } from "hono";
 import { cors } from "hono/cors";
 import type { Registry } from "prom-client";
+import { tracerOf } from "../node/running-node.ts";
 import { requiredScope } from "./access.ts";
 import { readBody } from "./body.ts";
 import type { ServiceEnv, ServiceParts } from "./context.ts";
@@ -57,6 +58,7 @@ export function createApp(
       }),
     );
   addChecks(app, parts);
+  addTracing(app, parts);
   addHealthRoutes(app, parts, metrics);
   addSessionRoutes(app, parts);
   addClusterRoutes(app, parts);
@@ -127,6 +129,18 @@ function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
       rawHeaders.set("content-type", "application/json");
     }
     await next();
+  });
+}
+
+/** Makes the spans of a request children of the span that its `traceparent` header names. */
+function addTracing(app: OpenAPIHono<ServiceEnv>, { node }: ServiceParts): void {
+  const tracer = tracerOf(node);
+  if (tracer === undefined) return;
+  app.use((c, next) => {
+    const parent = c.req.header("traceparent");
+    const state = c.req.header("tracestate");
+    if (parent === undefined) return next();
+    return tracer.resume(state === undefined ? parent : `${parent} ${state}`, next);
   });
 }
 

@@ -1,5 +1,6 @@
 import type { Clock } from "../kernel/clock.ts";
 import { messageOf } from "../kernel/errors.ts";
+import { asInternal } from "../kernel/internal.ts";
 import type { ClusterNode, Scope } from "../node/types.ts";
 import type { Process } from "../runtime/types.ts";
 
@@ -99,9 +100,11 @@ export class Readiness {
     const checks = await Promise.all([
       check("bus", "The bus accepts messages.", () => this.#node.flushed({ timeoutMs: CHECK_TIMEOUT_MS })),
       check("self", "The node answers a call to itself.", () =>
-        this.#node.call({ name: this.#name, scope: this.#scope.scope }, "are you there?", {
-          timeoutMs: CHECK_TIMEOUT_MS,
-        }),
+        this.#node.call(
+          { name: this.#name, scope: this.#scope.scope },
+          "are you there?",
+          asInternal({ timeoutMs: CHECK_TIMEOUT_MS }),
+        ),
       ),
       this.#checkTables(),
       this.#checkLeases(),

@@ -1,5 +1,6 @@
 import { Counter, collectDefaultMetrics, Gauge, Registry } from "prom-client";
 import { withoutPollution } from "../kernel/strict-object.ts";
+import { addCallMetrics } from "./call-metrics.ts";
 import type { ServiceParts } from "./context.ts";
 import type { WebSockets } from "./sessions/websocket.ts";
 
@@ -36,6 +37,7 @@ export function createMetrics(
   addTraffic(parts, gauge, counter);
   addLeases(parts, gauge, counter);
   addObjects(parts, gauge, counter);
+  addCallMetrics(registry, () => parts.node.stats());
   addService(parts, webSockets, gauge, counter);
   return registry;
 }

@@ -4,6 +4,7 @@ import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Random } from "../kernel/random.ts";
 import type { ByteLimit } from "../kernel/value-walk.ts";
 import type { NodeEffect, NodeInput, NodeMachinePort } from "../machine/types.ts";
+import type { ObjectMetrics } from "../objects/metrics.ts";
 import type { Callbacks } from "../runtime/callbacks.ts";
 import type { Calls } from "../runtime/calls.ts";
 import type { Counts } from "../runtime/counts.ts";
@@ -12,12 +13,14 @@ import type { WatchQuota } from "../runtime/event-streams.ts";
 import type { LimitErrorCache } from "../runtime/limit-error-cache.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { MachineRequests } from "../runtime/machine-requests.ts";
+import type { OutgoingCalls } from "../runtime/metrics.ts";
 import type { LocalProcess } from "../runtime/process.ts";
 import type { ProcessTable } from "../runtime/process-table.ts";
 import type { ProcessSettings } from "../runtime/process-types.ts";
 import type { Pump } from "../runtime/pump.ts";
 import type { ResolverTable } from "../runtime/resolver-table.ts";
 import type { RunQueue } from "../runtime/run-queue.ts";
+import type { Tracer } from "../runtime/tracer.ts";
 import type { Waits } from "../runtime/waits.ts";
 import type { Outbox } from "../wire/outbox.ts";
 import type { Subjects } from "../wire/subjects.ts";
@@ -35,6 +38,11 @@ export interface NodeCore {
   readonly message: ByteLimit;
   readonly logger: Logger;
   readonly counts: Counts;
+  /** Undefined without the option `telemetry`. */
+  readonly tracer: Tracer | undefined;
+  readonly objectMetrics: ObjectMetrics;
+  /** Counts the calls that this node makes, by what they are made to. */
+  readonly outgoing: Readonly<Record<"process" | "object", OutgoingCalls>>;
   readonly machine: NodeMachinePort;
   readonly pump: Pump<NodeInput, NodeEffect>;
   readonly outbox: Outbox;

@@ -5,9 +5,10 @@ import { Delivery } from "../runtime/delivery.ts";
 import type { LocalProcess } from "../runtime/process.ts";
 import type { ProcessTable } from "../runtime/process-table.ts";
 import type { Pump } from "../runtime/pump.ts";
+import type { Span } from "../runtime/tracer.ts";
 import type { Stream } from "../wire/frame.ts";
 import { repeatedStream } from "../wire/message-wire.ts";
-import { type Payload, payloadOf } from "../wire/payload.ts";
+import { type Payload, payloadOf, withTrace } from "../wire/payload.ts";
 import { checkFrom } from "./addressing.ts";
 import { toPid } from "./arguments.ts";
 import type { NodeCore } from "./core.ts";
@@ -40,11 +41,17 @@ export class GroupMessaging {
   }
 
   /**
+   * @param topic the topic that the group stands for, if any
    * @returns the number of recipients
    * @throws LimitExceededError; in that case no member receives the message
    */
-  publish(group: string, message: unknown, options: PublishOptions | undefined): number {
-    if (options !== undefined) return this.#publishWith(group, message, options);
+  publish(group: string, message: unknown, options: PublishOptions | undefined, topic?: string): number {
+    const span = this.#core.tracer?.start({
+      kind: topic === undefined ? "publish" : "broadcast",
+      name: topic ?? group,
+    });
+    if (span !== undefined) return this.#publishIn(span, group, message, options ?? {});
+    if (options !== undefined) return this.#publishWith(group, message, options, undefined);
     const value = Value.encode(message, this.#core.message, "message");
     const route = this.#routes.of(group);
     if (route.remotes.length > 0)
@@ -71,7 +78,12 @@ export class GroupMessaging {
     this.#peerCount = undefined;
   }
 
-  #publishWith(group: string, message: unknown, options: PublishOptions): number {
+  /** A method of its own, because a closure in `publish` would make every call of it allocate. */
+  #publishIn(span: Span, group: string, message: unknown, options: PublishOptions): number {
+    return span.cover(() => this.#publishWith(group, message, options, span.context));
+  }
+
+  #publishWith(group: string, message: unknown, options: PublishOptions, span: string | undefined): number {
     const { message: limit, self } = this.#core;
     const only = checkOnly(options.only, self);
     const from = checkFrom(self, options.from);
@@ -91,10 +103,10 @@ export class GroupMessaging {
       else remotes.push(node);
     }
     if (remotes.length > 0) {
-      const stream = repeatedStream({ kind: "group", scope: this.#scope, group, from, except });
+      const stream = repeatedStream({ kind: "group", scope: this.#scope, group, from, except, span });
       this.#sendToNodes(remotes, stream, value.bytes, isForUs);
     }
-    if (isForUs) this.receive(group, payloadOf(value), from, except);
+    if (isForUs) this.receive(group, withTrace(payloadOf(value), span, group), from, except);
     return recipients;
   }
 
@@ -203,7 +215,14 @@ class GroupRouteCache {
     }
     const stream =
       known?.stream ??
-      repeatedStream({ kind: "group", scope: this.#scope, group, from: undefined, except: undefined });
+      repeatedStream({
+        kind: "group",
+        scope: this.#scope,
+        group,
+        from: undefined,
+        except: undefined,
+        span: undefined,
+      });
     const route = { members, locals, remotes, stream, step: this.#pump.steps };
     this.#routes.set(group, route);
     return route;

@@ -18,7 +18,7 @@ import {
 } from "../wire/frame.ts";
 import type { AdmittedFrame } from "../wire/frame-gate.ts";
 import { type Prelude, preludes, type UserMessage, userMessages } from "../wire/message-wire.ts";
-import { ownMessage, type Payload, readPayload } from "../wire/payload.ts";
+import { ownMessage, type Payload, readPayload, withTrace } from "../wire/payload.ts";
 import type { Messages } from "../wire/schema.ts";
 import { attachTrace } from "../wire/trace-wire.ts";
 import type { NodeCore } from "./core.ts";
@@ -153,9 +153,10 @@ export class Inbox {
       return;
     }
     const receive = this.#receiverOf(prelude);
+    const destination = prelude.kind === "group" ? prelude.group : undefined;
     while (reader.next()) {
       try {
-        receive(readPayload(content, reader.start, reader.end));
+        receive(withTrace(readPayload(content, reader.start, reader.end), prelude.span, destination));
       } catch (error) {
         this.#reportMalformed(error);
       }
@@ -215,7 +216,7 @@ export class Inbox {
       throw new MalformedError(`a call of ${node} that claims to be from ${from}`);
     const atMs = monotonicNow(clock);
     const lateMs = sentAtMs === undefined ? 0 : this.#clocks.observe(node, sentAtMs, atMs);
-    const decoded = readPayload(payload, 0, payload.length);
+    const decoded = withTrace(readPayload(payload, 0, payload.length), message.span);
     const arrived = { from: node, id: call, timeoutMs, atMs, lateMs: lateMs ?? 0 };
     const reply = new RemoteReply(this.#options.replies, arrived, this.#pendingRepliesOf(node));
     const delivery = new Delivery(decoded, from, keyOfHolding(holding), reply, chain);

@@ -63,6 +63,8 @@ export async function launchShell(settings: NodeSettings, environment: Environme
     throw payloadError;
   }
   const shell = new Shell({ id, settings, clock, random, connection });
+  const { tracer } = shell.parts.core;
+  if (tracer !== undefined) void shell.closed.then(() => tracer.detach());
   callbacks.attach(shell);
   const spentMs = monotonicNow(clock) - beganAtMs;
   await shell.start({ operation: "startNode", timeoutMs: Math.max(1, startMs - spentMs), signal });

@@ -1,22 +1,26 @@
 import { NodeDownError, NoSuchNameError, NoSuchProcessError } from "../kernel/errors.ts";
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
+import { isInternal } from "../kernel/internal.ts";
 import { Value } from "../kernel/value.ts";
 import type { PendingCall } from "../runtime/calls.ts";
 import { Delivery } from "../runtime/delivery.ts";
+import { callerCodeOf } from "../runtime/metrics.ts";
 import { markNotStarted } from "../runtime/not-started.ts";
 import { toWaitOptions } from "../runtime/option-checks.ts";
 import { RemoteCall } from "../runtime/remote-call.ts";
 import { LocalReply } from "../runtime/reply.ts";
+import type { Span } from "../runtime/tracer.ts";
 import type { PidLike } from "../runtime/types.ts";
 import type { WaitOptions } from "../runtime/waits.ts";
 import type { Stream } from "../wire/frame.ts";
 import { repeatedStream, userMessages } from "../wire/message-wire.ts";
-import { payloadOf } from "../wire/payload.ts";
+import { payloadOf, withTrace } from "../wire/payload.ts";
 import { checkFrom, membersOf, nameIn, noPeersHint, resolveAddress } from "./addressing.ts";
 import type { NodeCore } from "./core.ts";
 import { keyOf, type ScopedName } from "./strict/key.ts";
 import type { Leases } from "./strict/leases.ts";
 import { type Caller, isStrict, StrictMessaging } from "./strict/strict-messaging.ts";
+import { startOutgoing } from "./tracing.ts";
 import type { Address, CallOptions, GroupAddress, MulticallResult, SendOptions } from "./types.ts";
 
 /** A resolved address: a pid, a strict name that still needs a lookup, or undefined for a name without a holder. */
@@ -32,49 +36,75 @@ export class Messaging {
   constructor(core: NodeCore, leases: Leases | undefined) {
     this.#core = core;
     this.#strict = new StrictMessaging(core, leases, {
-      deliver: (to, value, from, holding) => this.#deliver(to, value, from, holding),
+      deliver: (to, value, from, span, holding) => this.#deliver(to, value, from, span, holding),
       call: async (to, value, caller, wait, holding) => this.#call(to, value, caller, wait, holding),
     });
   }
 
   send(to: Address, message: unknown, options: SendOptions | undefined): void {
+    const { tracer } = this.#core;
+    const span = tracer && startOutgoing(tracer, "send", to, options);
+    if (span === undefined) this.#send(to, message, options, undefined);
+    else span.cover(this.#send.bind(this, to, message, options, span.context));
+  }
+
+  #send(to: Address, message: unknown, options: SendOptions | undefined, span: string | undefined): void {
     const { counts, machine, message: limit, self } = this.#core;
     const strict = isStrict(to) ? this.#strict.check(to, "to") : undefined;
     const pid = isStrict(to) ? undefined : resolveAddress(machine, to);
     const from = checkFrom(self, options?.from);
     const value = Value.encode(message, limit, "message");
-    if (strict !== undefined) this.#strict.send(strict, value, from);
-    else if (pid === undefined || !this.#deliver(pid, value, from)) counts.messages.undelivered += 1;
+    if (strict !== undefined) this.#strict.send(strict, value, from, span);
+    else if (pid === undefined || !this.#deliver(pid, value, from, span)) counts.messages.undelivered += 1;
   }
 
   /** Not `async`, so that it throws synchronously on invalid input and saves one promise per call. */
-  call(to: Address, message: unknown, options: CallOptions | undefined): Promise<unknown> {
+  call(to: Address, message: unknown, options: CallOptions | undefined, span?: string): Promise<unknown> {
     const { limits, message: limit } = this.#core;
     const target = this.#resolve(to, "to");
-    const caller = callerOf(this.#core, options?.from);
+    const caller = callerOf(this.#core, options?.from, span);
     const value = Value.encode(message, limit, "message");
     const wait = toWaitOptions("call", options, limits.callMs);
     if (typeof target === "string") return this.#call(target, value, caller, wait, undefined);
     return this.#callTarget(target, to, value, caller, wait).then((reply) => reply.value);
   }
 
-  async multicall(
+  multicall(
     to: GroupAddress | readonly Address[],
     message: unknown,
     options: CallOptions | undefined,
+  ): Promise<MulticallResult<unknown>> {
+    const { tracer } = this.#core;
+    const span = tracer && startOutgoing(tracer, "multicall", to, options);
+    const run = () => this.#multicall(to, message, options, span);
+    return span === undefined ? run() : span.cover(run);
+  }
+
+  async #multicall(
+    to: GroupAddress | readonly Address[],
+    message: unknown,
+    options: CallOptions | undefined,
+    span: Span | undefined,
   ): Promise<MulticallResult<unknown>> {
     const { limits, machine, message: limit } = this.#core;
     const addresses: readonly Address[] = isList(to) ? [...to] : membersOf(machine, to);
     const targets = addresses.map((address, index) =>
       this.#resolve(address, isList(to) ? `to[${index}]` : "to"),
     );
-    const caller = callerOf(this.#core, options?.from);
+    const caller = callerOf(this.#core, options?.from, span?.context);
     const value = Value.encode(message, limit, "message");
     const wait = toWaitOptions("multicall", options, limits.callMs);
     wait.signal?.throwIfAborted();
     const outcomes = await Promise.allSettled(
       addresses.map((address, index) => this.#callTarget(targets[index], address, value, caller, wait)),
     );
+    const counts = isInternal(options) ? undefined : this.#core.outgoing.process;
+    for (const outcome of outcomes) {
+      counts?.began();
+      if (outcome.status === "fulfilled") continue;
+      counts?.failed(outcome.reason);
+      span?.fail(outcome.reason, callerCodeOf(outcome.reason));
+    }
     wait.signal?.throwIfAborted();
     const replies: { pid: Pid; value: unknown }[] = [];
     const failures: { to: Address; error: unknown }[] = [];
@@ -103,18 +133,27 @@ export class Messaging {
   }
 
   /** Returns false if the message is known to be undeliverable. */
-  #deliver(to: Pid, value: Value, from: Pid | undefined, holding?: ScopedName): boolean {
+  #deliver(
+    to: Pid,
+    value: Value,
+    from: Pid | undefined,
+    span: string | undefined,
+    holding?: ScopedName,
+  ): boolean {
     const { machine, outbox, processes, self } = this.#core;
     const node = nodeOfPid(to);
     if (node === self) {
       const strictKey = holding === undefined ? undefined : keyOf(holding.scope, holding.name);
-      return processes.deliver(serialOfPid(to), new Delivery(payloadOf(value), from, strictKey));
+      return processes.deliver(
+        serialOfPid(to),
+        new Delivery(withTrace(payloadOf(value), span), from, strictKey),
+      );
     }
     if (!machine.isUp(node) || hasInvalidSerial(to)) return false;
     const stream =
-      holding === undefined
+      holding === undefined && span === undefined
         ? this.#streamTo(to, from)
-        : repeatedStream({ kind: "send", to: serialOfPid(to), from, holding });
+        : repeatedStream({ kind: "send", to: serialOfPid(to), from, holding, span });
     outbox.checkRoom(stream, value.bytes, node);
     outbox.sendTo(node, stream, value.bytes);
     return true;
@@ -122,7 +161,13 @@ export class Messaging {
 
   #streamTo(to: Pid, from: Pid | undefined): Stream {
     if (this.#lastStream?.to === to && this.#lastStream.from === from) return this.#lastStream.stream;
-    const stream = repeatedStream({ kind: "send", to: serialOfPid(to), from, holding: undefined });
+    const stream = repeatedStream({
+      kind: "send",
+      to: serialOfPid(to),
+      from,
+      holding: undefined,
+      span: undefined,
+    });
     this.#lastStream = { to, from, stream };
     return stream;
   }
@@ -144,8 +189,11 @@ export class Messaging {
     if (process !== undefined) {
       const strictKey = holding === undefined ? undefined : keyOf(holding.scope, holding.name);
       const reply = new LocalReply(call, message);
-      const { chain, from } = caller;
-      processes.deliverTo(process, new Delivery(payloadOf(value), from, strictKey, reply, chain));
+      const { chain, from, span } = caller;
+      processes.deliverTo(
+        process,
+        new Delivery(withTrace(payloadOf(value), span), from, strictKey, reply, chain),
+      );
       return call.promise;
     }
     try {
@@ -164,7 +212,7 @@ export class Messaging {
     caller: Caller,
     holding: ScopedName | undefined,
   ): void {
-    const { chain, from } = caller;
+    const { chain, from, span } = caller;
     // The fields are listed explicitly, because spreading two objects costs more than the rest of this function.
     const encoded = userMessages.encode({
       kind: "call",
@@ -176,6 +224,7 @@ export class Messaging {
       holding,
       sentAtMs: call.dueAtMs - timeoutMs,
       chain,
+      span,
     });
     call.remote = new RemoteCall(this.#core.outbox, node, call.id, encoded);
     call.remote.send();
@@ -183,9 +232,13 @@ export class Messaging {
 }
 
 /** @throws InvalidArgumentError, NotLocalError */
-function callerOf({ processes, self }: NodeCore, option: PidLike | undefined): Caller {
+function callerOf(
+  { processes, self }: NodeCore,
+  option: PidLike | undefined,
+  span: string | undefined,
+): Caller {
   const from = checkFrom(self, option);
-  return { from, chain: from === undefined ? undefined : processes.find(from)?.callChain() };
+  return { from, chain: from === undefined ? undefined : processes.find(from)?.callChain(), span };
 }
 
 /** True for a well-formed pid whose serial is too large for any node to reach, and for the wire format. */

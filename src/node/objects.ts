@@ -8,6 +8,7 @@ import { ObjectMemory } from "../objects/memory.ts";
 import { Objects } from "../objects/objects.ts";
 import { checkSpawnOptions } from "./arguments.ts";
 import { spawnProcess } from "./core.ts";
+import type { Limits } from "./options.ts";
 import type { NodeParts } from "./parts.ts";
 import type { ClusterNode } from "./types.ts";
 
@@ -17,7 +18,7 @@ const SETTLE_TIMEOUT_MS = 2_000;
 const LOAD_SHED_WARNING =
   "Objects get more calls than they or their store can answer in time. Some are refused before they begin.";
 
-export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts): Objects {
+export function openObjects(node: ClusterNode, { core, leases, log, messaging }: NodeParts): Objects {
   const { clock, limits, machine, message, outbox, random } = core;
   const counts = new ObjectCounts();
   const cluster: Cluster = {
@@ -28,14 +29,10 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
     // Rate-limited, because an unreachable store would otherwise log a line for each object and attempt.
     logger: log,
     counts,
+    ...{ metrics: core.objectMetrics, outgoing: core.outgoing.object, tracer: core.tracer },
     memory: new ObjectMemory(limits.objectBytes, clock, counts),
     messageLimit: message,
-    callMs: limits.callMs,
-    mailbox: limits.mailbox,
-    storeLimits: limits,
-    answerBytes: limits.answerBytes,
-    mailboxBytes: limits.mailboxBytes,
-    maxWatches: limits.objectWatches,
+    ...limitsOf(limits),
     pending: core.waits.budget,
     callbacks: core.callbacks,
     runQueue: core.runQueue,
@@ -76,12 +73,21 @@ export function openObjects(node: ClusterNode, { core, leases, log }: NodeParts)
     rejoins: () => machine.rejoins,
     reconnects: () => core.counts.reconnects,
     isUp: (id) => id === node.id || machine.isUp(id),
-    call: (pid, question, options) => node.call(pid, new Envelope(question), options),
+    // Bypasses `node.call`, which would count and trace it as a user's call to a process.
+    call: async (pid, question, options) => {
+      core.checkOpen();
+      return await messaging.call(pid, new Envelope(question), options);
+    },
     settled: () => node.settled({ timeoutMs: SETTLE_TIMEOUT_MS }),
   };
   const objects = new Objects(cluster);
   void node.closed.then(() => objects.close(() => new BusClosedError()));
   return objects;
+}
+
+function limitsOf(limits: Limits) {
+  const { answerBytes, callMs, mailbox, mailboxBytes, objectWatches: maxWatches } = limits;
+  return { answerBytes, callMs, mailbox, mailboxBytes, maxWatches, storeLimits: limits };
 }
 
 /** Calls `onEvent` for each event, until the node stops or the returned function is called. */

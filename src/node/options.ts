@@ -20,6 +20,7 @@ import { keepOldest } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
 import { type Logger, warningsToStderr } from "../runtime/logger.ts";
 import { isAbortSignal } from "../runtime/option-checks.ts";
+import type { Telemetry } from "../runtime/telemetry.ts";
 
 /** The reason why a valid message could not be sent. */
 export type Refusal = LimitExceededError | BusClosedError;
@@ -56,6 +57,8 @@ export interface NodeOptions {
    * set, `send`, `publish` and topic broadcasts do not throw in these cases: the message is dropped and counted as `refused`.
    */
   readonly onRefused?: ((error: Refusal) => void) | undefined;
+  /** Receives spans and metrics, such as `openTelemetry()` from `rollcall/otel`. Default: none. */
+  readonly telemetry?: Telemetry | undefined;
   /** Aborting this signal stops the node. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -164,6 +167,10 @@ const options = strictObject({
     (value) => typeof value === "function",
     "a function that takes an error",
   ).optional(),
+  telemetry: matching<Telemetry>(
+    (value) => isRecord(value) && typeof value["attach"] === "function",
+    "what openTelemetry() from rollcall/otel returns",
+  ).optional(),
   signal: matching<AbortSignal>(isAbortSignal, "an AbortSignal").optional(),
 });
 
@@ -197,6 +204,7 @@ export function parseOptions(input: unknown): NodeSettings {
     limits: parsed.limits,
     logger: parsed.logger ?? warningsToStderr,
     onRefused: parsed.onRefused,
+    telemetry: parsed.telemetry,
     signal: parsed.signal,
   };
 }
@@ -350,5 +358,6 @@ export interface NodeSettings {
   readonly limits: Limits;
   readonly logger: Logger;
   readonly onRefused: ((error: Refusal) => void) | undefined;
+  readonly telemetry: Telemetry | undefined;
   readonly signal: AbortSignal | undefined;
 }

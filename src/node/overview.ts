@@ -1,4 +1,5 @@
 import { compareText, type NodeId } from "../kernel/ids.ts";
+import { asInternal } from "../kernel/internal.ts";
 import { UNHOSTED_GROUP } from "../objects/caller/unhosted-types.ts";
 import { hostMetaOf, typeOfGroup } from "../objects/host-meta.ts";
 import { type FailingObject, type HostReport, readReport } from "../objects/host-report.ts";
@@ -58,7 +59,7 @@ export async function objectTypesOf(node: ClusterNode): Promise<readonly ObjectT
     return type === undefined ? [] : { type, members: node.groups.members(group) };
   });
   const pids = groups.flatMap(({ members }) => members.map(({ pid }) => pid));
-  const { replies } = await node.multicall(pids, [REPORT], { timeoutMs: REPORT_TIMEOUT_MS });
+  const { replies } = await node.multicall(pids, [REPORT], asInternal({ timeoutMs: REPORT_TIMEOUT_MS }));
   const reports = new Map(replies.map(({ pid, value }) => [pid, readReport(value)]));
   const hosted = groups.flatMap(({ members, type }) => {
     const metas = members.flatMap(({ meta, node: at, pid }) => {

@@ -9,6 +9,7 @@ import { NodeMachine } from "../machine/node-machine.ts";
 import { clusterMessages } from "../machine/protocol.ts";
 import type { NodeEffect, NodeInput } from "../machine/types.ts";
 import type { NodeEvent } from "../monitor/types.ts";
+import { ObjectMetrics } from "../objects/metrics.ts";
 import type { Objects } from "../objects/objects.ts";
 import { AbortListeners } from "../runtime/abort-listeners.ts";
 import { Callbacks } from "../runtime/callbacks.ts";
@@ -21,11 +22,13 @@ import { LimitErrorCache } from "../runtime/limit-error-cache.ts";
 import { LogLimiter } from "../runtime/log-limiter.ts";
 import { safeLogger } from "../runtime/logger.ts";
 import { MachineRequests } from "../runtime/machine-requests.ts";
+import { OutgoingCalls } from "../runtime/metrics.ts";
 import { ProcessTable } from "../runtime/process-table.ts";
 import { Pump } from "../runtime/pump.ts";
 import { RequestQueue } from "../runtime/request-queue.ts";
 import { ResolverTable } from "../runtime/resolver-table.ts";
 import { RunQueue } from "../runtime/run-queue.ts";
+import { Tracer } from "../runtime/tracer.ts";
 import { TurnScheduler } from "../runtime/turn.ts";
 import { Waits } from "../runtime/waits.ts";
 import { FrameSigner, FrameWriter, MAX_FRAME_BYTES } from "../wire/frame.ts";
@@ -161,19 +164,15 @@ function makeCore(
 ): CoreParts {
   const { clock, connection, id, random, settings } = deps;
   const { failureDetection, limits } = settings;
-  const { registerMs } = limits;
   const logger = safeLogger(settings.logger);
   const log = new LogLimiter(logger, clock);
   const counts = new Counts();
+  const observers = makeObservers(deps, log);
   const subjects = new Subjects(settings.cluster, id);
   const machine = new NodeMachine({ id, failureDetection, limits });
   let late: LateBoundParts | undefined;
-  const pump = new Pump<NodeInput, NodeEffect>(
-    machine,
-    clock,
-    (effect) => late?.effects.execute(effect),
-    bugListener(counts, log),
-  );
+  const execute = (effect: NodeEffect): void => late?.effects.execute(effect);
+  const pump = new Pump<NodeInput, NodeEffect>(machine, clock, execute, bugListener(counts, log));
   const outbox: Outbox = new Outbox({
     connection,
     subjects,
@@ -192,7 +191,7 @@ function makeCore(
   const { runQueue, turn } = makeTurn(clock, outbox);
   const callbacks = new Callbacks(clock, deadlines, logger, limits.slowCallbackMs, runQueue);
   const host = new NodeProcessHost({
-    ...{ callbacks, clock, counts, deadlines, limits, log, pump, runQueue },
+    ...{ callbacks, clock, counts, deadlines, limits, log, pump, runQueue, tracer: observers.tracer },
     processes: () => processes,
     leases: () => late?.leases,
   });
@@ -207,20 +206,38 @@ function makeCore(
   const core: NodeCore = {
     ...{ self: id, cluster: settings.cluster, clock, random, limits, metadata, message, logger, counts },
     ...{ machine, pump, outbox, subjects, processes, callbacks, runQueue, waits, limitErrors },
+    ...observers,
     inbound: host.inbound,
     drainDeadline: new DrainDeadline(clock, deadlines),
     calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
-    requests: new MachineRequests({ waits, machine, pump, queue, limitErrors, registerMs }),
+    requests: new MachineRequests({
+      waits,
+      machine,
+      pump,
+      queue,
+      limitErrors,
+      registerMs: limits.registerMs,
+    }),
     resolvers: new ResolverTable({ callbacks, metadata, counts, logger, resolverMs: limits.resolverMs }),
     watchQuota: new WatchQuota(aborts, limits.watches, limits.watchBytes, clock),
     sendFailures: new SendFailures(settings.onRefused, counts.messages, logger),
-    checkOpen: hooks.checkOpen,
-    checkAcceptsWork: hooks.checkAcceptsWork,
+    ...{ checkOpen: hooks.checkOpen, checkAcceptsWork: hooks.checkAcceptsWork },
   };
-  const bindLate = (lateParts: LateBoundParts): void => {
-    late = lateParts;
+  return { core, log, turn, runQueue, bindLate: (lateParts) => (late = lateParts) };
+}
+
+function makeObservers(
+  { id, settings: { cluster, telemetry } }: NodeDependencies,
+  log: LogLimiter,
+): Pick<NodeCore, "tracer" | "objectMetrics" | "outgoing"> {
+  const objectMetrics = new ObjectMetrics();
+  const node = { name: nameOfNode(id), cluster, mailboxBytes: () => objectMetrics.mailboxBytes() };
+  const tracer = telemetry && new Tracer(telemetry, node, log);
+  const outgoing = {
+    process: new OutgoingCalls(tracer, "process"),
+    object: new OutgoingCalls(tracer, "object"),
   };
-  return { core, log, turn, runQueue, bindLate };
+  return { tracer, objectMetrics, outgoing };
 }
 
 function makeTurn(clock: Clock, outbox: Outbox): Pick<CoreParts, "runQueue" | "turn"> {
@@ -369,6 +386,7 @@ export function statsOf(parts: NodeParts, objects: Objects): NodeStats {
       dropped: { ...counts.dropped },
     },
     messages: { ...counts.messages },
+    calls: { process: core.outgoing.process.snapshot(), object: core.outgoing.object.snapshot() },
     outbound: { queuedBytes: outbox.queuedBytes },
     leases: leases?.stats() ?? NO_LEASES,
     processes: processes.size,

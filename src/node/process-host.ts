@@ -6,15 +6,19 @@ import type { NodeEffect, NodeInput } from "../machine/types.ts";
 import type { Callbacks } from "../runtime/callbacks.ts";
 import type { Counts } from "../runtime/counts.ts";
 import { Deadline, type Deadlines } from "../runtime/deadlines.ts";
+import type { Delivery } from "../runtime/delivery.ts";
 import type { LogLimiter } from "../runtime/log-limiter.ts";
 import type { LocalProcess } from "../runtime/process.ts";
 import type { ProcessTable } from "../runtime/process-table.ts";
 import type { ProcessHost } from "../runtime/process-types.ts";
 import type { Pump } from "../runtime/pump.ts";
 import type { RunQueue } from "../runtime/run-queue.ts";
+import type { Tracer } from "../runtime/tracer.ts";
+import type { Handler } from "../runtime/types.ts";
 import { exitReason } from "../wire/reason.ts";
 import type { Limits } from "./options.ts";
 import type { Leases } from "./strict/leases.ts";
+import { tracedHandler } from "./tracing.ts";
 
 interface NodeProcessHostOptions {
   readonly callbacks: Callbacks;
@@ -25,6 +29,7 @@ interface NodeProcessHostOptions {
   readonly log: LogLimiter;
   readonly pump: Pump<NodeInput, NodeEffect>;
   readonly runQueue: RunQueue;
+  readonly tracer: Tracer | undefined;
   processes(): ProcessTable;
   /** Returns undefined if no lease servers are configured. */
   leases(): Leases | undefined;
@@ -93,6 +98,11 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
 
   beforeHandler(): void {
     this.#options.leases()?.beforeHandler();
+  }
+
+  traced(handler: Handler, delivery: Delivery): Handler {
+    const { tracer } = this.#options;
+    return tracer === undefined ? handler : tracedHandler(tracer, handler, delivery);
   }
 
   tokenOf(process: LocalProcess, strictKey: string): bigint | undefined {

@@ -2,6 +2,7 @@ import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { MAX_TIMER_MS } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkNodeId, type NodeId, nameOfNode } from "../kernel/ids.ts";
+import { isInternal } from "../kernel/internal.ts";
 import { printAs } from "../kernel/print.ts";
 import { checkText } from "../kernel/text.ts";
 import type { NodeEvent, NodeView } from "../monitor/types.ts";
@@ -19,7 +20,9 @@ import type {
   Remote,
   Result,
 } from "../objects/types.ts";
+import { callerCodeOf } from "../runtime/metrics.ts";
 import { checkFunction, checkSignal, toWaitOptions } from "../runtime/option-checks.ts";
+import type { Tracer } from "../runtime/tracer.ts";
 import type {
   Handler,
   Process,
@@ -42,6 +45,7 @@ import { drain, type Shell } from "./shell.ts";
 import { openSingleton } from "./singleton.ts";
 import type { NodeStats } from "./stats.ts";
 import type { StrictNames } from "./strict/types.ts";
+import { startOutgoing } from "./tracing.ts";
 import type {
   Address,
   CallOptions,
@@ -74,6 +78,11 @@ const partsOfNodes = new WeakMap<object, NodeParts>();
  */
 export function tableBudgetOf(node: ClusterNode): ByteBudget | undefined {
   return partsOfNodes.get(node)?.core.machine.budgets.tables;
+}
+
+/** Undefined for a node without the option `telemetry`, or from another copy of this package. */
+export function tracerOf(node: ClusterNode): Tracer | undefined {
+  return partsOfNodes.get(node)?.core.tracer;
 }
 
 /** @throws InvalidArgumentError if `node` was not returned by `startNode` */
@@ -207,11 +216,21 @@ export class RunningNode implements ClusterNode {
   async call<T = unknown>(to: Address | ObjectAddress, message: unknown, options?: CallOptions): Promise<T> {
     this.#shell.checkOpen();
     const checked = checkOptions(options, "call");
-    const answer = isObjectAddress(to)
-      ? this.#objectMessaging.call(to, message, checked)
-      : this.#parts.messaging.call(to, message, checked);
     // The reply type is a contract between caller and callee, and is not checked.
-    return (await answer) as T;
+    if (isObjectAddress(to)) return (await this.#objectMessaging.call(to, message, checked)) as T;
+    const { outgoing, tracer } = this.#parts.core;
+    const counts = isInternal(checked) ? undefined : outgoing.process;
+    const span = tracer && startOutgoing(tracer, "call", to, checked);
+    counts?.began();
+    try {
+      return (await this.#parts.messaging.call(to, message, checked, span?.context)) as T;
+    } catch (error) {
+      counts?.failed(error);
+      span?.fail(error, callerCodeOf(error));
+      throw error;
+    } finally {
+      span?.end();
+    }
   }
 
   async multicall<T = unknown>(

@@ -10,6 +10,7 @@ import {
 } from "../kernel/errors.ts";
 import { hashText, rendezvousWeight } from "../kernel/hash.ts";
 import { nodeOfPid, type Pid } from "../kernel/ids.ts";
+import { asInternal } from "../kernel/internal.ts";
 import { printAs } from "../kernel/print.ts";
 import { quote } from "../kernel/quote.ts";
 import { exponentialBackoff } from "../kernel/random.ts";
@@ -344,7 +345,8 @@ class Candidate<T> implements Singleton {
   async #acquireName(process: Process, stopping: AbortSignal): Promise<HeldName> {
     const wait = { wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: this.#leaving.signal };
     if (this.#strict) {
-      const lease = await this.#node.strictNames.register(this.#name, process, { ...wait, onLost: "notify" });
+      const options = asInternal({ ...wait, onLost: "notify" });
+      const lease = await this.#node.strictNames.register(this.#name, process, options);
       return { lease, lost: lease.signal, release: () => lease.release() };
     }
     checkSameStrictness(this.#node, this.#name, false);

@@ -1,5 +1,6 @@
 import type { ObjectStats } from "../objects/counts.ts";
 import type { MessageCounts } from "../runtime/counts.ts";
+import type { CallStats } from "../runtime/metrics.ts";
 import type { DropCause } from "../wire/frame-gate.ts";
 
 /** A node's counters (since its start) and current sizes. It is plain data that can be sent, printed and compared. */
@@ -13,6 +14,8 @@ export interface NodeStats {
     readonly dropped: Readonly<Record<DropCause, number>>;
   };
   readonly messages: Readonly<MessageCounts>;
+  /** The calls that this node has made to processes and to objects, with the codes of the errors that their callers got. */
+  readonly calls: { readonly process: CallStats; readonly object: CallStats };
   readonly outbound: {
     /** Bytes that the bus has not confirmed. */
     readonly queuedBytes: number;

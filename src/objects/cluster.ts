@@ -7,10 +7,13 @@ import type { Resolver } from "../resolve/types.ts";
 import type { Callbacks } from "../runtime/callbacks.ts";
 import type { DrainDeadline } from "../runtime/drain-deadline.ts";
 import type { Logger } from "../runtime/logger.ts";
+import type { OutgoingCalls } from "../runtime/metrics.ts";
 import type { RunQueue } from "../runtime/run-queue.ts";
+import type { Tracer } from "../runtime/tracer.ts";
 import type { Handler, Process, SpawnOptions, WaitingOptions } from "../runtime/types.ts";
 import type { ObjectCounts } from "./counts.ts";
 import type { ObjectMemory } from "./memory.ts";
+import type { ObjectMetrics } from "./metrics.ts";
 import type { StoreLimits } from "./stores/client/queue.ts";
 
 /** A host of an object type, as advertised in the type's process group. */
@@ -57,6 +60,11 @@ export interface Cluster {
   readonly random: Random;
   readonly logger: Pick<Logger, "warn">;
   readonly counts: ObjectCounts;
+  readonly metrics: ObjectMetrics;
+  /** Counts this node's calls to objects. */
+  readonly outgoing: OutgoingCalls;
+  /** Undefined without the option `telemetry`. */
+  readonly tracer: Tracer | undefined;
   readonly memory: ObjectMemory;
   readonly messageLimit: ByteLimit;
   readonly callMs: number;

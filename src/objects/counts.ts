@@ -1,3 +1,5 @@
+import type { ObjectTypeStats } from "./metrics.ts";
+
 /** Object counters of one node, since the node started. */
 export class ObjectCounts {
   /** Objects that have started on this node, and objects that have stopped. */
@@ -26,4 +28,6 @@ export interface ObjectStats extends Readonly<ObjectCounts> {
   readonly bytes: number;
   /** Distinct reads that this node is watching. */
   readonly watches: number;
+  /** Calls, failures and latencies of each type that this node hosts or has hosted. */
+  readonly byType: Readonly<Record<string, ObjectTypeStats>>;
 }

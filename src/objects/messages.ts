@@ -27,6 +27,8 @@ export type CallRequest = readonly [
   ageMs?: number | undefined,
   /** Makes a read wait for a change. Earlier releases ignore it, and reply at once. */
   watch?: WatchRequest | undefined,
+  /** The context of the caller's span. */
+  span?: string | undefined,
 ];
 
 /** Asks to run a read once the object's version differs from `known`. After `waitMs`, the reply has no value. */

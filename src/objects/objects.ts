@@ -1,5 +1,6 @@
 import { InvalidArgumentError, NoLeasesError } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
+import { isInternal } from "../kernel/internal.ts";
 import { checkText } from "../kernel/text.ts";
 import type { Value } from "../kernel/value.ts";
 import { checkMethodOptions, checkSignal, keysOf, toWaitOptions } from "../runtime/option-checks.ts";
@@ -17,7 +18,7 @@ import { TypeHost } from "./host/host.ts";
 import { HostHandle } from "./host/host-handle.ts";
 import { groupOf, hostMetaOf } from "./host-meta.ts";
 import { CALL, type CallLink, type HostReply, NOT_OWNER, PROBE, VALUE } from "./messages.ts";
-import { checkKey, keyOfText, shardOf, shardOfObject } from "./shards.ts";
+import { checkKey, keyOfText, shardOf, shardOfObject, textOfKey } from "./shards.ts";
 import type { Key, ObjectStore } from "./store.ts";
 import { StoreClient } from "./stores/client/store-client.ts";
 import type { Caller } from "./turn.ts";
@@ -119,7 +120,16 @@ export class Objects {
       );
       await caller?.ready();
       const shard = shardOfObject(name, definition as Partial<AnyDefinition>, key);
-      const settings = { type: name, key, method, id, ageMs, signal, timeoutMs };
+      const settings = {
+        type: name,
+        key,
+        method,
+        id,
+        ageMs,
+        signal,
+        timeoutMs,
+        isInternal: isInternal(options),
+      };
       const waits = caller?.begin({ type: name, key });
       try {
         return await this.call(settings, encodedArgs, shard, waits?.chain);
@@ -167,7 +177,9 @@ export class Objects {
   ): Promise<unknown> {
     const { id, key, method, type } = settings;
     const question = [CALL, key, method, args.bytes, id, chain] as const;
-    return new ObjectCall(this.#cluster, this.#routerFor(type), shard, settings, question).promise;
+    const tracer = settings.isInternal === true ? undefined : this.#cluster.tracer;
+    const span = tracer?.start({ kind: "call", type, key: textOfKey(key), method });
+    return new ObjectCall(this.#cluster, this.#routerFor(type), shard, settings, question, span).promise;
   }
 
   /** Looks up the object's current pid without starting it. Undefined if the object is not running. */
@@ -216,6 +228,7 @@ export class Objects {
       active: hosts.reduce((sum, { table }) => sum + table.active, 0),
       bytes: this.#cluster.memory.used,
       watches: this.#watches.size,
+      byType: this.#cluster.metrics.snapshot(),
       ...this.#cluster.counts,
     };
   }

@@ -2,6 +2,7 @@ import type { Outcome } from "../kernel/errors.ts";
 import { quote } from "../kernel/quote.ts";
 import type { Value } from "../kernel/value.ts";
 import type { BlockedCall, CallbackName } from "../runtime/callbacks.ts";
+import type { Span } from "../runtime/tracer.ts";
 import type { CallLink, HostReply } from "./messages.ts";
 import type { ObjectId } from "./store.ts";
 import type { Self } from "./types.ts";
@@ -20,6 +21,8 @@ export interface Turn {
   readonly bytes?: number;
   /** The objects that are waiting for this call's result. */
   readonly chain: readonly CallLink[];
+  /** Undefined unless the call belongs to a trace. */
+  readonly span?: Span | undefined;
   run(self: Self<unknown>): unknown;
   /** True if the caller is still waiting. */
   isAwaited(): boolean;

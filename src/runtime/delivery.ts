@@ -1,7 +1,7 @@
 import type { Pid } from "../kernel/ids.ts";
 import { Value } from "../kernel/value.ts";
 import type { CallChain } from "../wire/call-chain.ts";
-import { copyOf, isShared, type Payload } from "../wire/payload.ts";
+import { copyOf, isShared, type MessageTrace, type Payload } from "../wire/payload.ts";
 import type { ReplyTo } from "./reply.ts";
 
 /** The memory overhead of a delivery, excluding its message. A call also has a reply, promises and table entries. */
@@ -16,6 +16,7 @@ export class Delivery {
   readonly strictKey: string | undefined;
   /** The callers that may be waiting for the answer. */
   readonly chain: CallChain | undefined;
+  readonly trace: MessageTrace | undefined;
   /** The estimated memory of this delivery. */
   bytes: number;
   /** True if the call arrived so late that its cancellation may already be waiting, unread, in the socket. */
@@ -27,7 +28,7 @@ export class Delivery {
 
   /** Creates a delivery for one receiver. */
   constructor(
-    { bytes, content }: Payload,
+    { bytes, content, trace }: Payload,
     from: Pid | undefined,
     strictKey?: string,
     reply?: ReplyTo,
@@ -39,13 +40,14 @@ export class Delivery {
     this.strictKey = strictKey;
     this.reply = reply;
     this.chain = chain;
+    this.trace = trace;
   }
 
   /** Creates a delivery for several receivers. An unshareable message is queued once, and copied as each handler starts. */
   static forMany(payload: Payload, from: Pid | undefined, receivers: number): Delivery {
-    const { bytes, content } = payload;
+    const { bytes, content, trace } = payload;
     if (receivers === 1 || isShared(content)) return new Delivery(payload, from);
-    const delivery = new Delivery({ bytes, content: undefined }, from);
+    const delivery = new Delivery({ bytes, content: undefined, trace }, from);
     // In both cases the content is a view into a frame's buffer, which does not live long enough.
     delivery.#content = content instanceof Value ? content.ownedCopy() : copyOf(content);
     delivery.#isCopied = true;

@@ -2,6 +2,7 @@ import type { Notice } from "../global/types.ts";
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { CallbackName, Callbacks } from "./callbacks.ts";
+import type { Delivery } from "./delivery.ts";
 import type { RunQueue } from "./run-queue.ts";
 import type { Handler, Process } from "./types.ts";
 
@@ -40,6 +41,8 @@ export interface ProcessHost<P> {
   checkReason(reason: ExitReason): ExitReason;
   /** Reports expired leases before a handler runs. This may run user code, and may end this process. */
   beforeHandler(): void;
+  /** Wraps the handler in a span, for a message that belongs to a trace. */
+  traced(handler: Handler, delivery: Delivery): Handler;
   /** Returns the fencing token if the process currently holds the strict name. */
   tokenOf(process: P, strictKey: string): bigint | undefined;
 }

@@ -388,7 +388,7 @@ export class LocalProcess implements Process, Runnable {
       const context = new MessageContext(this, delivery, token, mailbox.takeMissed());
       const result = this.#host.callbacks.runHandler(
         this.#site ?? this.#handlerSite(),
-        handler,
+        delivery.trace === undefined ? handler : this.#host.traced(handler, delivery),
         delivery.message,
         context,
       );

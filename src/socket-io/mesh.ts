@@ -1,6 +1,7 @@
 import type { ClusterNode, Member, Pid, Process } from "../index.ts";
 import { BusClosedError, LimitExceededError } from "../kernel/errors.ts";
 import { evictOldest } from "../kernel/evict-oldest.ts";
+import { asInternal } from "../kernel/internal.ts";
 import { decode, encode } from "./codec.ts";
 import { type Frame, Link, type LinkOwner } from "./link.ts";
 import type { Settings } from "./options.ts";
@@ -320,7 +321,7 @@ export class Mesh {
 
   #transmit(to: Pid, frame: Frame): boolean {
     try {
-      this.#node.send(to, frame, { from: this.process });
+      this.#node.send(to, frame, asInternal({ from: this.process }));
       return true;
     } catch (error) {
       // The link retries at the next tick, so a full outbound queue is not an error.

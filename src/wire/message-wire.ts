@@ -15,6 +15,7 @@ import {
   text,
   tuple,
 } from "./schema.ts";
+import { traceContext } from "./trace-context.ts";
 import { trace } from "./trace-wire.ts";
 
 /** Why a call failed on the receiving node. */
@@ -59,6 +60,7 @@ export const userMessages = defineMessages({
       /** The send time on the sender's monotonic clock, which the receiver tracks through heartbeats. */
       sentAtMs: optional(float),
       chain: callChain,
+      span: traceContext,
     },
   ],
   reply: [92, { call: nat, payload: bytes }],
@@ -93,9 +95,9 @@ export type UserMessage = MessageOf<typeof userMessages>;
 
 /** The headers that the messages of a `REPEATED_FAMILY` segment share. Each payload is an encoded value. */
 export const preludes = defineMessages({
-  send: [90, { to: nat, from: optional(pid), holding: optional(scopedName) }],
+  send: [90, { to: nat, from: optional(pid), holding: optional(scopedName), span: traceContext }],
   /** A message to every member of the group on the receiving node. */
-  group: [94, { scope: text, group: text, from: optional(pid), except: optional(pid) }],
+  group: [94, { scope: text, group: text, from: optional(pid), except: optional(pid), span: traceContext }],
 });
 
 export type Prelude = MessageOf<typeof preludes>;

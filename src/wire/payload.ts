@@ -8,6 +8,21 @@ export interface Payload {
   readonly content: unknown;
   /** Estimated size in memory. */
   readonly bytes: number;
+  readonly trace?: MessageTrace | undefined;
+}
+
+/** Links the span of a handler to the span that sent its message. */
+export interface MessageTrace {
+  readonly context: string;
+  /** The group or topic that the message was published to. */
+  readonly destination: string | undefined;
+}
+
+/** @param context the sender's span. If undefined, the payload is returned as it is */
+export function withTrace(payload: Payload, context: string | undefined, destination?: string): Payload {
+  if (context === undefined) return payload;
+  const bytes = payload.bytes + (payload.trace === undefined ? context.length : 0);
+  return { content: payload.content, bytes, trace: { context, destination } };
 }
 
 /**

@@ -15,6 +15,9 @@ export interface Field<T> {
   write(value: T): unknown;
 }
 
+/** Written by the last field of a tuple to leave itself out. */
+export const OMITTED = Symbol("omitted");
+
 /** The type that a field, a tuple or a union reads and writes. */
 type TypeOf<F> = F extends Field<infer T> ? T : never;
 
@@ -264,7 +267,8 @@ function writeParts(
 ): unknown[] {
   const { keys, fields } = layout;
   for (let index = 0; index < keys.length; index += 1) {
-    written.push((fields[index] as Field<unknown>).write(record[keys[index] as string]));
+    const part = (fields[index] as Field<unknown>).write(record[keys[index] as string]);
+    if (part !== OMITTED) written.push(part);
   }
   return written;
 }

@@ -63,6 +63,7 @@ beforeAll(async () => {
     "@types/node",
     "ioredis",
     "@aws-sdk/client-s3",
+    "@opentelemetry/api",
     "pg",
     "@types/pg",
     "socket.io",
@@ -443,6 +444,10 @@ describe.concurrent("in use", () => {
 
   test("rollcall/socket.io connects two servers", async () => {
     expect(await node("socket-io.mjs", nats.url)).toEqual({ answers: [42], servers: 1 });
+  });
+
+  test("rollcall/otel works without an SDK", async () => {
+    expect(await node("otel.mjs", nats.url)).toEqual({ answer: 42 });
   });
 
   test("rollcall/channels serves a chat, and drains with its node", async () => {

@@ -50,7 +50,7 @@ test("every error of one copy is an instance of the other's class, and of no oth
   );
   expect(classes.length).toBeGreaterThan(15);
   for (const [name, value] of classes) {
-    const error: unknown = Reflect.construct(value, [["x"], [], []]);
+    const error: unknown = Reflect.construct(value as ErrorConstructor, [["x"], [], []]);
     const holding = Object.entries(other).flatMap(([kind, type]) =>
       kind.endsWith("Error") && error instanceof (type as unknown as ErrorConstructor) ? [kind] : [],
     );

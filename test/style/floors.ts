@@ -22,6 +22,7 @@ export const FLOORS: ReadonlyMap<string, number> = new Map([
   ["runtime", 7],
   ["objects", 8],
   ["node", 9],
+  ["otel", 10],
   ["testing", 10],
   ["channels", PROGRAMS],
   ["cli", PROGRAMS],

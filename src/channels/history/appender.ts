@@ -1,5 +1,6 @@
 import { BusClosedError, LimitExceededError, TimeoutError } from "../../index.ts";
 import { monotonicNow, pause } from "../../kernel/clock.ts";
+import { asInternal } from "../../kernel/internal.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import type { FeedParts } from "../feed.ts";
 import { bytesOf, type LogType, type Message } from "./log.ts";
@@ -111,7 +112,9 @@ export class Appender {
         Math.min(ATTEMPT_MS, Math.ceil(batch[0].expiresAtMs - monotonicNow(clock))),
       );
       try {
-        await node.object(this.#type, topic, { timeoutMs }).append(this.#writer, number, messages);
+        await node
+          .object(this.#type, topic, asInternal({ timeoutMs }))
+          .append(this.#writer, number, messages);
         for (const entry of this.#take(batch, batch.length)) entry.resolve();
       } catch (cause) {
         if (isFinal(cause)) for (const entry of this.#take(batch, batch.length)) entry.reject(cause);

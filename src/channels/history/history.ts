@@ -1,6 +1,7 @@
 import type { ObjectHost, ObjectStore, ObjectWatch } from "../../index.ts";
 import { pause } from "../../kernel/clock.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { asInternal } from "../../kernel/internal.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import type { FeedParts, FeedSubscription, Subscriber } from "../feed.ts";
 import { Appender, type AppendLimits } from "./appender.ts";
@@ -168,7 +169,7 @@ class LogReader {
       this.#needsRead = false;
       this.reads += 1;
       try {
-        const log = node.object(this.#type, this.#topic, { signal, timeoutMs: READ_MS });
+        const log = node.object(this.#type, this.#topic, asInternal({ signal, timeoutMs: READ_MS }));
         const page = await log.after(this.mirror.head);
         this.mirror.apply({ ...page, batches: page.batches.map(parseBatch) }, this.reads);
         void this.#continueReplays();

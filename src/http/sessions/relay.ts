@@ -3,6 +3,7 @@ import { z } from "zod";
 import type { Clock } from "../../kernel/clock.ts";
 import { LimitExceededError, NodeDownError, NoSuchProcessError } from "../../kernel/errors.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
+import { asInternal } from "../../kernel/internal.ts";
 import type { Random } from "../../kernel/random.ts";
 import type { ClusterNode } from "../../node/types.ts";
 import type { HandlerContext, Process } from "../../runtime/types.ts";
@@ -115,7 +116,7 @@ export class Relay {
       id,
       client,
       clock,
-      send: (message) => node.call(peer, message, { from: this.process, timeoutMs }),
+      send: (message) => node.call(peer, message, asInternal({ from: this.process, timeoutMs })),
       onClose: () => {
         this.#tunnels.delete(id);
         if (this.#tunnels.size === 0) this.#onEmpty();

@@ -11,12 +11,13 @@ import type { AbortListeners } from "../../runtime/abort-listeners.ts";
 import { checkMethodOptions, checkSignal, keysOf } from "../../runtime/option-checks.ts";
 import type { LocalProcess } from "../../runtime/process.ts";
 import type { PidLike } from "../../runtime/types.ts";
-import { ownMessage, type Payload, payloadOf } from "../../wire/payload.ts";
+import { ownMessage, type Payload, payloadOf, withTrace } from "../../wire/payload.ts";
 import { checkFrom } from "../addressing.ts";
 import { checkSpawnOptions, toPid } from "../arguments.ts";
 import { spawnProcess } from "../core.ts";
 import type { GroupMessaging } from "../group-messaging.ts";
 import type { NodeParts } from "../parts.ts";
+import { failSpanOf } from "../tracing.ts";
 import type { PublishOptions } from "../types.ts";
 import type { NodeTopics, Subscriber } from "./node-topics.ts";
 import type { Listener, PubSub, SubscribeOptions, Subscription } from "./types.ts";
@@ -110,7 +111,7 @@ export class NodePubSub implements PubSub {
       checkTopic(topic);
       if (this.#validator !== undefined) this.#check(this.#validator, topic, message);
       // Send the original message, not the schema's output. Receivers apply the schema, and it must not be applied twice.
-      this.#messaging.publish(this.#topics.groupPrefix + topic, message, options);
+      this.#messaging.publish(this.#topics.groupPrefix + topic, message, options, topic);
     } catch (error) {
       core.sendFailures.handle(error);
     }
@@ -139,10 +140,13 @@ export class NodePubSub implements PubSub {
   #spawn(topic: string, listener: Listener, mailbox: number | undefined): LocalProcess {
     const { core } = this.#parts;
     const settings = checkSpawnOptions(
-      (message, { from, missed, self }) =>
+      (message, context) =>
         runCaught(
-          () => listener(message, { topic, from, missed }),
-          (error) => this.#onListenerError(topic, self.pid, error),
+          () => listener(message, { topic, from: context.from, missed: context.missed }),
+          (error) => {
+            failSpanOf(context, error);
+            this.#onListenerError(topic, context.self.pid, error);
+          },
         ),
       { mailbox },
       core.limits.mailbox,
@@ -193,7 +197,8 @@ export class NodePubSub implements PubSub {
       if (!result.fits) return undefined;
       // Reuse the payload for an unchanged primitive. Any other output is copied: it may differ, or the schema may still hold it.
       if (Object.is(result.value, original.content)) return original;
-      return payloadOf(Value.encode(result.value, this.#parts.core.message, validator.pathOf(topic)));
+      const value = Value.encode(result.value, this.#parts.core.message, validator.pathOf(topic));
+      return withTrace(payloadOf(value), original.trace?.context, topic);
     } catch (error) {
       this.#parts.log.warn({ topic, error }, "A message schema failed. The message was dropped.");
       return undefined;

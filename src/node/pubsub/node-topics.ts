@@ -4,7 +4,7 @@ import { subscriberGroupPrefix } from "../../pubsub/names.ts";
 import { Subscriptions } from "../../pubsub/subscriptions.ts";
 import { Delivery } from "../../runtime/delivery.ts";
 import type { LocalProcess } from "../../runtime/process.ts";
-import type { Payload } from "../../wire/payload.ts";
+import { type Payload, withTrace } from "../../wire/payload.ts";
 import { checkSpawnOptions } from "../arguments.ts";
 import type { GroupMessaging } from "../group-messaging.ts";
 import type { NodeParts } from "../parts.ts";
@@ -45,7 +45,8 @@ export class NodeTopics {
     this.#proxy = processes.create(checkSpawnOptions(undefined, undefined, 1));
     pump.feed({ kind: "spawned", pid: this.#proxy.pid });
     this.#messaging.addForwarder(this.#proxy.pid, (group, message, from, except) => {
-      this.#deliver(group.slice(this.groupPrefix.length), message, from, except);
+      const topic = group.slice(this.groupPrefix.length);
+      this.#deliver(topic, withTrace(message, message.trace?.context, topic), from, except);
     });
   }
 

@@ -1,5 +1,6 @@
 import { monotonicNow } from "../../kernel/clock.ts";
 import { InvalidArgumentError, NoLeasesError } from "../../kernel/errors.ts";
+import { isInternal } from "../../kernel/internal.ts";
 import { printAs } from "../../kernel/print.ts";
 import { checkText } from "../../kernel/text.ts";
 import { Deadline, type Deadlines } from "../../runtime/deadlines.ts";
@@ -68,7 +69,11 @@ export class ScopeStrictNames implements StrictNames {
     const process = core.processes.checkLocal(pid, "strictNames.register");
     core.checkAcceptsWork(pid);
     const scope = this.#scope;
-    return leases.register({ scope, name, process, meta: encoded, isWaiting: wait, onLost }, waits);
+    const request = { scope, name, process, meta: encoded, isWaiting: wait, onLost };
+    const span = isInternal(options) ? undefined : core.tracer?.start({ kind: "register", name, pid });
+    return span === undefined
+      ? leases.register(request, waits)
+      : span.cover(() => leases.register(request, waits));
   }
 
   async lookup(name: string, options?: WaitingOptions): Promise<StrictHolder | undefined> {

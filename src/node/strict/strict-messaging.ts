@@ -17,18 +17,27 @@ import { RETRY_MS } from "./limits.ts";
 export interface Caller {
   readonly from: Pid | undefined;
   readonly chain: CallChain | undefined;
+  /** The context of the call's span. */
+  readonly span: string | undefined;
 }
 
 /** Sends to a pid, once the strict name has been resolved. */
 interface PidMessaging {
   /** Returns false if the message is known to be undeliverable. */
-  deliver(to: Pid, value: Value, from: Pid | undefined, holding: ScopedName): boolean;
+  deliver(
+    to: Pid,
+    value: Value,
+    from: Pid | undefined,
+    span: string | undefined,
+    holding: ScopedName,
+  ): boolean;
   call(to: Pid, value: Value, caller: Caller, wait: WaitOptions, holding: ScopedName): Promise<unknown>;
 }
 
 interface QueuedMessage {
   readonly value: Value;
   readonly from: Pid | undefined;
+  readonly span: string | undefined;
 }
 
 /** The memory overhead of one queued message. */
@@ -61,12 +70,12 @@ export class StrictMessaging {
   }
 
   /** @throws LimitExceededError if the outbound queue, or the queue of messages that wait for a lookup, is full */
-  send(to: ScopedName, value: Value, from: Pid | undefined): void {
+  send(to: ScopedName, value: Value, from: Pid | undefined, span: string | undefined): void {
     const key = keyOf(to.scope, to.name);
     const queue = this.#queued.get(key);
     const holder = queue === undefined ? this.#cachedHolder(key) : undefined;
     if (holder !== undefined) {
-      this.#deliver(holder, { value, from }, to);
+      this.#deliver(holder, { value, from, span }, to);
       return;
     }
     const { outboundBytes } = this.#core.limits;
@@ -76,9 +85,9 @@ export class StrictMessaging {
       throw new LimitExceededError("outboundBytes", outboundBytes, what);
     }
     this.#queuedBytes += length;
-    if (queue !== undefined) queue.push({ value, from });
+    if (queue !== undefined) queue.push({ value, from, span });
     else {
-      this.#queued.set(key, [{ value, from }]);
+      this.#queued.set(key, [{ value, from, span }]);
       void this.#lookUpAndSend(key, to);
     }
   }
@@ -138,8 +147,8 @@ export class StrictMessaging {
     }
   }
 
-  #deliver(pid: Pid, { from, value }: QueuedMessage, to: ScopedName): void {
-    if (!this.#messaging.deliver(pid, value, from, to)) this.#core.counts.messages.undelivered += 1;
+  #deliver(pid: Pid, { from, span, value }: QueuedMessage, to: ScopedName): void {
+    if (!this.#messaging.deliver(pid, value, from, span, to)) this.#core.counts.messages.undelivered += 1;
   }
 
   async #lookUp(key: string, wait: WaitOptions): Promise<{ readonly pid: Pid } | undefined> {

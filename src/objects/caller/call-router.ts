@@ -17,6 +17,8 @@ const SWEEP_MS = 5_000;
 
 /** A call that is being routed to the owner of its object. */
 export interface RoutedCall {
+  /** The context of the caller's span. */
+  readonly span?: string | undefined;
   /** Sequence number, set by `CallRouter`. Calls from one node to one shard start in this order. */
   order?: number;
   /** The host may correct this, because the caller may not know the type's `together` function. */
@@ -211,9 +213,11 @@ export class CallRouter {
     call.onSent();
     const { request: question, shard } = call;
     const returned = Math.max(queue.returned, Math.min(queue.reported, queue.returned + queue.unanswered));
-    const request = question[0] === CALL ? [...question.slice(0, 6), queue.id, returned] : [...question];
+    const request: unknown[] =
+      question[0] === CALL ? [...question.slice(0, 6), queue.id, returned] : [...question];
     const ageMs = call.ageMs?.();
-    if (ageMs !== undefined) request.push(ageMs);
+    if (call.span !== undefined) request.push(ageMs, undefined, call.span);
+    else if (ageMs !== undefined) request.push(ageMs);
     const options = { timeoutMs: call.remainingMs(), signal: call.signal };
     this.#cluster.call(owner, request, options).then(
       (answer) => {

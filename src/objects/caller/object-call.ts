@@ -16,6 +16,7 @@ import { quote } from "../../kernel/quote.ts";
 import { Value } from "../../kernel/value.ts";
 import { mutableCopy } from "../../pubsub/mutable-copy.ts";
 import { isUnsentAnswer } from "../../runtime/reply.ts";
+import type { Span } from "../../runtime/tracer.ts";
 import type { Cluster } from "../cluster.ts";
 import { TOGETHER_DIFFERS } from "../host-meta.ts";
 import {
@@ -43,6 +44,8 @@ export interface CallSettings {
   readonly signal: AbortSignal | undefined;
   readonly id: string | undefined;
   readonly ageMs?: number | undefined;
+  /** True if Rollcall makes the call for itself. It gets no span. */
+  readonly isInternal?: boolean;
 }
 
 /** Estimated memory of a call besides its arguments: promises, closures and its queue entry. */
@@ -66,6 +69,7 @@ export class ObjectCall implements RoutedCall {
   request: HostRequest;
   readonly promise: Promise<unknown>;
   readonly signal: AbortSignal | undefined;
+  readonly span: string | undefined;
   readonly #cluster: Cluster;
   readonly #routes: CallRouter;
   readonly #settings: CallSettings;
@@ -92,6 +96,7 @@ export class ObjectCall implements RoutedCall {
     shard: number,
     settings: CallSettings,
     request: HostRequest,
+    span: Span | undefined,
   ) {
     const { signal, timeoutMs } = settings;
     this.#cluster = cluster;
@@ -105,6 +110,9 @@ export class ObjectCall implements RoutedCall {
       this.#resolve = resolve;
       this.#reject = reject;
     });
+    this.span = span?.context;
+    span?.endWith(this.promise);
+    cluster.outgoing.began();
     if (!cluster.pending.hasRoom(memoryOf(request))) {
       this.fail(cluster.pending.error("Waiting requests take too much memory"));
       return;
@@ -233,6 +241,7 @@ export class ObjectCall implements RoutedCall {
     const isUnknown = this.#settings.ageMs !== undefined || (outcome === "none" && this.#wasRepeated);
     const value = isUnknown ? "unknown" : outcome;
     if (error instanceof RollcallError) Object.defineProperty(error, "outcome", { value, enumerable: true });
+    this.#cluster.outgoing.failed(error);
     this.#reject(error);
   }
 
@@ -271,6 +280,7 @@ export class ObjectCall implements RoutedCall {
 
   readonly #abort = (): void => {
     this.#end();
+    this.#cluster.outgoing.failed(this.signal?.reason);
     this.#reject(this.signal?.reason);
   };
 

@@ -43,6 +43,7 @@ import { Ownership } from "./ownership.ts";
 import { SentBackCalls } from "./sent-back-calls.ts";
 import { ShardCloser, type ShardCloserHost } from "./shard-closer.ts";
 import { SplitDetector } from "./split-detector.ts";
+import { TypeObserver } from "./type-observer.ts";
 
 /** Ownership changes within this window are published in one update. */
 const PUBLISH_DELAY_MS = 2;
@@ -75,6 +76,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   readonly object: ObjectTableHost["object"];
   readonly probe: CycleProbe;
   readonly table: ObjectTable;
+  readonly observer: TypeObserver;
   runningTurns = 0;
   readonly #settings: HostSettings;
   readonly #process: Process;
@@ -110,6 +112,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     this.#rejoins = cluster.rejoins();
     this.#splits = new SplitDetector(cluster);
     this.table = new ObjectTable(this);
+    this.observer = new TypeObserver(cluster, settings, (id) => this.table.slotOf(id)?.turns);
     this.#process = cluster.spawn((message, context) => this.#handle(readRequest(message), context), {
       concurrency: HOST_CONCURRENCY,
       onNotice: (notice) => (notice.kind === "draining" ? this.close() : this.#ownership.onNotice(notice)),
@@ -393,8 +396,9 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
         const notify = (isOwned: boolean): void =>
           resolve(isOwned ? this.#call(request, key, shard, context) : sendBack());
         const { mailbox } = this.cluster;
-        if (!this.#ownership.acquire(shard, { isAwaited: context.isAwaited, notify }))
-          resolve([FULL, "mailbox", mailbox]);
+        if (this.#ownership.acquire(shard, { isAwaited: context.isAwaited, notify })) return;
+        this.observer.metrics.refused(undefined, "mailbox");
+        resolve([FULL, "mailbox", mailbox]);
       });
     }
     // A watch must never run a call.
@@ -403,8 +407,8 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
       return [NO_METHOD, [...Object.keys(calls), ...Object.keys(reads)]];
     const text = textOfKey(key);
     const begin = chain.findIndex(([ofType, ofKey]) => ofType === type && ofKey === text);
-    if (isCall && begin !== -1) return [CYCLE, chain.slice(begin)];
     const call = new IncomingCall(this, request, context, type, sendBack);
+    if (isCall && begin !== -1) return call.refuse([CYCLE, chain.slice(begin)]);
     if (call.caller === undefined || this.cluster.runQueue.admits(call.caller))
       this.table.deliver({ type, key, shard }, call);
     else call.refuse(timeoutRefusal(call));

@@ -2,33 +2,46 @@ import { monotonicNow } from "../../kernel/clock.ts";
 import { Envelope, Value } from "../../kernel/value.ts";
 import type { BlockedCall } from "../../runtime/callbacks.ts";
 import { callerOf, discardMessage } from "../../runtime/handler-context.ts";
+import type { Span } from "../../runtime/tracer.ts";
 import type { HandlerContext } from "../../runtime/types.ts";
+import { isTraceContext } from "../../wire/trace-context.ts";
 import { readArguments } from "../arguments.ts";
 import type { Cluster } from "../cluster.ts";
 import {
   type CallLink,
   type CallRequest,
+  CYCLE,
   FULL,
   type HostReply,
   MOVED,
   NOT_OWNER,
+  NOT_STARTED,
   PARTLY_SAVED,
   RETURNED,
   VALUE,
   WATCHED,
   type WatchRequest,
 } from "../messages.ts";
+import type { TypeMetrics } from "../metrics.ts";
+import { textOfKey } from "../shards.ts";
 import type { Turn } from "../turn.ts";
 import type { AnyDefinition, Self } from "../types.ts";
 import type { Activation } from "./activation/activation.ts";
 import { refusalOf, timeoutRefusal } from "./activation/turn-backlog.ts";
 import { WaitingReads } from "./activation/waiting-reads.ts";
 import { type PendingRequest, replyDeadline } from "./starting-object.ts";
+import type { TypeObserver } from "./type-observer.ts";
 
 /** Bytes of the array header and reply kind that precede a read's result. The size limit is checked on the whole reply. */
 const READ_OVERHEAD_BYTES = 2;
 
 const NO_ARGUMENTS = new Uint8Array(0);
+
+interface CallHost {
+  readonly cluster: Cluster;
+  readonly definition: AnyDefinition;
+  readonly observer: TypeObserver;
+}
 
 /** An incoming call or read on the host's side, from its admission until its reply. */
 export class IncomingCall implements PendingRequest, Turn {
@@ -41,6 +54,11 @@ export class IncomingCall implements PendingRequest, Turn {
   readonly answerByMs: number | undefined;
   /** Resolves with the reply, or rejects with the error that the call threw. */
   readonly answered: Promise<HostReply | Envelope<HostReply>>;
+  readonly span: Span | undefined;
+  readonly #metrics: TypeMetrics;
+  /** When the call arrived. For a watch, when its read began: the wait for a change is not latency. */
+  #sinceMs: number;
+  #phase: "waiting" | "running" | "replied" = "waiting";
   readonly #definition: AnyDefinition;
   readonly #context: HandlerContext;
   readonly #watch: WatchRequest | undefined;
@@ -53,8 +71,8 @@ export class IncomingCall implements PendingRequest, Turn {
   #reject: (error: unknown) => void = () => undefined;
 
   constructor(
-    { cluster, definition }: { readonly cluster: Cluster; readonly definition: AnyDefinition },
-    [, , method, args, id, chain, , , ageMs, watch]: CallRequest,
+    { cluster, definition, observer }: CallHost,
+    [, key, method, args, id, chain, , , ageMs, watch, parent]: CallRequest,
     context: HandlerContext,
     type: string,
     onSentBack: () => void,
@@ -67,7 +85,13 @@ export class IncomingCall implements PendingRequest, Turn {
     const caller = callerOf(context);
     this.#context = context;
     this.isAwaited = context.isAwaited;
-    this.answerByMs = caller && replyDeadline(caller.expiresAtMs, monotonicNow(cluster.clock));
+    this.#sinceMs = monotonicNow(cluster.clock);
+    this.answerByMs = caller && replyDeadline(caller.expiresAtMs, this.#sinceMs);
+    this.#metrics = observer.metrics;
+    if (watch === undefined) this.#metrics.mailboxBytes += args.length;
+    this.span = isTraceContext(parent)
+      ? cluster.tracer?.start({ kind: "handleCall", type, key: textOfKey(key), method }, parent)
+      : undefined;
     this.#definition = definition;
     this.name = method;
     this.caller = caller;
@@ -104,11 +128,20 @@ export class IncomingCall implements PendingRequest, Turn {
   }
 
   run(self: Self<unknown>): unknown {
+    this.#leaveMailbox("running");
+    // The activation has just read the clock.
+    this.#metrics.queueWait.record((this.#activation?.usedAtMs ?? this.#sinceMs) - this.#sinceMs);
+    return this.span === undefined ? this.#invoke(self) : this.span.enter(this.#invoke.bind(this, self));
+  }
+
+  #invoke(self: Self<unknown>): unknown {
     const args = readArguments(this.#args);
     return this.#definition.calls[this.name]?.(self, ...(args as never[]));
   }
 
   awaitSave(): void {
+    // A repeat of a call with an `id` gets here without having run.
+    this.#leaveMailbox("running");
     // Release everything that still references the arguments.
     this.#args = NO_ARGUMENTS;
     this.#onSentBack = undefined;
@@ -117,25 +150,81 @@ export class IncomingCall implements PendingRequest, Turn {
 
   answer({ bytes }: Value): void {
     const turn = this.id === undefined ? undefined : this.#activation?.saver.turn;
-    this.#resolve(new Envelope<HostReply>(turn === undefined ? [RETURNED, bytes] : [RETURNED, bytes, turn]));
+    this.#succeed(new Envelope<HostReply>(turn === undefined ? [RETURNED, bytes] : [RETURNED, bytes, turn]));
   }
 
   fail(error: unknown, hasSaved: boolean): void {
     // Wait for pending saves, because the error may reveal changes made by earlier calls.
     this.#activation?.saver.whenSaved(
-      () => (hasSaved ? this.#resolve([PARTLY_SAVED, error]) : this.#reject(error)),
+      () => {
+        this.#recordError(error);
+        if (hasSaved) this.#resolve([PARTLY_SAVED, error]);
+        else this.#reject(error);
+      },
       (outcome) => this.reportUnsaved(hasSaved ? outcome : "unsaved"),
     );
   }
 
   reportUnsaved(...[outcome, isFinal]: Parameters<Turn["reportUnsaved"]>): void {
+    if (this.#recordReply()) this.#metrics.method(this.name).failures.increment("OBJECT_MOVED");
+    this.span?.fail(undefined, "OBJECT_MOVED");
     this.#resolve([MOVED, outcome, isFinal]);
   }
 
-  refuse(answer: HostReply): void {
+  refuse(answer: HostReply): HostReply {
     if (answer[0] === NOT_OWNER) this.#onSentBack?.();
     if (answer[0] === FULL && answer[1] === "timeoutMs" && this.isAwaited()) this.#cluster.onShed(this.#type);
+    this.#recordRefusal(answer);
     this.#resolve(answer);
+    return answer;
+  }
+
+  #succeed(reply: Envelope<HostReply>): void {
+    this.#recordReply();
+    this.span?.end();
+    this.#resolve(reply);
+  }
+
+  #failRead(error: unknown): void {
+    this.#recordError(error);
+    this.#reject(error);
+  }
+
+  #leaveMailbox(phase: "running" | "replied"): void {
+    if (this.#phase === "waiting" && this.#watch === undefined)
+      this.#metrics.mailboxBytes -= this.#args.length;
+    if (this.#phase !== "replied") this.#phase = phase;
+  }
+
+  /** Counts the call and its latency. Returns false if it has been counted before. */
+  #recordReply(): boolean {
+    if (this.#phase === "replied") return false;
+    this.#leaveMailbox("replied");
+    const { calls, latency } = this.#metrics.method(this.name);
+    calls.increment();
+    latency.record(monotonicNow(this.#cluster.clock) - this.#sinceMs);
+    return true;
+  }
+
+  #recordError(error: unknown): void {
+    if (this.#recordReply()) this.#metrics.method(this.name).failures.incrementFor(error);
+    this.span?.fail(error);
+  }
+
+  /** A call that is sent back is counted by its next host. A watch counts only when its read runs. */
+  #recordRefusal(answer: HostReply): void {
+    if (this.#phase === "replied") return;
+    const name = this.#watch === undefined ? this.name : undefined;
+    if (answer[0] === NOT_STARTED && name !== undefined) this.#recordError(answer[1]);
+    else if (answer[0] === FULL) {
+      this.#metrics.refused(name, answer[1]);
+      this.span?.fail(undefined, "LIMIT_EXCEEDED");
+    } else if (answer[0] === CYCLE) {
+      this.#metrics.notBegun(this.name, "CALL_CIRCLE");
+      this.span?.fail(undefined, "CALL_CIRCLE");
+    }
+    this.#leaveMailbox("replied");
+    this.span?.end();
   }
 
   #queue(activation: Activation): void {
@@ -156,7 +245,9 @@ export class IncomingCall implements PendingRequest, Turn {
   /** Answers from the last saved state, without waiting for calls. */
   #read(activation: Activation): void {
     const { saver, state } = activation;
-    const sendBack = (): void => this.refuse([NOT_OWNER, activation.id.shard]);
+    const sendBack = (): void => void this.refuse([NOT_OWNER, activation.id.shard]);
+    this.#leaveMailbox("running");
+    if (this.#watch !== undefined) this.#sinceMs = monotonicNow(this.#cluster.clock);
     const { readsUnsaved } = state;
     const version = this.#watch && activation.waitingReads?.version;
     const answer = (value: unknown): void => {
@@ -169,24 +260,26 @@ export class IncomingCall implements PendingRequest, Turn {
               Value.encode(value, this.#cluster.messageLimit, "answer").bytes,
             ]);
       if (!readsUnsaved) {
-        this.#resolve(reply);
+        this.#succeed(reply);
         return;
       }
       state.ensureSavedForRead();
-      saver.whenSaved(() => this.#resolve(reply), sendBack);
+      saver.whenSaved(() => this.#succeed(reply), sendBack);
     };
     try {
       const read = this.#definition.reads?.[this.name];
       const args = readArguments(this.#args) as never[];
+      const { span } = this;
+      const run = (): unknown => read?.(state.forReads() as never, ...args);
       const result = activation.runUnqueued(
         this.name,
-        () => read?.(state.forReads() as never, ...args),
+        span === undefined ? run : () => span.enter(run),
         this.caller,
       );
-      if (result instanceof Promise) result.then(answer).catch(this.#reject);
+      if (result instanceof Promise) result.then(answer).catch((error) => this.#failRead(error));
       else answer(result);
     } catch (error) {
-      this.#reject(error);
+      this.#failRead(error);
     }
   }
 }

@@ -407,7 +407,7 @@ export class ObjectTable {
       return { turn: 0n, record: this.#handed.get(id.shard, text)[0] };
     }
     try {
-      const claimed = await this.#loader.load(id, token, {
+      const loading = this.#loader.load(id, token, {
         isAwaited: () => starting.turns.some((request) => request.isAwaited()),
         onFailed: (error) => {
           starting.failure = error;
@@ -416,6 +416,7 @@ export class ObjectTable {
           this.#alarmStarts.loaded(text);
         },
       });
+      const claimed = await this.#host.observer.traceLoad(starting, loading);
       if (claimed === "full" || claimed?.record === undefined) return claimed;
       return { turn: claimed.turn, record: ownCopy(claimed.record) };
     } finally {

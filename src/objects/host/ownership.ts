@@ -3,6 +3,7 @@ import type { Notice } from "../../global/types.ts";
 import { type Cancel, monotonicNow, pause } from "../../kernel/clock.ts";
 import { LimitExceededError, messageOf } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
+import { asInternal } from "../../kernel/internal.ts";
 import type { ImmediateResolver } from "../../resolve/resolvers.ts";
 import type { Process } from "../../runtime/types.ts";
 import type { Cluster, ShardLease, ShardLeases, ShardNames } from "../cluster.ts";
@@ -208,7 +209,7 @@ export class Ownership {
     try {
       const { names, strictNames } = await this.#names();
       const lease = strict
-        ? await strictNames.register(this.#nameOf(shard), process, { ...wait, onLost: "notify" })
+        ? await strictNames.register(this.#nameOf(shard), process, asInternal({ ...wait, onLost: "notify" }))
         : undefined;
       if (!strict) await names.register(this.#nameOf(shard), process, wait);
       this.#shards.set(shard, { phase: "held", lease });

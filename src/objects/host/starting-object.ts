@@ -1,5 +1,6 @@
 import { type Cancel, type Clock, monotonicNow } from "../../kernel/clock.ts";
 import { type BlockedCall, stillRunningMessage } from "../../runtime/callbacks.ts";
+import type { Span } from "../../runtime/tracer.ts";
 import {
   type CycleProbe,
   DeadlockDetector,
@@ -29,6 +30,7 @@ export interface PendingRequest extends QueuedCall {
   readonly caller?: BlockedCall | undefined;
   /** The latest time to reply before the caller times out, on the monotonic clock. */
   readonly answerByMs?: number | undefined;
+  readonly span?: Span | undefined;
   /** True if the request is still needed. */
   isAwaited(): boolean;
   perform(activation: Activation): void;

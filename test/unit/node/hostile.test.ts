@@ -37,16 +37,23 @@ describe("a member that has gone bad", () => {
     const own = makePid(bad.parts.core.self, 1);
     const payload = pack("hi");
     for (const from of [process.pid, own]) {
-      await say(repeatedStream({ kind: "send", to, from, holding }), payload);
+      await say(repeatedStream({ kind: "send", to, from, holding, span: undefined }), payload);
       await say(
-        repeatedStream({ kind: "group", scope: "default", group: "g", from, except: undefined }),
+        repeatedStream({
+          kind: "group",
+          scope: "default",
+          group: "g",
+          from,
+          except: undefined,
+          span: undefined,
+        }),
         payload,
       );
       await say(
         USER,
         userMessages.encode({
           ...{ kind: "call", to, call: 1, timeoutMs: 100, payload, from, holding },
-          ...{ sentAtMs: undefined, chain: undefined },
+          ...{ sentAtMs: undefined, chain: undefined, span: undefined },
         }),
       );
     }
@@ -72,7 +79,7 @@ describe("a member that has gone bad", () => {
 
   test("a member that has gone bad cannot harm a node by any bytes: they are dropped and counted, and what is sound arrives", async () => {
     const { good, say, seen, shells, to } = await setUp("hostile bytes");
-    const sound = repeatedStream({ kind: "send", to, from: undefined, holding });
+    const sound = repeatedStream({ kind: "send", to, from: undefined, holding, span: undefined });
     const streams: Stream[] = [
       USER,
       STATE,
@@ -168,7 +175,13 @@ describe("a member that has gone bad", () => {
   test("a member that has gone bad floods one mailbox, and the rest goes on", async () => {
     const { bad, good, seen, shells } = await setUp("flood");
     const slow = good.spawn(() => new Promise(() => {}), { mailbox: 5 });
-    const stream = repeatedStream({ kind: "send", to: serialOfPid(slow.pid), from: undefined, holding });
+    const stream = repeatedStream({
+      kind: "send",
+      to: serialOfPid(slow.pid),
+      from: undefined,
+      holding,
+      span: undefined,
+    });
     for (let count = 0; count < 1_000; count += 1) bad.parts.core.outbox.sendTo(good.id, stream, pack(count));
     good.groups.publish("g", "fine");
     await shells.run(20);
@@ -199,7 +212,13 @@ describe("a stranger", () => {
     expect(nodeOfPid(pid)).toBe(good.id);
     shells.network.heal();
     shells.network.pause("other");
-    const stream = repeatedStream({ kind: "send", to: serialOfPid(pid), from: undefined, holding });
+    const stream = repeatedStream({
+      kind: "send",
+      to: serialOfPid(pid),
+      from: undefined,
+      holding,
+      span: undefined,
+    });
     other.parts.core.outbox.sendTo(good.id, stream, pack("boo"));
     other.parts.core.outbox.flush();
     await shells.run(1_000);

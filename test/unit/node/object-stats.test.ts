@@ -27,6 +27,8 @@ test("stats tell what a node hosts, and what became of its objects", async () =>
     refusedStarts: 0,
     evictions: 0,
     bytes: 0,
+    watches: 0,
+    byType: {},
   });
   const kept = memoryObjects();
   let failures = 2;
@@ -48,6 +50,8 @@ test("stats tell what a node hosts, and what became of its objects", async () =>
     refusedStarts: 0,
     evictions: 0,
     bytes: expect.any(Number),
+    watches: 0,
+    byType: { counter: expect.any(Object) },
   });
   await expect(shells.until(a.object(Counter, "three").add(1))).rejects.toThrow("maxObjects");
   expect(a.stats().objects).toMatchObject({ active: 2, refusedStarts: 1 });

@@ -9,6 +9,7 @@ import { SentBackCalls } from "../../../src/objects/host/sent-back-calls.ts";
 import { CALL, type HostReply, type HostRequest, NOT_OWNER, VALUE } from "../../../src/objects/messages.ts";
 import { Objects } from "../../../src/objects/objects.ts";
 import { bitsOf, SHARDS, shardOf } from "../../../src/objects/shards.ts";
+import { OutgoingCalls } from "../../../src/runtime/metrics.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 const HOST: HostView = {
@@ -46,6 +47,7 @@ test.each([
     clock,
     random: new SeededRandom("in order"),
     counts: new ObjectCounts(),
+    outgoing: new OutgoingCalls(undefined, "object"),
     mailbox: 10,
     pending: new ByteBudget("pendingBytes", 2 ** 20),
     hosts: () => [HOST],

@@ -74,6 +74,7 @@ function setUp() {
     },
     checkReason,
     beforeHandler: () => {},
+    traced: (handler) => handler,
     tokenOf: () => undefined,
   };
   let serial = 0;

@@ -6,12 +6,14 @@ import type { Key, ObjectId } from "../../store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 import type { Caller } from "../../turn.ts";
 import type { AnyDefinition, AnyObjectType, ObjectCallOptions, Remote, StopReason } from "../../types.ts";
+import type { TypeObserver } from "../type-observer.ts";
 
 /** The services that an activation needs from its host. */
 export interface ActivationHost<Activation> {
   readonly cluster: Cluster;
   readonly definition: AnyDefinition;
   readonly store: StoreClient | undefined;
+  readonly observer: TypeObserver;
   /** Size limit for the result of a call. */
   readonly resultLimit: ByteLimit;
   /** Number of activations that are running a call or hook. The activations update it. */

@@ -14,6 +14,7 @@ import type { Claimed, Key, ObjectId } from "../../store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 import { callbackName, callersOf, hookTurn, type Turn } from "../../turn.ts";
 import type { AnyObjectType, ObjectCallOptions, Remote, Self, StopReason } from "../../types.ts";
+import type { TypeObserver } from "../type-observer.ts";
 import type { ActivationHost } from "./activation-host.ts";
 import { answerWhenSaved, runWhenSaved } from "./after-save.ts";
 import { Alarm, type AlarmOwner } from "./alarm.ts";
@@ -112,6 +113,10 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
 
   get counts(): ObjectCounts {
     return this.#host.cluster.counts;
+  }
+
+  get observer(): TypeObserver {
+    return this.#host.observer;
   }
 
   get store(): StoreClient | undefined {
@@ -340,7 +345,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       const turn = this.#mustStart
         ? deferredStartTurn(this, this.#host.definition)
         : nextTurn(this, this.#host.cluster);
-      if (turn !== undefined) this.#runTurn(turn);
+      if (turn !== undefined) this.#runTurn(this.observer.hook(this.id, turn));
     }
     return false;
   }
@@ -421,7 +426,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     if (effects.length > 0 || (caller !== undefined && this.state.isInUse)) this.state.ensureSaved();
     // Without a store, effects run at once. Close `self` first, so that they cannot use it, just as with a store.
     this.#running?.self.close();
-    if (effects.length > 0) runWhenSaved(this, effects, this.state.committed);
+    if (effects.length > 0) runWhenSaved(this, effects, this.state.committed, turn.span);
     answerWhenSaved(this, turn, answer);
     this.#finishTurn();
   }
@@ -458,7 +463,8 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
   #runHook(name: string, run: Turn["run"]): Promise<void> {
     return new Promise((resolve, reject) => {
       const done = (): void => resolve();
-      this.#runTurn(hookTurn(name, { run, answer: done, fail: reject, reportUnsaved: done }));
+      const turn = hookTurn(name, { run, answer: done, fail: reject, reportUnsaved: done });
+      this.#runTurn(this.observer.hook(this.id, turn));
     });
   }
 

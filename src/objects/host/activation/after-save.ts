@@ -1,6 +1,7 @@
 import { runCaught } from "../../../kernel/user-code.ts";
 import type { Value } from "../../../kernel/value.ts";
 import type { RunQueue } from "../../../runtime/run-queue.ts";
+import type { Span } from "../../../runtime/tracer.ts";
 import type { Turn } from "../../turn.ts";
 import type { MemoryAccount } from "./memory-account.ts";
 import type { Saver } from "./saver.ts";
@@ -48,7 +49,12 @@ export function answerWhenSaved(owner: Owner, turn: Turn, answer: Value): void {
 }
 
 /** Runs the effects of `self.after` once all changes so far are saved. */
-export function runWhenSaved(owner: Owner, effects: readonly Effect[], snapshot: Snapshot): void {
+export function runWhenSaved(
+  owner: Owner,
+  effects: readonly Effect[],
+  snapshot: Snapshot,
+  span: Span | undefined,
+): void {
   const state = effects.every(ignoresState) ? undefined : snapshot;
   const bytes = WAITING_BYTES.effect * effects.length + (state?.bytes.length ?? 0);
   owner.account.addBacklog(bytes);
@@ -56,8 +62,9 @@ export function runWhenSaved(owner: Owner, effects: readonly Effect[], snapshot:
     () => {
       for (const [index, effect] of effects.entries())
         defer(owner, () => {
+          const run = (): unknown => effect(state?.readOnly() as never);
           runCaught(
-            () => owner.runUnqueued("after", () => effect(state?.readOnly() as never)),
+            () => owner.runUnqueued("after", span === undefined ? run : () => span.enter(run)),
             (error) => owner.warn(EFFECT_FAILED, error),
           );
           if (index === effects.length - 1) owner.account.releaseBacklog(bytes);

@@ -1,5 +1,6 @@
 import { type Clock, monotonicNow } from "../../../kernel/clock.ts";
 import type { Outcome } from "../../../kernel/errors.ts";
+import type { Span } from "../../../runtime/tracer.ts";
 import type { ObjectCounts } from "../../counts.ts";
 import type { Claimed, ObjectId, ObjectRecord } from "../../store.ts";
 import type { StoreJob } from "../../stores/client/backlog.ts";
@@ -7,6 +8,7 @@ import { LateReply } from "../../stores/client/late-reply.ts";
 import { readSave } from "../../stores/client/replies.ts";
 import { type StoreResult, saveTimeoutMs } from "../../stores/client/send-to-store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
+import type { TypeObserver } from "../type-observer.ts";
 import { type Save, SaveTracker } from "./save-tracker.ts";
 
 /** Retry backoff for failed saves. */
@@ -19,6 +21,9 @@ export interface SaverOwner {
   readonly id: ObjectId;
   readonly clock: Clock;
   readonly counts: ObjectCounts;
+  readonly observer: TypeObserver;
+  /** The running call or hook. */
+  readonly turn: { readonly span?: Span | undefined } | undefined;
   /** Undefined if the type has no store. Changes then count as saved immediately. */
   readonly store: StoreClient | undefined;
   /** Called after a save has completed and its waiters have run. */
@@ -101,7 +106,8 @@ export class Saver {
 
   change(record: ObjectRecord | undefined): void {
     this.#tracker.change(record);
-    const { store } = this.#owner;
+    const { id, observer, store, turn } = this.#owner;
+    if (store !== undefined && turn?.span !== undefined) observer.startSave(id, turn.span);
     if (store === undefined) {
       this.#tracker.begin();
       this.#confirm();
@@ -142,10 +148,11 @@ export class Saver {
 
   /** Never rejects. */
   async #saveAll(client: StoreClient): Promise<void> {
-    const { clock, counts } = this.#owner;
+    const { clock, counts, id, observer } = this.#owner;
     const tracker = this.#tracker;
     while (!tracker.isSaved && !tracker.isClosed) {
       let save: Save | undefined;
+      let spans: readonly Span[] | undefined;
       const sinceMs = monotonicNow(clock);
       this.#queued = {
         isRetry: false,
@@ -157,13 +164,16 @@ export class Saver {
         send: (request) => {
           this.#queued = undefined;
           save = tracker.begin();
-          return save && client.store.save(this.#owner.id, this.#turn, save.seq, save.record, request);
+          spans = save && observer.takeSaves(id);
+          return save && client.store.save(id, this.#turn, save.seq, save.record, request);
         },
         read: readSave,
       };
       const first = await client.saves.submit(this.#queued);
       if (first === undefined || save === undefined) break;
       const result = "answer" in first ? first.answer : await this.#retry(client, save, first);
+      if (spans !== undefined) endSaves(spans, result === "saved");
+      if (result === "saved") observer.metrics.saveLatency.record(monotonicNow(clock) - sinceMs);
       if (result === "saved") counts.saves += 1;
       else if (result === "superseded") counts.failedSaves += 1;
       if (this.#isEnded) break;
@@ -173,6 +183,7 @@ export class Saver {
         this.#owner.onSuperseded();
       }
     }
+    endSaves(observer.takeSaves(id), tracker.isSaved);
     this.#isSaving = false;
   }
 
@@ -208,6 +219,13 @@ export class Saver {
       attempt = late.reply ?? (await late.race(client.saves.submit(job)));
     }
     return attempt?.answer;
+  }
+}
+
+function endSaves(spans: readonly Span[], isSaved: boolean): void {
+  for (const span of spans) {
+    if (isSaved) span.end();
+    else span.fail(undefined, "OBJECT_MOVED");
   }
 }
 

@@ -1,0 +1,40 @@
+import { isInternal } from "../kernel/internal.ts";
+import type { Delivery } from "../runtime/delivery.ts";
+import { codeOf } from "../runtime/metrics.ts";
+import type { Operation } from "../runtime/telemetry.ts";
+import type { Span, Tracer } from "../runtime/tracer.ts";
+import type { Handler, HandlerContext } from "../runtime/types.ts";
+
+/** Starts the span of an outgoing message, unless it is Rollcall's own. The address has not been validated yet. */
+export function startOutgoing(
+  tracer: Tracer,
+  kind: Operation["kind"],
+  to: unknown,
+  options: unknown,
+): Span | undefined {
+  if (isInternal(options)) return undefined;
+  const { group, name, pid = to, strictName } = Object(to) as Readonly<Record<string, unknown>>;
+  return tracer.start({ kind, name: textOf(name ?? strictName ?? group), pid: textOf(pid) });
+}
+
+function textOf(value: unknown): string | undefined {
+  return typeof value === "string" ? value : undefined;
+}
+
+const spansOfHandlers = new WeakMap<HandlerContext, Span>();
+
+/** Wraps a handler for one traced message. The wrapper runs in the handler's empty context, so the span ends with that context. */
+export function tracedHandler(tracer: Tracer, handler: Handler, { reply, trace }: Delivery): Handler {
+  return (message, context) => {
+    const kind = reply === undefined ? "handleMessage" : "handleCall";
+    const span = tracer.start({ kind, name: trace?.destination, pid: context.self.pid }, trace?.context);
+    if (span === undefined) return handler(message, context);
+    spansOfHandlers.set(context, span);
+    return span.cover(() => span.enter(() => handler(message, context)), codeOf);
+  };
+}
+
+/** Records an error that a wrapper of the user's function has caught, so that the handler itself does not throw. */
+export function failSpanOf(context: HandlerContext, error: unknown): void {
+  spansOfHandlers.get(context)?.fail(error);
+}

@@ -1,0 +1,66 @@
+/** The option `telemetry` of `startNode`. `openTelemetry()` from `rollcall/otel` returns one. */
+export interface Telemetry {
+  /** Called once for each node, while it starts. */
+  attach(node: TelemetryNode): NodeTelemetry;
+}
+
+/** What a `Telemetry` knows about its node. */
+export interface TelemetryNode {
+  readonly name: string;
+  readonly cluster: string;
+  /** Returns the size of the arguments of waiting calls, by object type. */
+  mailboxBytes(): ReadonlyMap<string, number>;
+}
+
+/** Receives the spans and measurements of one node. If a method throws, the node logs a warning and carries on. */
+export interface NodeTelemetry {
+  /** @param parent a span of this node, or the `context` of a span on any node. If undefined, the caller's active span */
+  startSpan(operation: Operation, parent: TelemetrySpan | string | undefined): TelemetrySpan;
+  /** Calls `run` at once, within the trace that `context` names. `context` comes from a client, and may be malformed. */
+  resume(context: string, run: () => void): void;
+  /** Called once for each series. Returns the function that receives its increments, or its durations in milliseconds. */
+  series(metric: MetricName, labels: Readonly<Record<string, string>>): (value: number) => void;
+  /** Called when the node has stopped, or has failed to start. */
+  detach(): void;
+}
+
+export interface TelemetrySpan {
+  /** A W3C `traceparent`, optionally followed by a space and a `tracestate`. At most 512 characters. Undefined without a trace. */
+  readonly context: string | undefined;
+  /** Calls `run` at once, with this span as the active one. */
+  enter(run: () => void): void;
+  end(failure: { readonly code: string; readonly error: unknown } | undefined): void;
+}
+
+export type MetricName =
+  | "calls"
+  | "call.failures"
+  | "object.calls"
+  | "object.call.failures"
+  | "object.call.duration"
+  | "object.queue.wait"
+  | "object.save.duration"
+  | "object.refusals";
+
+/** What a span covers. */
+export interface Operation {
+  readonly kind:
+    | "call"
+    | "multicall"
+    | "handleCall"
+    | "send"
+    | "publish"
+    | "broadcast"
+    | "handleMessage"
+    | "hook"
+    | "load"
+    | "save"
+    | "register";
+  /** A name, strict name, group or topic. */
+  readonly name?: string | undefined;
+  readonly pid?: string | undefined;
+  /** For an object: its type, its key as text, and the call, read or hook. */
+  readonly type?: string | undefined;
+  readonly key?: string | undefined;
+  readonly method?: string | undefined;
+}

@@ -95,7 +95,26 @@ export type {
 export type { ObjectStats } from "./objects/counts.ts";
 export { checked, defineObject, objectNamed } from "./objects/define.ts";
 export type { MethodStats, ObjectTypeStats } from "./objects/metrics.ts";
-export type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore, StoreRequest } from "./objects/store.ts";
+export { NotHostedError, NotSupportedError } from "./objects/states/errors.ts";
+export type {
+  SavedState,
+  StateExportOptions,
+  StateImportOptions,
+  StateImportResult,
+  StateLines,
+  StateListOptions,
+  States,
+} from "./objects/states/types.ts";
+export type {
+  Claimed,
+  Key,
+  KeyPage,
+  KeyQuery,
+  ObjectId,
+  ObjectRecord,
+  ObjectStore,
+  StoreRequest,
+} from "./objects/store.ts";
 export { fileObjects } from "./objects/stores/file.ts";
 export { memoryObjects } from "./objects/stores/memory.ts";
 export type {

@@ -30,7 +30,7 @@ export function addExamples(command: Command, lines: readonly string[]): Command
 
 /** Merges the global flags with the command's own flags, which take precedence. */
 export function flagsOf<F extends CommonFlags>(command: Command): F {
-  return { ...command.parent?.opts(), ...command.opts() } as F;
+  return { ...(command.parent && flagsOf(command.parent)), ...command.opts() } as F;
 }
 
 /** Joins the cluster and runs `work`. The library is imported lazily, because help and usage errors do not need it. */

@@ -13,6 +13,7 @@ import {
   TimeoutError,
   UnauthorizedError,
 } from "../kernel/errors.ts";
+import { NotHostedError } from "../objects/states/errors.ts";
 
 /** The exit codes of `rollcall`. They are documented in docs/cli.md, and scripts depend on them. */
 export const EXIT = {
@@ -45,7 +46,7 @@ export class CommandError extends Error {
 
 const EXIT_CODE_BY_ERROR = [
   [EXIT.usage, [InvalidArgumentError, NoLeasesError]],
-  [EXIT.noTarget, [NoSuchNameError, NoSuchProcessError]],
+  [EXIT.noTarget, [NoSuchNameError, NoSuchProcessError, NotHostedError]],
   [
     EXIT.unreachable,
     [BusClosedError, IndeterminateError, NodeDownError, NoQuorumError, TimeoutError, UnauthorizedError],

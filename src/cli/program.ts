@@ -16,6 +16,7 @@ import { addPublish } from "./commands/publish.ts";
 import { addRegister } from "./commands/register.ts";
 import { addSend } from "./commands/send.ts";
 import { addServe } from "./commands/serve.ts";
+import { addStates } from "./commands/states.ts";
 import { addTop } from "./commands/top.ts";
 import { addWatch } from "./commands/watch.ts";
 import { addWhereis } from "./commands/whereis.ts";
@@ -29,6 +30,7 @@ const COMMANDS: readonly AddCommand[] = [
   addNames,
   addGroups,
   addObjects,
+  addStates,
   addWhereis,
   addWatch,
   addJoin,

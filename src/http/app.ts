@@ -15,6 +15,7 @@ import { addHealthRoutes } from "./routes/health.ts";
 import { addObjectRoutes } from "./routes/objects.ts";
 import { addPage } from "./routes/page.ts";
 import { addSessionRoutes } from "./routes/sessions.ts";
+import { addStateRoutes, isStateImport } from "./routes/states.ts";
 import { addStreamRoutes } from "./routes/streams.ts";
 import { describeIssue } from "./schemas.ts";
 import { forwardRequest } from "./sessions/forwarding.ts";
@@ -63,6 +64,7 @@ export function createApp(
   addSessionRoutes(app, parts);
   addClusterRoutes(app, parts);
   addObjectRoutes(app, parts);
+  addStateRoutes(app, parts);
   addStreamRoutes(app, parts);
   addOpenApiDocument(app);
   addPage(app);
@@ -115,7 +117,7 @@ function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
     if (headers["transfer-encoding"] === undefined && Number(headers["content-length"] ?? 0) === 0) {
       // Some HTTP clients send a content type even without a body.
       rawHeaders.delete("content-type");
-    } else {
+    } else if (!isStateImport(c.req)) {
       if (!JSON_MEDIA.test(headers["content-type"] ?? ""))
         throw new ServiceError(
           "UNSUPPORTED_MEDIA_TYPE",

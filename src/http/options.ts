@@ -13,7 +13,7 @@ export interface ServiceOptions {
   readonly host?: string | undefined;
   /** The port to listen on, or 0 for any free port. Default: 4780. */
   readonly port?: number | undefined;
-  /** Bearer tokens and their permissions. Default: none; on loopback, any client may then read and write, but not evict names. */
+  /** Bearer tokens and their permissions. Default: none; on loopback, any client may then read and write, but not evict names or use the routes for states. */
   readonly tokens?: readonly AccessToken[] | undefined;
   /** The scopes that clients may use, besides `default`. The service opens them on the node. */
   readonly scopes?: readonly string[] | undefined;

@@ -17,7 +17,7 @@ export function decodeText(bytes: Uint8Array, declared = "utf-8"): string {
   return text.replace(/[\x80-\x9f]/g, (character) => WINDOWS_1252[character.charCodeAt(0) - 0x80] ?? "");
 }
 
-function detectEncoding([first, second, third]: Uint8Array): string | undefined {
+export function detectEncoding([first, second, third]: Uint8Array): string | undefined {
   if (first === 0xef && second === 0xbb && third === 0xbf) return "utf-8";
   if ((first === 0xff && second === 0xfe) || second === 0) return "utf-16le";
   if ((first === 0xfe && second === 0xff) || first === 0) return "utf-16be";

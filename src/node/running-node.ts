@@ -7,6 +7,7 @@ import { printAs } from "../kernel/print.ts";
 import { checkText } from "../kernel/text.ts";
 import type { NodeEvent, NodeView } from "../monitor/types.ts";
 import type { Objects } from "../objects/objects.ts";
+import type { States } from "../objects/states/types.ts";
 import type { Key } from "../objects/store.ts";
 import type {
   AnyObjectType,
@@ -182,6 +183,11 @@ export class RunningNode implements ClusterNode {
   ): ObjectWatch<Result<Remote<D>[R]>> {
     this.#shell.checkOpen();
     return this.#objects.watch(type, key, read as string, options) as ObjectWatch<Result<Remote<D>[R]>>;
+  }
+
+  states(type: AnyObjectType | string): States {
+    this.#shell.checkOpen();
+    return this.#objects.states(type);
   }
 
   monitor(target: MonitorTarget): Monitor {

@@ -3,6 +3,7 @@ import type { GroupEvent, Member } from "../groups/types.ts";
 import type { RollcallError } from "../kernel/errors.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Down, NodeEvent, NodeView } from "../monitor/types.ts";
+import type { States } from "../objects/states/types.ts";
 import type { Key } from "../objects/store.ts";
 import type {
   AnyObjectType,
@@ -165,6 +166,9 @@ export interface ClusterNode extends AsyncDisposable {
     read: R,
     options?: ObjectWatchOptions<Args<Remote<D>[R]>>,
   ): ObjectWatch<Result<Remote<D>[R]>>;
+
+  /** Lists, shows, deletes, exports and imports the saved states of an object type, through the nodes that host it. */
+  states(type: AnyObjectType | string): States;
 
   /**
    * Reports once when the target dies. It reports immediately if the target is already dead, the name has no holder, or the

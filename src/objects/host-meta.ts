@@ -18,6 +18,8 @@ export interface HostMeta {
   readonly hasTogether?: boolean;
   /** True if the host has ever owned a shard. Missing for nodes of earlier versions. */
   readonly hasServed?: boolean;
+  /** The `version` of the host's definition. Missing for nodes of earlier versions, which have no requests about states. */
+  readonly stateVersion?: number;
 }
 
 export const TOGETHER_DIFFERS =

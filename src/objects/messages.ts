@@ -50,7 +50,20 @@ export type HostRequest =
   /** Continues a search for call cycles from an object. */
   | readonly [kind: typeof PROBE, key: Key, search: CycleSearch]
   /** Releases the waiting read of a watch that has ended. */
-  | readonly [kind: typeof UNWATCH, key: Key, id: string];
+  | readonly [kind: typeof UNWATCH, key: Key, id: string]
+  | StateChunk;
+
+/**
+ * Carries a chunk of a `StateRequest` of `total` bytes, or else asks for the reply from `offset` on. The value that answers the last
+ * chunk, and each such question, is the reply's `[total, chunk]`. Only for hosts that advertise `stateVersion`.
+ */
+export type StateChunk = readonly [
+  kind: typeof STATES,
+  id: string,
+  offset: number,
+  total?: number,
+  chunk?: Uint8Array,
+];
 
 export const CALL = 0;
 export const HANDOVER = 1;
@@ -58,6 +71,7 @@ export const FIND = 2;
 export const REPORT = 3;
 export const PROBE = 4;
 export const UNWATCH = 5;
+export const STATES = 6;
 
 /** Special method name that only starts the object. Hosts that do not know it reply that there is no such method. */
 export const WAKE = "";
@@ -118,6 +132,8 @@ export function readRequest(message: unknown): HostRequest {
     const isCall = kind === CALL && isMethod && Array.isArray(chain) && hasValidId && hasValidQueue;
     if (isCall && (typeof key === "string" || Array.isArray(key))) return message as unknown as HostRequest;
     if (kind === REPORT) return [REPORT];
+    if (kind === STATES && typeof key === "string" && typeof method === "number")
+      return message as unknown as HostRequest;
     if ((kind === FIND || kind === UNWATCH) && (typeof key === "string" || Array.isArray(key)))
       return message as unknown as HostRequest;
     const isProbe = kind === PROBE && typeof method === "object" && method !== null;

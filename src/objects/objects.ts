@@ -19,6 +19,8 @@ import { HostHandle } from "./host/host-handle.ts";
 import { groupOf, hostMetaOf } from "./host-meta.ts";
 import { CALL, type CallLink, type HostReply, NOT_OWNER, PROBE, VALUE } from "./messages.ts";
 import { checkKey, keyOfText, shardOf, shardOfObject, textOfKey } from "./shards.ts";
+import { TypeStates } from "./states/states.ts";
+import type { States } from "./states/types.ts";
 import type { Key, ObjectStore } from "./store.ts";
 import { StoreClient } from "./stores/client/store-client.ts";
 import type { Caller } from "./turn.ts";
@@ -180,6 +182,12 @@ export class Objects {
     const tracer = settings.isInternal === true ? undefined : this.#cluster.tracer;
     const span = tracer?.start({ kind: "call", type, key: textOfKey(key), method });
     return new ObjectCall(this.#cluster, this.#routerFor(type), shard, settings, question, span).promise;
+  }
+
+  /** @throws InvalidArgumentError */
+  states(type: AnyObjectType | string): States {
+    const name = typeof type === "string" ? checkText(type, "type", 200) : checkType(type).name;
+    return new TypeStates(this.#cluster, name, (shard) => this.#routerFor(name).liveOwnerOf(shard));
   }
 
   /** Looks up the object's current pid without starting it. Undefined if the object is not running. */

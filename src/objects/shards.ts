@@ -29,6 +29,10 @@ export function checkKey(key: unknown, path = "key"): Key {
   );
 }
 
+export function isKey(key: unknown): key is Key {
+  return typeof key === "string" || (Array.isArray(key) && key.every((part) => typeof part === "string"));
+}
+
 /** Returns a unique string for each key. Arrays, and strings that look like JSON, are written as JSON. */
 export function textOfKey(key: Key): string {
   return typeof key === "string" && !/^["[]/.test(key) ? key : JSON.stringify(key);
@@ -36,6 +40,16 @@ export function textOfKey(key: Key): string {
 
 export function keyOfText(text: string): Key {
   return /^["[]/.test(text) ? (JSON.parse(text) as Key) : text;
+}
+
+/** Reads a key that a person has typed: a JSON array of strings, a JSON string, or else the text itself. */
+export function keyOfInput(text: string): Key {
+  try {
+    const key: unknown = keyOfText(text);
+    return isKey(key) ? key : text;
+  } catch {
+    return text;
+  }
 }
 
 /** @param affinityKey the object's key, or the result of `together` for it */

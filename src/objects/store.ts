@@ -26,6 +26,25 @@ export interface Claimed {
   readonly record?: ObjectRecord | undefined;
 }
 
+/** Selects a page of the keys that have a state. */
+export interface KeyQuery {
+  /** Only keys that start with this. Of an array key, the first string counts. */
+  readonly prefix: string;
+  /** `next` of the previous page. */
+  readonly after?: string | undefined;
+  /** The most keys on the page. */
+  readonly limit: number;
+}
+
+export interface KeyPage {
+  /** May be short or empty although `next` is set. */
+  readonly keys: readonly Key[];
+  /** The cursor of the next page. Undefined on the last one. */
+  readonly next?: string | undefined;
+  /** One message for each stored object whose key cannot be read. */
+  readonly unreadable?: readonly string[] | undefined;
+}
+
 /** The deadline of one request to a store. A store may ignore it. */
 export interface StoreRequest {
   /** How long Rollcall waits for the reply. It waits longer while the store answers requests that were sent earlier. */
@@ -81,4 +100,11 @@ export interface ObjectStore {
    * Without this method, `due` is called for each of the 1,024 shards.
    */
   dueShards?(type: string, beforeMs: number, request?: StoreRequest): Promise<readonly number[]>;
+  /**
+   * Returns a page of the keys that have a state, in any order. The pages together must have every key that had a state all the
+   * while. Only `node.states()` needs this method and `read`.
+   */
+  list?(type: string, query: KeyQuery, request?: StoreRequest): Promise<KeyPage>;
+  /** Returns an object's record without claiming it, or undefined if it has no state. */
+  read?(id: ObjectId, request?: StoreRequest): Promise<ObjectRecord | undefined>;
 }

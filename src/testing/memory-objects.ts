@@ -1,6 +1,6 @@
 import { type Clock, pause } from "../kernel/clock.ts";
 import { fraction, type Random } from "../kernel/random.ts";
-import type { ObjectStore } from "../objects/store.ts";
+import type { KeyPage, KeyQuery, ObjectId, ObjectRecord, ObjectStore } from "../objects/store.ts";
 import { memoryObjects } from "../objects/stores/memory.ts";
 
 /** The minimum and maximum latency of the store, in milliseconds. */
@@ -55,6 +55,14 @@ export class SimulatedObjects implements ObjectStore {
 
   dueShards(type: string, beforeMs: number): Promise<readonly number[]> {
     return this.#execute(async () => (await this.#store.dueShards?.(type, beforeMs)) ?? []);
+  }
+
+  list(type: string, query: KeyQuery): Promise<KeyPage> {
+    return this.#execute(async () => (await this.#store.list?.(type, query)) ?? { keys: [] });
+  }
+
+  read(id: ObjectId): Promise<ObjectRecord | undefined> {
+    return this.#execute(async () => this.#store.read?.(id));
   }
 
   async #execute<T>(run: () => Promise<T>): Promise<T> {

@@ -2,6 +2,7 @@ import { test as base, describe } from "vitest";
 import { describeAlarms } from "./objects-store/alarms.ts";
 import { describeHistories } from "./objects-store/histories.ts";
 import { describeKeys } from "./objects-store/keys.ts";
+import { describeListing } from "./objects-store/listing.ts";
 import { describeSaves } from "./objects-store/saves.ts";
 import type { ObjectStoreHarness, Stage } from "./objects-store/stage.ts";
 import { describeTurns } from "./objects-store/turns.ts";
@@ -28,6 +29,7 @@ export function describeObjectStore(name: string, makeHarness: () => Promise<Obj
     describeSaves(test);
     describeKeys(test);
     describeAlarms(test);
+    describeListing(test);
     describeHistories(test);
   });
 }

@@ -13,6 +13,8 @@ interface Endpoint<
 > {
   readonly method: M;
   readonly path: P;
+  /** Default: derived from the method and path. */
+  readonly operationId?: string;
   readonly tag: string;
   readonly summary: string;
   readonly description?: string;
@@ -62,13 +64,13 @@ function baseRoute<
   R extends object,
   S extends number,
   B extends z.ZodType,
->({ description, method, path, request, summary, tag }: Endpoint<M, P, R, S, B>) {
+>({ description, method, operationId, path, request, summary, tag }: Endpoint<M, P, R, S, B>) {
   const spec = description === undefined ? {} : { description };
   const needs = requiredScope(method.toUpperCase(), path);
   return {
     method,
     path,
-    operationId: operationIdOf(method, path),
+    operationId: operationId ?? operationIdOf(method, path),
     tags: [tag],
     summary,
     ...spec,

@@ -33,6 +33,10 @@ export class HandoverStates {
     return this.#shards.get(shard)?.get(text)?.records ?? [];
   }
 
+  keysOf(shard: number): Iterable<string> {
+    return this.#shards.get(shard)?.keys() ?? [];
+  }
+
   set(shard: number, text: string, records: readonly ObjectRecord[], atMs: number): void {
     const shardStates = this.#shards.get(shard) ?? new Map<string, HandoverEntry>();
     const bytes = records.reduce((sum, { state }) => sum + ENTRY_BYTES + state.length, text.length);

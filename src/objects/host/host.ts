@@ -23,6 +23,7 @@ import {
   PROBE,
   REPORT,
   readRequest,
+  STATES,
   UNWATCH,
   VALUE,
   WAKE,
@@ -43,6 +44,7 @@ import { Ownership } from "./ownership.ts";
 import { SentBackCalls } from "./sent-back-calls.ts";
 import { ShardCloser, type ShardCloserHost } from "./shard-closer.ts";
 import { SplitDetector } from "./split-detector.ts";
+import { StateRequests } from "./states/state-requests.ts";
 import { TypeObserver } from "./type-observer.ts";
 
 /** Ownership changes within this window are published in one update. */
@@ -94,6 +96,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   readonly #alarms: AlarmSearch | undefined;
   readonly #refusals = new SentBackCalls();
   readonly #splits: SplitDetector;
+  readonly #states: StateRequests;
   #rejoins: number;
   #isAvailable = true;
   #hasServed = false;
@@ -135,9 +138,10 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
         this.#handover.released(shard);
       },
     });
+    const shards = { pid: this.#process.pid, ownership: this.#ownership, placement: this.#placement };
+    this.#states = new StateRequests(this, { ...shards, type: settings.type });
     this.#handover = new Handover({
-      ...{ cluster, settings, pid: this.#process.pid, table: this.table },
-      ...{ ownership: this.#ownership, placement: this.#placement },
+      ...{ ...shards, cluster, settings, table: this.table },
       onTaken: (shard) => this.#alarms?.invalidate(shard),
     });
     cluster.join(this.#group, this.#process, this.#meta());
@@ -264,6 +268,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     this.#hasServed ||= owned.length > 0;
     return {
       hasServed: this.#hasServed,
+      stateVersion: this.definition.version ?? 1,
       shards: bitsOf(owned.filter((shard) => !this.isWithdrawn(shard))),
       deployment: this.#settings.deployment,
       strict: this.definition.strict === true,
@@ -354,6 +359,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
       return [VALUE, undefined];
     }
     if (request[0] === REPORT) return [VALUE, this.#report()];
+    if (request[0] === STATES) return this.#states.receive(request, context);
     if (request[0] === PROBE) return this.#findCycle(request[1], request[2]);
     const { type } = this.#settings;
     const key = checkKey(request[1]);

@@ -1,19 +1,17 @@
 import { type Cancel, monotonicNow } from "../../kernel/clock.ts";
-import { messageOf } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
-import { Value } from "../../kernel/value.ts";
 import type { FailingObject } from "../host-report.ts";
 import { type CallLink, FULL, type HostReply, NOT_OWNER, NOT_STARTED } from "../messages.ts";
 import { hasRoom } from "../queue-capacity.ts";
 import { SHARDS, textOfKey } from "../shards.ts";
 import type { Claimed, ObjectId, ObjectRecord } from "../store.ts";
 import { STORE_MS } from "../stores/client/send-to-store.ts";
-import { callbackName, hookTurn, type Turn } from "../turn.ts";
+import { callbackName, type Turn } from "../turn.ts";
 import type { StopReason } from "../types.ts";
 import { Activation } from "./activation/activation.ts";
 import type { ActivationHost } from "./activation/activation-host.ts";
 import { isNear } from "./activation/alarm.ts";
-import { checkReturned, type LoadedState, loadState, type RunHook } from "./activation/load-state.ts";
+import { type LoadedState, loadState, type RunHook } from "./activation/load-state.ts";
 import { Loader } from "./activation/loader.ts";
 import { OBJECT_BYTES } from "./activation/memory-account.ts";
 import { ownCopy } from "./activation/record.ts";
@@ -22,13 +20,13 @@ import { AlarmStarts } from "./alarm-starts.ts";
 import { FailedStarts } from "./failed-starts.ts";
 import { type HandoverRecords, HandoverStates } from "./handover-states.ts";
 import { IncomingCall } from "./incoming-call.ts";
+import { mergeState } from "./merge-state.ts";
 import { type PendingRequest, StartingObject } from "./starting-object.ts";
+import { StateChange } from "./states/state-change.ts";
 import { StoreAdmission } from "./store-admission.ts";
 
 /** The search for idle objects is spread over this many steps, so that thousands do not stop at once. */
 const SWEEPS = 32;
-
-const NOT_MERGED = "merge of an object failed. The object keeps its own state, and the other one is dropped.";
 
 /** An object that is running or starting. */
 export type Slot = Activation | StartingObject;
@@ -80,6 +78,10 @@ export class ObjectTable {
     return this.#active;
   }
 
+  get handed(): HandoverStates {
+    return this.#handed;
+  }
+
   slotOf({ key, shard }: ObjectId): Slot | undefined {
     return this.#shards[shard]?.get(textOfKey(key));
   }
@@ -100,6 +102,7 @@ export class ObjectTable {
     // A starting object is already in the store's queue. Its calls go through admission control once it is running.
     if (!(found instanceof StartingObject) && this.#admission?.refuses(request, found) === true) return;
     if (found instanceof Activation) request.perform(found);
+    else if (found === undefined && request instanceof StateChange) this.#change(id, text, request);
     else if (found === undefined) this.#begin(id, text, request);
     else {
       const { mailbox } = this.#host.cluster;
@@ -134,33 +137,12 @@ export class ObjectTable {
     const text = textOfKey(id.key);
     const found = this.#shards[id.shard]?.get(text);
     if (found instanceof Activation) {
-      this.#merge(found, record);
+      mergeState(this.#host, found, record);
       return;
     }
     const before = this.#host.definition.merge === undefined ? [] : this.#handed.get(id.shard, text);
     this.#handed.set(id.shard, text, [...before, record], monotonicNow(this.#host.cluster.clock));
     this.#sweepLater();
-  }
-
-  /** Queues a call of the type's `merge`, which combines a record with the running object's state. */
-  #merge(activation: Activation, record: ObjectRecord): void {
-    const { cluster, definition } = this.#host;
-    const { merge } = definition;
-    if (merge === undefined) return;
-    const { key, type } = activation.id;
-    const run: Turn["run"] = async (self) => {
-      const theirs = await loadState(definition, key, record, (_name, hook) => hook());
-      if (theirs.schemaError !== undefined) throw theirs.schemaError;
-      const mine = self.state;
-      self.state = checkReturned(
-        "merge",
-        await merge(mine, Value.fromBytes(theirs.state).mutableCopy()),
-        mine,
-      );
-    };
-    const fail = (error: unknown): void =>
-      cluster.logger.warn({ object: type, key, error: messageOf(error) }, NOT_MERGED);
-    activation.add(hookTurn("merge", { run, fail }));
   }
 
   /**
@@ -285,7 +267,7 @@ export class ObjectTable {
   }
 
   #begin(id: ObjectId, text: string, request: PendingRequest): void {
-    const { cluster, maxObjects, probe } = this.#host;
+    const { cluster, maxObjects } = this.#host;
     // Freeze the key, because user callbacks receive it.
     Object.freeze(id.key);
     const backoff = this.#failures.activeBackoff(text);
@@ -294,14 +276,40 @@ export class ObjectTable {
       request.refuse(backoff === undefined ? [FULL, "maxObjects", maxObjects] : [NOT_STARTED, backoff.cause]);
       return;
     }
-    this.#size += 1;
-    const starting = new StartingObject(id, cluster.clock, probe);
+    const starting = this.#addSlot(id, text);
     starting.add(request);
+    starting.completion = this.#start(id, text, starting);
+  }
+
+  #addSlot(id: ObjectId, text: string): StartingObject {
+    this.#size += 1;
+    const starting = new StartingObject(id, this.#host.cluster.clock, this.#host.probe);
     const objects = this.#shards[id.shard] ?? new Map<string, Slot>();
     this.#shards[id.shard] = objects;
     objects.set(text, starting);
     this.#sweepLater();
-    starting.completion = this.#start(id, text, starting);
+    return starting;
+  }
+
+  /** Holds the slot of an object that is not running while its state is replaced. */
+  #change(id: ObjectId, text: string, change: StateChange): void {
+    const slot = this.#addSlot(id, text);
+    const isHeld = (): boolean => this.slotOf(id) === slot;
+    slot.completion = change
+      .apply({ loader: this.#loader, handed: this.#handed, isHeld })
+      .then((isChanged) => {
+        slot.end();
+        if (!this.#remove(id, slot)) return;
+        if (isChanged) this.#failures.succeeded(text);
+        if (isChanged) this.#alarmStarts.cancelTimer(id);
+        for (const request of slot.turns.splice(0)) {
+          if (!request.isAwaited() || !this.#host.accepts(id.shard, request.chain))
+            request.refuse([NOT_OWNER, id.shard]);
+          // A start for the former alarm must not bring a deleted object back.
+          else if (!isChanged || request.caller !== undefined) this.deliver(id, request);
+        }
+        if (isChanged && change.needsStart) this.wake(id);
+      });
   }
 
   /** Never rejects. */
@@ -371,7 +379,7 @@ export class ObjectTable {
   #mergeHanded(activation: Activation, text: string, included: (ObjectRecord | undefined)[]): boolean {
     const received = this.#handed.get(activation.id.shard, text);
     const others = received.filter((record) => !included.includes(record));
-    for (const record of others) this.#merge(activation, record);
+    for (const record of others) mergeState(this.#host, activation, record);
     included.push(...others);
     return others.length > 0;
   }
@@ -458,7 +466,7 @@ export class ObjectTable {
 
 /** Converts a queue entry of a stopped activation into a request for the next activation. */
 function requestOf(turn: Turn): PendingRequest {
-  if (turn instanceof IncomingCall) return turn;
+  if (turn instanceof IncomingCall || turn instanceof StateChange) return turn;
   return {
     chain: turn.chain,
     isAwaited: () => turn.isAwaited(),

@@ -2,7 +2,16 @@ import { dirname, join, resolve } from "node:path";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { Semaphore } from "../../kernel/semaphore.ts";
 import { SHARDS } from "../shards.ts";
-import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore, StoreRequest } from "../store.ts";
+import type {
+  Claimed,
+  Key,
+  KeyPage,
+  KeyQuery,
+  ObjectId,
+  ObjectRecord,
+  ObjectStore,
+  StoreRequest,
+} from "../store.ts";
 import { DamageCollector } from "./damage.ts";
 import { entriesByObject, entryName, obsoleteEntries } from "./file/alarm-entry.ts";
 import {
@@ -16,6 +25,7 @@ import {
   syncFolder,
   touchFile,
 } from "./file/disk.ts";
+import { KeyLister } from "./file/key-lister.ts";
 import { FIRST_MARK, markName, obsoleteStateFiles } from "./file/mark.ts";
 import { ObjectFolder } from "./file/object-folder.ts";
 import { checkType, decodeKey, encodeId } from "./id.ts";
@@ -55,6 +65,7 @@ class FileObjects implements ObjectStore {
   readonly #folder: string;
   readonly #semaphore = new Semaphore(MAX_CONCURRENT);
   readonly #syncs = new SharedSyncs();
+  readonly #lister = new KeyLister();
 
   constructor(folder: string) {
     this.#folder = folder;
@@ -99,6 +110,23 @@ class FileObjects implements ObjectStore {
       };
       await Promise.all(Array.from({ length: MAX_OPEN_FOLDERS }, checkShards));
       return shards;
+    });
+  }
+
+  list(type: string, query: KeyQuery, request?: StoreRequest): Promise<KeyPage> {
+    return this.#semaphore.run(request?.signal, () => this.#lister.list(this.#folderOfType(type), query));
+  }
+
+  read(id: ObjectId, request?: StoreRequest): Promise<ObjectRecord | undefined> {
+    return this.#semaphore.run(request?.signal, async () => {
+      const folder = this.#folderOf(id);
+      for (let round = 0; round < MAX_ROUNDS; round += 1) {
+        const { mark } = (await folder.list()) ?? {};
+        if (mark?.state === undefined) return undefined;
+        const saved = await folder.readState(mark.state);
+        if (saved !== undefined) return { version: saved.version, alarmMs: mark.alarmMs, state: saved.state };
+      }
+      throw tooManyRounds(folder);
     });
   }
 

@@ -31,3 +31,13 @@ export function checkType(type: string): string {
 export function decodeKey(written: string): Key {
   return JSON.parse(written) as Key;
 }
+
+export function hasPrefix(key: Key, prefix: string): boolean {
+  return (typeof key === "string" ? key : (key[0] ?? "")).startsWith(prefix);
+}
+
+/** Returns how the JSON of a string key, and of an array key, starts if the key has the prefix. */
+export function encodePrefixes(prefix: string): readonly [string, string] {
+  const start = JSON.stringify(prefix).slice(0, -1);
+  return [start, `[${start}`];
+}

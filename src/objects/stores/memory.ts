@@ -1,6 +1,7 @@
 import { evictOldest } from "../../kernel/evict-oldest.ts";
-import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore } from "../store.ts";
+import type { Claimed, Key, KeyPage, KeyQuery, ObjectId, ObjectRecord, ObjectStore } from "../store.ts";
 import { checkType, decodeKey, encodeId } from "./id.ts";
+import { KeyOrder, type KeyPlace } from "./memory-key-order.ts";
 
 /**
  * Maximum number of claims remembered for objects without a state, so that reading unknown keys cannot fill the memory. If a
@@ -35,6 +36,8 @@ class MemoryObjects implements ObjectStore {
   readonly #withoutState = new Map<string, Entry>();
   /** Alarm times by type, then shard, then key. */
   readonly #alarms = new Map<string, Map<number, Map<string, number>>>();
+  readonly #orders = new Map<string, KeyOrder>();
+  readonly #places = new Map<string, KeyPlace>();
 
   async claim(id: ObjectId, token: bigint | undefined): Promise<Claimed | "superseded"> {
     const text = textOf(id);
@@ -80,6 +83,14 @@ class MemoryObjects implements ObjectStore {
       .map(([shard]) => shard);
   }
 
+  async list(type: string, query: KeyQuery): Promise<KeyPage> {
+    return this.#orders.get(checkType(type))?.page(query) ?? { keys: [] };
+  }
+
+  async read(id: ObjectId): Promise<ObjectRecord | undefined> {
+    return copyOf(this.#withState.get(textOf(id))?.record);
+  }
+
   #find(text: string): Entry | undefined {
     return this.#withState.get(text) ?? this.#withoutState.get(text);
   }
@@ -88,12 +99,24 @@ class MemoryObjects implements ObjectStore {
     const former = this.#withState.get(text);
     if (former?.record?.alarmMs !== undefined) this.#setAlarm(id, former.shard, undefined);
     if (entry.record?.alarmMs !== undefined) this.#setAlarm(id, entry.shard, entry.record.alarmMs);
+    if ((former === undefined) !== (entry.record === undefined)) this.#toggleListed(id, text);
     this.#withoutState.delete(text);
     if (entry.record === undefined) {
       this.#withState.delete(text);
       this.#withoutState.set(text, entry);
       evictOldest(this.#withoutState, MAX_EMPTY);
     } else this.#withState.set(text, entry);
+  }
+
+  #toggleListed(id: ObjectId, text: string): void {
+    const order = this.#orders.get(id.type) ?? new KeyOrder();
+    this.#orders.set(id.type, order);
+    const place = this.#places.get(text);
+    if (place === undefined) this.#places.set(text, order.add(encodeId(id).key));
+    else {
+      order.remove(place);
+      this.#places.delete(text);
+    }
   }
 
   #setAlarm(id: ObjectId, shard: number, atMs: number | undefined): void {

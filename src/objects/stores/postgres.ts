@@ -1,5 +1,14 @@
-import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore, StoreRequest } from "../store.ts";
-import { checkType, decodeKey, encodeId } from "./id.ts";
+import type {
+  Claimed,
+  Key,
+  KeyPage,
+  KeyQuery,
+  ObjectId,
+  ObjectRecord,
+  ObjectStore,
+  StoreRequest,
+} from "../store.ts";
+import { checkType, decodeKey, encodeId, encodePrefixes } from "./id.ts";
 import type { PostgresPool } from "./postgres/connections.ts";
 import { Database } from "./postgres/database.ts";
 import { asLocked, LOCKED, retryWhileLocked } from "./postgres/locks.ts";
@@ -13,6 +22,8 @@ import { withRequest } from "./request.ts";
 /** Once per this many claims of objects without a state, rows that have had no state for a day are deleted. */
 const CLAIMS_PER_CLEANING = 1_000;
 const MAX_CLEANED = 10_000;
+/** A page of keys looks at no more rows than this, so that it stays cheap if few have the prefix. */
+const MAX_LISTED_ROWS = 20_000;
 
 /**
  * Keeps the states of objects in PostgreSQL, version 12 or later. Any number of nodes can share the table. It is created on first
@@ -78,6 +89,28 @@ class PostgresObjects implements ObjectStore {
   async dueShards(type: string, beforeMs: number, storeRequest?: StoreRequest): Promise<readonly number[]> {
     const rows = await this.#run("dueShards", [checkType(type), beforeMs], storeRequest);
     return rows.map((row) => numberOf(row, "shard"));
+  }
+
+  async list(
+    type: string,
+    { after = "", limit, prefix }: KeyQuery,
+    storeRequest?: StoreRequest,
+  ): Promise<KeyPage> {
+    const values = [checkType(type), after, ...encodePrefixes(prefix), MAX_LISTED_ROWS, limit];
+    const rows = await this.#run("list", values, storeRequest);
+    const last = rows.at(-1);
+    const hasMore =
+      last !== undefined && (rows.length === limit || numberOf(last, "place") === MAX_LISTED_ROWS);
+    return {
+      keys: rows.filter((row) => booleanOf(row, "matches")).map((row) => decodeKey(textOf(row, "key"))),
+      next: hasMore ? textOf(last, "key") : undefined,
+    };
+  }
+
+  async read(id: ObjectId, storeRequest?: StoreRequest): Promise<ObjectRecord | undefined> {
+    const { key, type } = encodeId(id);
+    const [row] = await this.#run("read", [type, key], storeRequest);
+    return row === undefined ? undefined : recordOf(row);
   }
 
   async #claim(

@@ -25,6 +25,8 @@ function patientStore(options: S3ObjectsOptions): ObjectStore {
     save: (id, turn, seq, record) => store.save(id, turn, seq, record, request()),
     due: (type, shard, beforeMs, limit) => store.due(type, shard, beforeMs, limit, request()),
     dueShards: (type, beforeMs) => store.dueShards?.(type, beforeMs, request()) ?? expect.unreachable(),
+    list: (type, query) => store.list?.(type, query, request()) ?? expect.unreachable(),
+    read: (id) => store.read?.(id, request()) ?? expect.unreachable(),
   };
 }
 

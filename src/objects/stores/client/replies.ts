@@ -1,8 +1,8 @@
 import { isUint8Array } from "node:util/types";
 import { quote } from "../../../kernel/quote.ts";
 import { isRecord, looseFields } from "../../../kernel/unknown-fields.ts";
-import { SHARDS } from "../../shards.ts";
-import type { Claimed, Key, ObjectRecord } from "../../store.ts";
+import { isKey, SHARDS } from "../../shards.ts";
+import type { Claimed, Key, KeyPage, KeyQuery, ObjectRecord } from "../../store.ts";
 
 // Every reply of every store passes through here. A malformed one is an error: to read it as "no state" would delete the state.
 
@@ -16,23 +16,23 @@ export function readClaim(reply: unknown): Claimed | "superseded" {
   return { turn, record };
 }
 
-function readRecord(record: unknown): ObjectRecord {
+function readRecord(record: unknown, method = "claim"): ObjectRecord {
   if (!isRecord(record))
-    throw malformed("claim", `a record that is ${typeOf(record)}`, "an object, or undefined for no state");
+    throw malformed(method, `a record that is ${typeOf(record)}`, "an object, or undefined for no state");
   const { alarmMs, state, version } = looseFields<"alarmMs" | "state" | "version">(record);
-  if (!isUint8Array(state)) throw malformed("claim", `a state that is ${typeOf(state)}`, "a Uint8Array");
+  if (!isUint8Array(state)) throw malformed(method, `a state that is ${typeOf(state)}`, "a Uint8Array");
   return {
-    version: readNumber(version, "version"),
-    alarmMs: alarmMs === undefined || alarmMs === null ? undefined : readNumber(alarmMs, "alarmMs"),
+    version: readNumber(version, "version", method),
+    alarmMs: alarmMs === undefined || alarmMs === null ? undefined : readNumber(alarmMs, "alarmMs", method),
     state,
   };
 }
 
 /** SQL drivers return large integers as strings, which are unambiguous. */
-function readNumber(value: unknown, field: string): number {
+function readNumber(value: unknown, field: string, method: string): number {
   if (typeof value === "string" && /^-?\d+(\.\d+)?$/.test(value)) return Number(value);
   if (typeof value === "number" && !Number.isNaN(value)) return value;
-  throw malformed("claim", `the ${field} ${quote(value)}`, "a number");
+  throw malformed(method, `the ${field} ${quote(value)}`, "a number");
 }
 
 export function readSave(reply: unknown): "saved" | "superseded" {
@@ -58,8 +58,21 @@ export function readDue(reply: unknown): DueKeys {
   return { keys, error };
 }
 
-function isKey(key: unknown): key is Key {
-  return typeof key === "string" || (Array.isArray(key) && key.every((part) => typeof part === "string"));
+export function readKeyPage(reply: unknown, { after, limit }: KeyQuery): KeyPage {
+  const { keys, next, unreadable } = looseFields<"keys" | "next" | "unreadable">(reply);
+  if (!Array.isArray(keys) || !keys.every(isKey) || keys.length > limit)
+    throw malformed("list", typeOf(reply), `{ keys, next } with at most ${limit} keys`);
+  if (next !== undefined && next !== null && (typeof next !== "string" || next === "" || next === after))
+    throw malformed("list", `the cursor ${quote(next)}`, "a new string, or undefined on the last page");
+  return {
+    keys,
+    next: next ?? undefined,
+    unreadable: Array.isArray(unreadable) ? unreadable.map(String) : [],
+  };
+}
+
+export function readStored(reply: unknown): ObjectRecord | undefined {
+  return reply === undefined ? undefined : readRecord(reply, "read");
 }
 
 export function readDueShards(reply: unknown): ReadonlySet<number> {

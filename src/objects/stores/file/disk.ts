@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { constants } from "node:fs";
+import { constants, type Dir } from "node:fs";
 import { mkdir, mkdtemp, open, opendir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { looseFields } from "../../../kernel/unknown-fields.ts";
@@ -37,6 +37,11 @@ export async function namesIn(folder: string): Promise<readonly string[] | undef
   return ignoreCodes(readdir(folder), "ENOENT");
 }
 
+/** @returns undefined if there is no such folder */
+export function openFolder(folder: string): Promise<Dir | undefined> {
+  return ignoreCodes(opendir(folder, { bufferSize: 256 }), "ENOENT");
+}
+
 /** True if the folder exists and is not empty. Reads at most one name. */
 export async function hasEntries(folder: string): Promise<boolean> {
   const entries = await ignoreCodes(opendir(folder, { bufferSize: 1 }), "ENOENT");
@@ -48,13 +53,23 @@ export async function hasEntries(folder: string): Promise<boolean> {
   }
 }
 
-/** @returns undefined if there is no such file; `irregular` if it is a folder, a pipe or a device, or too large */
-export async function contentOf(file: string, maxBytes: number): Promise<Buffer | "irregular" | undefined> {
+/**
+ * @param firstBytes reads only this much
+ * @returns undefined if there is no such file; `irregular` if it is a folder, a pipe or a device, or too large
+ */
+export async function contentOf(
+  file: string,
+  maxBytes: number,
+  firstBytes?: number,
+): Promise<Buffer | "irregular" | undefined> {
   const handle = await ignoreCodes(open(file, READ_FLAGS), "ENOENT");
   if (handle === undefined) return undefined;
   try {
     const stats = await handle.stat();
-    return stats.isFile() && stats.size <= maxBytes ? await handle.readFile() : "irregular";
+    if (!stats.isFile() || stats.size > maxBytes) return "irregular";
+    if (firstBytes === undefined) return await handle.readFile();
+    const { buffer, bytesRead } = await handle.read(Buffer.allocUnsafe(Math.min(firstBytes, stats.size)));
+    return buffer.subarray(0, bytesRead);
   } finally {
     await handle.close();
   }

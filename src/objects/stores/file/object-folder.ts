@@ -13,6 +13,9 @@ const MAX_LISTINGS = 100;
 /** Room for the largest state that a store must accept, plus the header line. */
 const MAX_FILE_BYTES = 65 * 2 ** 20;
 
+/** Room for the header line with the longest type and key. */
+const HEADER_BYTES = 8_192;
+
 /** Errors that one object's files can cause. Others, such as too many open files, say nothing about the object. */
 const DAMAGE_CODES: readonly unknown[] = ["ENOTDIR", "EISDIR", "ELOOP", "ENXIO", "EACCES", "EIO"];
 
@@ -82,8 +85,8 @@ export class ObjectFolder {
    * @returns undefined if a later save has replaced the file
    * @throws DamagedError
    */
-  async readState(name: string): Promise<StateFile | undefined> {
-    const content = await this.#checkedRead(contentOf(join(this.path, name), MAX_FILE_BYTES));
+  async readState(name: string, firstBytes?: number): Promise<StateFile | undefined> {
+    const content = await this.#checkedRead(contentOf(join(this.path, name), MAX_FILE_BYTES, firstBytes));
     if (content === undefined) {
       // A save removes the old state file only after the mark has stopped referring to it.
       if ((await this.list())?.mark.state !== name) return undefined;
@@ -93,6 +96,20 @@ export class ObjectFolder {
     if (file === undefined) throw this.#damaged(`${name} is not a file that Rollcall wrote`);
     if (hashOf(file.key) !== this.name) throw this.#damaged(`${name} belongs to the key ${file.key}`);
     return file;
+  }
+
+  /**
+   * @returns the key as JSON, or undefined if the object has no state
+   * @throws DamagedError
+   */
+  async readKey(): Promise<string | undefined> {
+    for (let listings = 0; listings < MAX_LISTINGS; listings += 1) {
+      const state = (await this.list())?.mark.state;
+      if (state === undefined) return undefined;
+      const file = await this.readState(state, HEADER_BYTES);
+      if (file !== undefined) return file.key;
+    }
+    throw new Error(`The object in ${this.path} is saved too often to be read.`);
   }
 
   /** Removes the state file of a failed save. If in doubt, leaves it for the next save to remove. Never rejects. */

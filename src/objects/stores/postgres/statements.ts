@@ -49,6 +49,13 @@ FROM unnest($1::text[], $2::text[], $3::bigint[], $4::bigint[]) WITH ORDINALITY 
     // One index lookup per shard, however many alarms there are.
     dueShards: `SELECT s.shard::text FROM generate_series(0, ${SHARDS - 1}) AS s (shard)
 WHERE (SELECT min(alarm_ms) FROM ${object} AS o WHERE o.type = $1 AND o.shard = s.shard AND o.alarm_ms IS NOT NULL) < $2`,
+    read: `SELECT version::text, alarm_ms::text AS alarm, encode(state, 'base64') AS state, octet_length(state)::text AS length
+FROM ${object} WHERE type = $1 AND key = $2`,
+    // Walks the primary key. In most collations a prefix is no range of it, so rows are filtered, and the last one is the cursor.
+    list: `SELECT key, matches::text, place::text FROM (SELECT key, row_number() OVER (ORDER BY key) AS place,
+    state IS NOT NULL AND (starts_with(key, $3) OR starts_with(key, $4)) AS matches
+  FROM ${object} WHERE type = $1 AND key > $2 ORDER BY key LIMIT $5::bigint) AS s
+WHERE s.matches OR s.place = $5::bigint ORDER BY key LIMIT $6`,
     // Claim numbers follow the clock, so deleting a row cannot cause one to be reused.
     clean: `DELETE FROM ${object} WHERE (type, key) IN (SELECT type, key FROM ${object}
   WHERE emptied_at < now() - interval '1 day' LIMIT $1 FOR UPDATE SKIP LOCKED)`,

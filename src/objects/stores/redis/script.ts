@@ -143,6 +143,32 @@ end
 return shards
 `);
 
+/** Reads an object without claiming it, and replies like `CLAIM`. KEYS: the object's hash. */
+export const PEEK = script(`${READ}
+local state = redis.call('HGET', KEYS[1], 'state')
+if (record == '') ~= (state == false) then ${DAMAGED} end
+return {turn, record, state or ''}
+`);
+
+/**
+ * One step of a scan for the objects that have a state. As a script, it reaches the type's server in a cluster. KEYS: the prefix of
+ * the type's hashes, and any other key of the type, as for `DUE_SHARDS`. ARGV: the cursor, the count, and the two prefixes of
+ * `encodePrefixes`. Replies with the next cursor, the server's run id, and the keys.
+ */
+export const LIST = script(`
+local found = redis.call('SCAN', ARGV[1], 'MATCH', string.gsub(KEYS[1], '%p', '\\\\%0') .. '*', 'COUNT', ARGV[2])
+local info = redis.pcall('INFO', 'server')
+local reply = {found[1], type(info) == 'string' and string.match(info, 'run_id:(%x+)') or ''}
+for _, name in ipairs(found[2]) do
+  local key = string.sub(name, #KEYS[1] + 1)
+  if string.sub(key, 1, #ARGV[3]) == ARGV[3] or string.sub(key, 1, #ARGV[4]) == ARGV[4] then
+    local about = redis.pcall('HGET', name, 'about')
+    if type(about) ~= 'string' or not string.match(about, '^%d+ %d+ %d+ $') then reply[#reply + 1] = key end
+  end
+end
+return reply
+`);
+
 /** Runs INFO. KEYS: any key on the target server. Replies nil if scripts may not call INFO. */
 export const INFO = script(`
 local info = redis.pcall('INFO')

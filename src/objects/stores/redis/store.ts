@@ -1,15 +1,25 @@
 import type { Argument } from "../../../clients/redis/connection.ts";
 import { SHARDS } from "../../shards.ts";
-import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore, StoreRequest } from "../../store.ts";
+import type {
+  Claimed,
+  Key,
+  KeyPage,
+  KeyQuery,
+  ObjectId,
+  ObjectRecord,
+  ObjectStore,
+  StoreRequest,
+} from "../../store.ts";
 import { checkType, decodeKey, encodeId } from "../id.ts";
 import { withRequest } from "../request.ts";
 import type { RedisAccess } from "./access.ts";
 import { ServerChecks } from "./checks.ts";
 import { RedisFailure } from "./failure.ts";
+import { listKeys } from "./list.ts";
 import type { RedisObjectsSettings } from "./options.ts";
 import { ReplicatedWrites } from "./replicated.ts";
 import { bufferOf, claimOf, listOf, numberOf, oneOf, textOf } from "./replies.ts";
-import { CLAIM, type Commands, DUE_SHARDS, KEY_PREFIX, runScript, SAVE } from "./script.ts";
+import { CLAIM, type Commands, DUE_SHARDS, KEY_PREFIX, PEEK, runScript, SAVE } from "./script.ts";
 
 /**
  * Stores each object as a Redis hash. All keys of a type share a hash tag, so that the scripts also work on a Redis Cluster and
@@ -103,6 +113,22 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
       if (!isMigrating(error)) throw error;
       return Array.from({ length: SHARDS }, (_, shard) => shard);
     }
+  }
+
+  async list(type: string, query: KeyQuery, storeRequest?: StoreRequest): Promise<KeyPage> {
+    const prefix = this.#prefixOf(checkType(type));
+    return this.#read(prefix, storeRequest, (commands, request) =>
+      listKeys(commands, request, prefix, query),
+    );
+  }
+
+  async read(id: ObjectId, storeRequest?: StoreRequest): Promise<ObjectRecord | undefined> {
+    const { key, type } = encodeId(id);
+    const prefix = this.#prefixOf(type);
+    const reply = await this.#read(prefix, storeRequest, (commands, request) =>
+      runScript(commands, request, PEEK, [`${prefix}state:${key}`], []),
+    );
+    return (claimOf(listOf(reply)) as Claimed).record;
   }
 
   [Symbol.asyncDispose](): PromiseLike<void> {

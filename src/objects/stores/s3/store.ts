@@ -2,9 +2,18 @@ import { createHash } from "node:crypto";
 import { evictOldest } from "../../../kernel/evict-oldest.ts";
 import type { Random } from "../../../kernel/random.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
-import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore, StoreRequest } from "../../store.ts";
-import { DamageCollector, damaged } from "../damage.ts";
-import { checkType, decodeKey, encodeId } from "../id.ts";
+import type {
+  Claimed,
+  Key,
+  KeyPage,
+  KeyQuery,
+  ObjectId,
+  ObjectRecord,
+  ObjectStore,
+  StoreRequest,
+} from "../../store.ts";
+import { DamageCollector, DamagedError, damaged } from "../damage.ts";
+import { checkType, decodeKey, encodeId, hasPrefix } from "../id.ts";
 import { withRequest } from "../request.ts";
 import { type AlarmEntry, entriesBefore, entryName, findDueShards, shardFolder } from "./alarm-index.ts";
 import { type Decoded, decodeBody, encodeBody, type FileHeader, recordOf } from "./body.ts";
@@ -18,6 +27,9 @@ const MAX_ROUNDS = 100;
 
 /** Enough bytes for a file's header line, most of which is the key. */
 const HEAD_RANGE = "bytes=0-4095";
+
+/** Files per page of keys. Each takes a request, because only its header says whether it has a state, and which key. */
+const MAX_LISTED = 50;
 
 /** Number of random low bits in a claim number (`turn`). */
 const TURN_RANDOM_BITS = 64n;
@@ -79,6 +91,52 @@ export class S3ObjectStore implements ObjectStore {
     return withRequest(request, async (request) =>
       findDueShards(this.#bucket, nameOf(checkType(type)), beforeMs, request),
     );
+  }
+
+  list(type: string, query: KeyQuery, request?: StoreRequest): Promise<KeyPage> {
+    return withRequest(request, (request) => this.#list(type, query, request));
+  }
+
+  read(id: ObjectId, request?: StoreRequest): Promise<ObjectRecord | undefined> {
+    return withRequest(request, async (request) => {
+      const file = await this.#read(fileOf(id), request);
+      return file && recordOf(file.head, file.state);
+    });
+  }
+
+  /** With a prefix, lists the names that start with it, then the hashed names. The cursor is that step, and the server's token. */
+  async #list(
+    type: string,
+    { after = "0", limit, prefix }: KeyQuery,
+    request: StoreRequest,
+  ): Promise<KeyPage> {
+    const starts = prefix === "" ? [""] : [...(nameOf(prefix) === prefix ? [prefix] : []), "~"];
+    const step = Number(after[0]);
+    const options = { token: after.slice(1) || undefined, size: Math.min(limit, MAX_LISTED) };
+    const page = await this.#bucket.list(
+      `${nameOf(checkType(type))}/objects/${starts[step] ?? ""}`,
+      options,
+      request,
+    );
+    const unreadable: string[] = [];
+    const keysIn = async (name: string): Promise<readonly Key[]> => {
+      try {
+        const { head } = (await this.#read(name, request, HEAD_RANGE)) ?? {};
+        return head?.version === undefined ? [] : [decodeKey(head.key)];
+      } catch (error) {
+        if (!(error instanceof DamagedError)) throw error;
+        unreadable.push(`The key of an object is unknown. ${error.message}`);
+        return [];
+      }
+    };
+    // S3 consoles create folder markers, whose names end with a slash.
+    const found = await Promise.all(page.names.filter((name) => !name.endsWith("/")).map(keysIn));
+    const nextStep = step + 1 < starts.length ? `${step + 1}` : undefined;
+    return {
+      keys: found.flat().filter((key) => hasPrefix(key, prefix)),
+      next: page.next === undefined ? nextStep : `${step}${page.next}`,
+      unreadable,
+    };
   }
 
   async #claim(

@@ -1,0 +1,144 @@
+import { addAbortSignal } from "node:stream";
+import type { Key, States, WaitingOptions } from "../index.ts";
+import { monotonicNow } from "../kernel/clock.ts";
+import { quote } from "../kernel/quote.ts";
+import { keyOfInput, textOfKey } from "../objects/shards.ts";
+import { jsonOfState } from "../objects/states/line.ts";
+import { realClock } from "../runtime/real-clock.ts";
+import { CommandError, EXIT } from "./exit-codes.ts";
+import { escapeText } from "./format-values.ts";
+import type { Output } from "./output.ts";
+import { type CommonFlags, runInCluster } from "./run-in-cluster.ts";
+
+const PAGE_KEYS = 1_000;
+const PROGRESS_MS = 1_000;
+
+export interface StatesFlags extends CommonFlags {
+  readonly timeoutMs?: number;
+  readonly prefix?: string;
+  readonly limit?: number;
+  readonly after?: string;
+  readonly overwrite?: boolean;
+}
+
+interface Job {
+  readonly states: States;
+  readonly type: string;
+  readonly key: Key;
+  readonly flags: StatesFlags;
+  readonly output: Output;
+  readonly waiting: WaitingOptions & { readonly signal: AbortSignal };
+}
+
+const ACTIONS = { list, show, delete: remove, export: exportAll, import: importAll };
+
+export type StatesAction = keyof typeof ACTIONS;
+
+/** @returns the exit code */
+export function runStates(
+  action: StatesAction,
+  type: string,
+  key: string,
+  flags: StatesFlags,
+): Promise<number> {
+  if (action === "import" && process.stdin.isTTY)
+    throw new CommandError(EXIT.usage, "The states are missing. Pass them on standard input: < states.jsonl");
+  return runInCluster(flags, {}, ({ node, output, signal }) => {
+    const waiting = { signal, timeoutMs: flags.timeoutMs };
+    return ACTIONS[action]({ states: node.states(type), type, key: keyOfInput(key), flags, output, waiting });
+  });
+}
+
+async function list({ flags, output, states, waiting }: Job): Promise<number> {
+  let { after, limit: room = Number.POSITIVE_INFINITY } = flags;
+  let code: number = EXIT.ok;
+  do {
+    const page = await states.list({
+      ...waiting,
+      prefix: flags.prefix,
+      after,
+      limit: Math.min(room, PAGE_KEYS),
+    });
+    const lines = page.keys.map((key) => `${formatKey(key, flags.json === true)}\n`);
+    await output.writeAndDrain(() => output.write(lines.join("")));
+    for (const reason of page.unreadable ?? []) output.notice(reason);
+    if (page.unreadable !== undefined) code = EXIT.failed;
+    room -= page.keys.length;
+    after = page.next;
+  } while (after !== undefined && room > 0);
+  if (after !== undefined) output.notice(`There may be more keys. Continue with --after ${after}`);
+  return code;
+}
+
+/** Returns a key in a form that `show` and `delete` accept. */
+function formatKey(key: Key, asJson: boolean): string {
+  const text = textOfKey(key);
+  return asJson || escapeText(text) !== text ? escapeText(JSON.stringify(key)) : text;
+}
+
+async function show(job: Job): Promise<number> {
+  const saved = await job.states.get(job.key, job.waiting);
+  if (saved === undefined) throw noState(job);
+  job.output.line(JSON.stringify(jsonOfState(saved), null, 2).split("\n").map(escapeText).join("\n"));
+  return EXIT.ok;
+}
+
+async function remove(job: Job): Promise<number> {
+  if (!(await job.states.delete(job.key, job.waiting))) throw noState(job);
+  return EXIT.ok;
+}
+
+function noState({ key, type }: Job): CommandError {
+  return new CommandError(EXIT.noTarget, `The object ${type}(${quote(key)}) has no state.`);
+}
+
+async function exportAll({ flags, output, states, waiting }: Job): Promise<number> {
+  const progress = progressOn(output);
+  let count = 0;
+  for await (const line of states.export({ ...waiting, prefix: flags.prefix })) {
+    await output.writeAndDrain(() => output.write(line));
+    count += 1;
+    progress(() => `Exported ${statesText(count)} so far.`);
+  }
+  output.notice(`Exported ${statesText(count)}.`);
+  return EXIT.ok;
+}
+
+async function importAll({ flags, output, states, waiting }: Job): Promise<number> {
+  const progress = progressOn(output);
+  const result = await states.import(addAbortSignal(waiting.signal, process.stdin), {
+    ...waiting,
+    overwrite: flags.overwrite,
+    onProgress: (done, total) =>
+      progress(() =>
+        total === undefined
+          ? `Checked ${statesText(done)} so far.`
+          : `Done with ${done} of ${statesText(total)}.`,
+      ),
+  });
+  const { imported, skipped, unchanged } = result;
+  if (flags.json === true) output.document(result);
+  output.notice(
+    `Imported ${statesText(imported)}.${unchanged > 0 ? ` Already the same: ${unchanged}.` : ""}`,
+  );
+  if (skipped === 0) return EXIT.ok;
+  output.notice(
+    `Skipped ${statesText(skipped)}: the object already has a different one. Use --overwrite to replace it.`,
+  );
+  return EXIT.failed;
+}
+
+function statesText(count: number): string {
+  return count === 1 ? "1 state" : `${count} states`;
+}
+
+/** Returns a function that prints at most one line per `PROGRESS_MS`. */
+function progressOn(output: Output): (describe: () => string) => void {
+  let shownAtMs = monotonicNow(realClock);
+  return (describe) => {
+    const nowMs = monotonicNow(realClock);
+    if (nowMs - shownAtMs < PROGRESS_MS) return;
+    shownAtMs = nowMs;
+    output.notice(describe());
+  };
+}

@@ -1,0 +1,146 @@
+import { monotonicNow, pause } from "../../kernel/clock.ts";
+import { CallFailedError, NodeDownError, NoSuchProcessError, TimeoutError } from "../../kernel/errors.ts";
+import type { Pid } from "../../kernel/ids.ts";
+import { pack, unpack } from "../../kernel/msgpack.ts";
+import { quote } from "../../kernel/quote.ts";
+import type { Cluster, HostView } from "../cluster.ts";
+import { groupOf, hostMetaOf } from "../host-meta.ts";
+import { type HostRequest, STATES, VALUE } from "../messages.ts";
+import { NotHostedError, NotSupportedError } from "./errors.ts";
+import { chunkBytesOf, type StateReply, type StateRequest, stateVersionOf } from "./protocol.ts";
+
+const RETRY_MS = 50;
+/** A store's error is reported after this many tries, so that one lost connection does not end a long import. */
+const STORE_TRIES = 3;
+const STORE_RETRY_MS = 250;
+
+const LOST: StateReply = { kind: "again", reason: "Its host has no room for the transfer." };
+
+export interface RequestLimits {
+  readonly timeoutMs: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Sends requests about states to the hosts of one type, and repeats them across moves. Every request is safe to repeat. */
+export class HostLink {
+  readonly #cluster: Cluster;
+  readonly #type: string;
+  readonly #ownerOf: (shard: number) => Pid | undefined;
+
+  constructor(cluster: Cluster, type: string, ownerOf: (shard: number) => Pid | undefined) {
+    this.#cluster = cluster;
+    this.#type = type;
+    this.#ownerOf = ownerOf;
+  }
+
+  /**
+   * Returns how the type is hosted. `version` is the highest among its hosts.
+   *
+   * @param needsOwners true if the operation may need any host. Otherwise one is enough, if the type has a store
+   * @throws NotHostedError, NotSupportedError
+   */
+  describe(needsOwners: boolean): { readonly isStored: boolean; readonly version: number } {
+    const hosts = this.#hosts;
+    if (hosts.length === 0) throw new NotHostedError(this.#type);
+    const isStored = hosts.some((host) => hostMetaOf(host)?.isStored === true);
+    const versions = hosts.flatMap((host) => stateVersionOf(host) ?? []);
+    const old = hosts.find((host) => stateVersionOf(host) === undefined);
+    if (old !== undefined && (versions.length === 0 || needsOwners || !isStored)) throw this.#tooOld(old);
+    return { isStored, version: Math.max(...versions) };
+  }
+
+  /**
+   * @param firstShard the shard whose owner must answer, or undefined if any host can
+   * @param operation the subject of error messages
+   */
+  async ask(
+    request: StateRequest,
+    firstShard: number | undefined,
+    operation: string,
+    { signal, timeoutMs }: RequestLimits,
+  ): Promise<unknown> {
+    const { clock } = this.#cluster;
+    const bytes = pack(request);
+    const endsAtMs = monotonicNow(clock) + timeoutMs;
+    const call = (pid: Pid, message: HostRequest): Promise<unknown> =>
+      this.#cluster.call(pid, message, { signal, timeoutMs: Math.max(1, endsAtMs - monotonicNow(clock)) });
+    let shard = firstShard;
+    let reason: string | undefined;
+    let blockedBy: string | undefined;
+    for (let failures = 0, tries = 0; monotonicNow(clock) < endsAtMs; tries += 1) {
+      signal?.throwIfAborted();
+      const pid = this.#hostFor(shard);
+      let reply: StateReply = { kind: "again", reason: "No host of the type can be reached." };
+      try {
+        if (pid !== undefined) reply = await this.#exchange(bytes, (message) => call(pid, message));
+      } catch (error) {
+        if (error instanceof TimeoutError) {
+          blockedBy = error.blockedBy;
+          break;
+        }
+        if (!(error instanceof NodeDownError || error instanceof NoSuchProcessError)) throw error;
+      }
+      if (reply.kind === "done") return reply.result;
+      if (reply.kind === "unsupported") throw new NotSupportedError(reply.reason);
+      reason = reply.reason;
+      if (reply.kind === "failed") {
+        failures += 1;
+        if (failures === STORE_TRIES) throw new CallFailedError(pid as Pid, new Error(reason), operation);
+        await pause(clock, STORE_RETRY_MS);
+        continue;
+      }
+      // With `together`, only the hosts know the right shard.
+      const isCorrected = tries === 0 && reply.shard !== undefined && reply.shard !== shard;
+      shard = reply.shard ?? shard;
+      if (!isCorrected) await pause(clock, RETRY_MS);
+    }
+    const outcome = request.kind === "change" ? " It may have happened." : "";
+    throw new TimeoutError(operation, timeoutMs, [], `${reason ? ` ${reason}` : ""}${outcome}`, blockedBy);
+  }
+
+  get #hosts(): readonly HostView[] {
+    return this.#cluster.hosts(groupOf(this.#type));
+  }
+
+  #hostFor(shard: number | undefined): Pid | undefined {
+    const hosts = this.#hosts;
+    if (shard === undefined) {
+      // Always the same host, because a store may keep a folder open between pages.
+      const usable = hosts.filter(
+        (host) => stateVersionOf(host) !== undefined && this.#cluster.isUp(host.node),
+      );
+      return usable.map(({ pid }) => pid).sort()[0];
+    }
+    const pid = this.#ownerOf(shard);
+    const owner = hosts.find((host) => host.pid === pid);
+    if (owner !== undefined && stateVersionOf(owner) === undefined) throw this.#tooOld(owner);
+    return pid;
+  }
+
+  async #exchange(bytes: Uint8Array, call: (message: HostRequest) => Promise<unknown>): Promise<StateReply> {
+    const { random } = this.#cluster;
+    const id = `${random.u32()}.${random.u32()}`;
+    const size = chunkBytesOf(this.#cluster);
+    let answer: readonly unknown[] = [];
+    for (let offset = 0; offset < bytes.length; offset += size) {
+      const chunk = bytes.subarray(offset, offset + size);
+      answer = (await call([STATES, id, offset, bytes.length, chunk])) as readonly unknown[];
+      if (answer[0] !== VALUE) return LOST;
+    }
+    const chunks: Uint8Array[] = [];
+    for (let offset = 0; ; ) {
+      const [total, chunk] = answer[1] as readonly [number, Uint8Array];
+      chunks.push(chunk);
+      offset += chunk.length;
+      if (offset >= total) return unpack(Buffer.concat(chunks)) as StateReply;
+      answer = (await call([STATES, id, offset])) as readonly unknown[];
+      if (answer[0] !== VALUE) return LOST;
+    }
+  }
+
+  #tooOld({ name }: HostView): NotSupportedError {
+    return new NotSupportedError(
+      `Node ${name} hosts ${quote(this.#type)} with an earlier release of Rollcall, which cannot list, show or change states. Upgrade it.`,
+    );
+  }
+}

@@ -125,8 +125,9 @@ export class LeaseLostError extends RollcallError {
  * The callee's handler threw. `cause` is the thrown value, as far as it can be serialized. Local and remote callees behave alike.
  *
  * An error arrives as an `Error` with the same `name`, `message`, `code` (if it is a string) and the callee's `stack`, and with
- * up to 4 nested `cause`s in the same form. Long strings are truncated (a stack at 4,096 characters). Other properties and the
- * class are lost, so check `name` or `code` instead of using `instanceof`. A thrown value that is not an error arrives unchanged.
+ * up to 4 nested `cause`s in the same form. Its plain fields, such as `status`, arrive up to 4 KiB. Long strings are truncated
+ * (a stack at 4,096 characters). The class is lost, so check `name` or `code` instead of using `instanceof`. A thrown value
+ * that is not an error arrives unchanged.
  */
 export class CallFailedError extends RollcallError {
   readonly code = "CALL_FAILED";

@@ -10,6 +10,7 @@ import type { Calls } from "../runtime/calls.ts";
 import type { Counts } from "../runtime/counts.ts";
 import type { DrainDeadline } from "../runtime/drain-deadline.ts";
 import type { WatchQuota } from "../runtime/event-streams.ts";
+import type { Failures } from "../runtime/failures.ts";
 import type { LimitErrorCache } from "../runtime/limit-error-cache.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { MachineRequests } from "../runtime/machine-requests.ts";
@@ -58,6 +59,7 @@ export interface NodeCore {
   /** All pending operations except calls. */
   readonly waits: Waits;
   readonly limitErrors: LimitErrorCache;
+  readonly failures: Failures;
   readonly resolvers: ResolverTable;
   readonly watchQuota: WatchQuota;
   readonly sendFailures: SendFailures;

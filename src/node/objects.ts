@@ -35,6 +35,7 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
     ...limitsOf(limits),
     pending: core.waits.budget,
     callbacks: core.callbacks,
+    failures: core.failures,
     runQueue: core.runQueue,
     onShed: (type) => {
       core.counts.messages.shedCalls += 1;

@@ -18,6 +18,7 @@ import { Counts } from "../runtime/counts.ts";
 import { Deadlines } from "../runtime/deadlines.ts";
 import { DrainDeadline } from "../runtime/drain-deadline.ts";
 import { EventStreams, WatchQuota } from "../runtime/event-streams.ts";
+import { Failures } from "../runtime/failures.ts";
 import { LimitErrorCache } from "../runtime/limit-error-cache.ts";
 import { LogLimiter } from "../runtime/log-limiter.ts";
 import { safeLogger } from "../runtime/logger.ts";
@@ -208,6 +209,7 @@ function makeCore(
     ...{ machine, pump, outbox, subjects, processes, callbacks, runQueue, waits, limitErrors },
     ...observers,
     inbound: host.inbound,
+    failures: new Failures(clock, logger),
     drainDeadline: new DrainDeadline(clock, deadlines),
     calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
     requests: new MachineRequests({

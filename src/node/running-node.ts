@@ -4,8 +4,10 @@ import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkNodeId, type NodeId, nameOfNode } from "../kernel/ids.ts";
 import { isInternal } from "../kernel/internal.ts";
 import { printAs } from "../kernel/print.ts";
+import { quote } from "../kernel/quote.ts";
 import { checkText } from "../kernel/text.ts";
 import type { NodeEvent, NodeView } from "../monitor/types.ts";
+import { nameOfCall } from "../objects/caller/object-call.ts";
 import type { Objects } from "../objects/objects.ts";
 import type { States } from "../objects/states/types.ts";
 import type { Key } from "../objects/store.ts";
@@ -222,15 +224,22 @@ export class RunningNode implements ClusterNode {
   async call<T = unknown>(to: Address | ObjectAddress, message: unknown, options?: CallOptions): Promise<T> {
     this.#shell.checkOpen();
     const checked = checkOptions(options, "call");
-    // The reply type is a contract between caller and callee, and is not checked.
-    if (isObjectAddress(to)) return (await this.#objectMessaging.call(to, message, checked)) as T;
-    const { outgoing, tracer } = this.#parts.core;
-    const counts = isInternal(checked) ? undefined : outgoing.process;
-    const span = tracer && startOutgoing(tracer, "call", to, checked);
+    const { failures, outgoing, tracer } = this.#parts.core;
+    const isOwn = isInternal(checked);
+    // Object calls are counted and traced further down.
+    const isObject = isObjectAddress(to);
+    const counts = isOwn || isObject ? undefined : outgoing.process;
+    const span = tracer === undefined || isObject ? undefined : startOutgoing(tracer, "call", to, checked);
+    const site = isOwn ? undefined : failures.capture();
     counts?.began();
     try {
-      return (await this.#parts.messaging.call(to, message, checked, span?.context)) as T;
+      const answer = isObject
+        ? this.#objectMessaging.call(to, message, checked)
+        : this.#parts.messaging.call(to, message, checked, span?.context);
+      // The reply type is a contract between caller and callee, and is not checked.
+      return (await answer) as T;
     } catch (error) {
+      if (!isOwn) failures.explain(error, site, nameOfCallee(to, message));
       counts?.failed(error);
       span?.fail(error, callerCodeOf(error));
       throw error;
@@ -290,6 +299,18 @@ export class RunningNode implements ClusterNode {
   [Symbol.asyncDispose](): Promise<void> {
     return this.stop();
   }
+}
+
+function nameOfCallee(to: Address | ObjectAddress, message: unknown): string {
+  if (typeof to !== "object" || to === null) return String(to);
+  if (isObjectAddress(to))
+    return nameOfCall({
+      type: to.object,
+      key: to.key,
+      method: String((message as { call?: unknown } | null)?.call),
+    });
+  if ("pid" in to) return to.pid;
+  return quote("strictName" in to ? to.strictName : to.name);
 }
 
 /** Waits until the bus has accepted everything sent so far, across any number of reconnects. */

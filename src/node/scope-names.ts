@@ -52,7 +52,7 @@ export class ScopeNames implements Names {
   register(name: string, pid: PidLike, options?: NameRegisterOptions): Promise<Registration> {
     if (options?.wait === undefined || options.wait === false)
       return this.#register(name, pid, options, false);
-    return this.#registerWhenFree(name, pid, options);
+    return this.#core.failures.follow(this.#registerWhenFree(name, pid, options));
   }
 
   reregister(name: string, pid: PidLike, options?: ResolvedRegisterOptions): Promise<Registration> {
@@ -186,7 +186,7 @@ export class ScopeNames implements Names {
     takeover: boolean,
     encoded?: Value,
   ): Promise<Registration> {
-    const { pump, requests, resolvers } = this.#core;
+    const { failures, pump, requests, resolvers } = this.#core;
     this.#core.checkOpen();
     checkText(name, "name");
     const pid = toPid(target);
@@ -198,6 +198,8 @@ export class ScopeNames implements Names {
     const meta = encoded ?? encodeMeta(this.#core, options?.meta);
     const resolver = this.#addResolver(options, pid, wait);
     const scope = this.#scope;
+    // With `encoded`, this is one attempt of a registration that waits.
+    const site = encoded === undefined ? failures.capture() : undefined;
     try {
       const answer = await requests.submit(wait, (request) => ({
         kind: "register",
@@ -213,7 +215,7 @@ export class ScopeNames implements Names {
     } catch (error) {
       // If the machine still refers to this resolver, the default resolver is used instead.
       pump.whenIdle(() => resolvers.forget(resolver));
-      throw error;
+      throw encoded === undefined ? failures.explain(error, site) : error;
     }
   }
 

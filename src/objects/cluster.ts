@@ -6,6 +6,7 @@ import type { ByteLimit } from "../kernel/value-walk.ts";
 import type { Resolver } from "../resolve/types.ts";
 import type { Callbacks } from "../runtime/callbacks.ts";
 import type { DrainDeadline } from "../runtime/drain-deadline.ts";
+import type { Failures } from "../runtime/failures.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { OutgoingCalls } from "../runtime/metrics.ts";
 import type { RunQueue } from "../runtime/run-queue.ts";
@@ -76,6 +77,7 @@ export interface Cluster {
   /** Memory budget for this node's outgoing calls. */
   readonly pending: ByteBudget;
   readonly callbacks: Callbacks;
+  readonly failures: Failures;
   readonly runQueue: RunQueue;
   /** Counts a call that was refused because it would have been answered too late. */
   onShed(type: string): void;

@@ -120,6 +120,7 @@ export class Objects {
         this.#cluster.messageLimit,
         nameOfCall({ type: name, key, method }),
       );
+      const site = this.#cluster.failures.capture();
       await caller?.ready();
       const shard = shardOfObject(name, definition as Partial<AnyDefinition>, key);
       const settings = {
@@ -135,6 +136,8 @@ export class Objects {
       const waits = caller?.begin({ type: name, key });
       try {
         return await this.call(settings, encodedArgs, shard, waits?.chain);
+      } catch (error) {
+        throw this.#cluster.failures.explain(error, site, nameOfCall(settings));
       } finally {
         waits?.end();
       }

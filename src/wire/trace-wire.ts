@@ -1,24 +1,35 @@
+import { Value } from "../kernel/value.ts";
 import { ERROR_CAUSES, ERROR_STACK_UNITS, thrownError, truncatedText } from "./reason.ts";
-import { type Field, list, optional, tuple } from "./schema.ts";
+import { bytes, type Field, list, optional, tuple } from "./schema.ts";
 
 /** The stack of the error that a call failed with, and its chain of causes, nearest first. */
 export interface Trace {
   readonly stack: string | undefined;
   readonly causes: readonly Cause[];
+  /** The error's plain fields, as an encoded object. Earlier releases neither send nor read them. */
+  readonly fields: Uint8Array | undefined;
 }
 
 interface Cause {
   /** May be any value, since any value can be thrown. */
   readonly error: unknown;
   readonly stack: string | undefined;
+  readonly fields: Uint8Array | undefined;
 }
+
+/** The size of all fields of one error. Those that do not fit are left out. */
+const FIELD_BYTES = 4_096;
+const MAX_FIELDS = 100;
+/** These are sent in other ways. */
+const STANDARD_FIELDS = new Set(["name", "message", "stack", "cause"]);
 
 const stack = optional(truncatedText(ERROR_STACK_UNITS));
 
 /** Sent only with a failed call. Exit reasons omit it, because they go to every node and stay in tables. */
 export const trace: Field<Trace> = tuple({
   stack,
-  causes: list(tuple({ error: thrownError, stack }), ERROR_CAUSES),
+  causes: list(tuple({ error: thrownError, stack, fields: optional(bytes) }), ERROR_CAUSES),
+  fields: optional(bytes),
 });
 
 /** Extracts the trace, or returns undefined if `thrown` is not an `Error`. Never throws, even if the error's getters do. */
@@ -28,25 +39,55 @@ export function traceOf(thrown: unknown): Trace | undefined {
   for (let error: unknown = thrown; error instanceof Error && causes.length < ERROR_CAUSES; ) {
     error = read(error, "cause");
     if (error === undefined) break;
-    causes.push({ error, stack: stackOf(error) });
+    causes.push({ error, stack: stackOf(error), fields: fieldsOf(error) });
   }
-  return { stack: stackOf(thrown), causes };
+  return { stack: stackOf(thrown), causes, fields: fieldsOf(thrown) };
 }
 
 /** Attaches the stack and the causes to a received error, and returns it. */
 export function attachTrace(received: unknown, remoteTrace: Trace | undefined): unknown {
   if (remoteTrace === undefined) return received;
-  let error = addStack(received, remoteTrace.stack);
+  let error = addDetails(received, remoteTrace);
   for (const cause of remoteTrace.causes) {
     if (error instanceof Error) defineNonEnumerable(error, "cause", cause.error);
-    error = addStack(cause.error, cause.stack);
+    error = addDetails(cause.error, cause);
   }
   return received;
 }
 
-function addStack(error: unknown, text: string | undefined): unknown {
-  if (error instanceof Error && text !== undefined) defineNonEnumerable(error, "stack", text);
+function addDetails(error: unknown, { fields, stack }: Pick<Trace, "fields" | "stack">): unknown {
+  if (!(error instanceof Error)) return error;
+  if (stack !== undefined) defineNonEnumerable(error, "stack", stack);
+  try {
+    const plain = fields === undefined ? {} : Value.fromBytes(fields).ownedCopy().mutableCopy();
+    for (const [key, value] of Object.entries(plain as object))
+      Object.defineProperty(error, key, { value, writable: true, configurable: true, enumerable: true });
+  } catch {
+    // The failure matters more than its details.
+  }
   return error;
+}
+
+/** Encodes the own fields that can be sent. Class instances, such as a request or a socket, cannot. */
+function fieldsOf(error: unknown): Uint8Array | undefined {
+  if (!(error instanceof Error)) return undefined;
+  const fields: [string, unknown][] = [];
+  let room = FIELD_BYTES;
+  for (const key of Object.keys(error).slice(0, MAX_FIELDS)) {
+    try {
+      const value: unknown = Reflect.get(error, key);
+      if (STANDARD_FIELDS.has(key) || value === undefined || (key === "code" && typeof value === "string"))
+        continue;
+      const field = Value.encode([key, value], { name: "messageBytes", bytes: room }, key);
+      room -= field.bytes.length;
+      fields.push(field.get() as [string, unknown]);
+    } catch {
+      // Too large, not plain, or a getter that throws.
+    }
+  }
+  if (fields.length === 0) return undefined;
+  return Value.encode(Object.fromEntries(fields), { name: "messageBytes", bytes: 2 * FIELD_BYTES }, "fields")
+    .bytes;
 }
 
 /** Defines a non-enumerable property, as on native errors. */

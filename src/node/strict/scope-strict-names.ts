@@ -71,9 +71,8 @@ export class ScopeStrictNames implements StrictNames {
     const scope = this.#scope;
     const request = { scope, name, process, meta: encoded, isWaiting: wait, onLost };
     const span = isInternal(options) ? undefined : core.tracer?.start({ kind: "register", name, pid });
-    return span === undefined
-      ? leases.register(request, waits)
-      : span.cover(() => leases.register(request, waits));
+    const register = (): Promise<Lease> => leases.register(request, waits);
+    return core.failures.follow(span === undefined ? register() : span.cover(register));
   }
 
   async lookup(name: string, options?: WaitingOptions): Promise<StrictHolder | undefined> {

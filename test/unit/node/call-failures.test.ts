@@ -146,7 +146,7 @@ describe("on the wire, the trace of a failure", () => {
       });
     expect(userMessages.decodeAll(encode(trace.causes))).toHaveLength(1);
     const text = Buffer.from(encode(trace.causes)).toString("latin1");
-    const five = text.replace("\x94\x92", "\x95\x92\xc0\xc0\x92");
+    const five = text.replace("\x94\x93", "\x95\x93\xc0\xc0\xc0\x93");
     expect(() => userMessages.decodeAll(Buffer.from(five, "latin1"))).toThrow(MalformedError);
     expect(traceOf("no error")).toBeUndefined();
   });

@@ -149,7 +149,8 @@ export class OwnConnection implements RedisAccess {
         },
         (reason) => {
           if (isOpen) this.#commands = undefined;
-          reject(new RedisFailure(`Cannot connect to Redis ${text}: ${reason}`));
+          // Node.js ends its message with the address.
+          reject(new RedisFailure(`Cannot connect to Redis ${text}: ${reason.replace(` ${text}`, "")}`));
         },
       );
       this.#connection = connection;

@@ -1,0 +1,90 @@
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
+import { CallFailedError, RollcallError } from "../kernel/errors.ts";
+import type { Logger } from "./logger.ts";
+
+/** Capturing a stack costs about as much as a call, so at most this many are captured in advance in each window. */
+const CAPTURES_PER_WINDOW = 100;
+const WINDOW_MS = 100;
+
+/** These errors are shared by many requests, or already say which argument of which function is wrong. */
+const UNNAMED_CODES = new Set(["BUS_CLOSED", "INVALID_ARGUMENT"]);
+
+/** The stack of a caller, captured when it began a request. */
+export interface CallSite {
+  readonly stack?: string;
+}
+
+/**
+ * Makes the error of a failed request lead to its caller. The error is created when a reply or a timer arrives, so its own stack has
+ * only Rollcall's frames.
+ */
+export class Failures {
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  /** Errors that several requests share are changed only once. */
+  readonly #explained = new WeakSet<RollcallError>();
+  #windowEndMs = 0;
+  #captures = 0;
+
+  constructor(clock: Clock, logger: Logger) {
+    this.#clock = clock;
+    this.#logger = logger;
+  }
+
+  /** Captures the current stack. Returns undefined under load: `explain` then finds only callers that `await`. */
+  capture(): CallSite | undefined {
+    const nowMs = monotonicNow(this.#clock);
+    if (nowMs >= this.#windowEndMs) {
+      this.#windowEndMs = nowMs + WINDOW_MS;
+      this.#captures = 0;
+    }
+    if (this.#captures >= CAPTURES_PER_WINDOW) return undefined;
+    this.#captures += 1;
+    return captureAbove(this.capture);
+  }
+
+  /**
+   * Gives an error its caller's stack, and returns it. Call it where the rejection is caught, so that V8's async stack is there.
+   *
+   * @param call what was called, such as `"billing"` or `list("home").add()`. The message then names it, and the failure is logged
+   */
+  explain(error: unknown, site: CallSite | undefined, call?: string): unknown {
+    // Anything else is the reason of the caller's own signal, as a lost lease is.
+    if (!(error instanceof RollcallError) || error.code === "LEASE_LOST") return error;
+    if (!this.#explained.has(error)) {
+      this.#explained.add(error);
+      if (call !== undefined && !UNNAMED_CODES.has(error.code)) error.message = withName(error, call);
+      if (site === undefined) Error.captureStackTrace(error, this.explain);
+      else error.stack = `${error.name}: ${error.message}${String(site.stack).replace(/^.*/, "")}`;
+    }
+    if (call !== undefined)
+      this.#logger.debug({ call, code: error.code, error: error.message }, "A call failed.");
+    return error;
+  }
+
+  /** Like `capture` and `explain`, for a request that has begun in this tick. */
+  follow<T>(request: Promise<T>): Promise<T> {
+    const site = this.capture();
+    return request.catch((error: unknown) => {
+      throw this.explain(error, site);
+    });
+  }
+}
+
+function captureAbove(top: () => unknown): CallSite {
+  const site = {};
+  Error.captureStackTrace(site, top);
+  return site;
+}
+
+function withName(error: RollcallError, call: string): string {
+  const { code, message } = error;
+  if (error instanceof CallFailedError) {
+    const byPid = `The call to ${error.callee}`;
+    return message.startsWith(byPid) ? `The call to ${call}${message.slice(byPid.length)}` : message;
+  }
+  if (message.includes(call)) return message;
+  if (code === "TIMEOUT" && message.startsWith("call() to "))
+    return message.replace(/^call\(\) to \S+/, () => `call() to ${call}`);
+  return `The call to ${call} failed: ${message}`;
+}

@@ -1,0 +1,80 @@
+import { expect, test } from "vitest";
+import { type CallFailedError, defineObject } from "../../../src/index.ts";
+import { Shells } from "../../support/shells.ts";
+
+const Account = defineObject("account", {
+  state: () => 0,
+  calls: {
+    pay() {
+      const fields = {
+        status: 402,
+        details: { missing: 5 },
+        socket: new (class Socket {})(),
+        large: "x".repeat(9_000),
+      };
+      throw Object.assign(new Error("No money."), fields);
+    },
+  },
+});
+
+async function start() {
+  const shells = new Shells("stacks");
+  const logged: unknown[] = [];
+  const logger = { debug: (details: object) => logged.push(details), info() {}, warn() {}, error() {} };
+  const a = await shells.start("a", { logger });
+  const [b, c] = await shells.startAll("b", "c");
+  c.host(Account);
+  await shells.until(
+    c.names.register(
+      "billing",
+      c.spawn(() => c.object(Account, "ann").pay()),
+    ),
+  );
+  await shells.until(
+    b.names.register(
+      "orders",
+      b.spawn(() => b.call({ name: "billing" }, 0)),
+    ),
+  );
+  await shells.until(
+    b.names.register(
+      "stuck",
+      b.spawn(() => new Promise(() => {})),
+    ),
+  );
+  await shells.run(200);
+  const failure = (request: Promise<unknown>) =>
+    shells.until(request.catch((error) => error)) as Promise<CallFailedError>;
+  return { a, failure, logged };
+}
+
+test("a failure names each hop once, and has the thrown error's plain fields", async () => {
+  const { a, failure, logged } = await start();
+  const error = await failure(a.call({ name: "orders" }, 0));
+  expect(error.message).toBe(
+    'The call to "orders" failed: The call to "billing" failed: account("ann").pay() failed: No money.',
+  );
+  const thrown = ((error.cause as Error).cause as Error).cause;
+  expect({ ...(thrown as object) }).toEqual({ status: 402, details: { missing: 5 } });
+  expect(logged).toContainEqual({ call: '"orders"', code: "CALL_FAILED", error: error.message });
+  expect((await failure(a.call({ name: "stuck" }, 0))).message).toMatch(/^call\(\) to "stuck" timed out/);
+});
+
+test("calls, object calls and registrations reject with their caller's frame", async () => {
+  const { a, failure } = await start();
+  const requests = [
+    () => a.call({ name: "orders" }, 0),
+    () => a.call({ name: "stuck" }, 0),
+    () => a.object(Account, "ann").pay(),
+    () => a.names.register("orders", a.spawn()),
+    () => a.names.register("orders", a.spawn(), { wait: true, timeoutMs: 100 }),
+  ];
+  for (const request of requests) {
+    const returningCaller = () => request();
+    expect((await failure(returningCaller())).stack).toContain("returningCaller");
+    // Past the limit on captures, only the async stack is left.
+    for (let call = 0; call < 200; call += 1) a.call({ name: "billing" }, 0).catch(() => undefined);
+    const awaitingCaller = async () => void (await request());
+    expect((await failure(awaitingCaller())).stack).toContain("awaitingCaller");
+  }
+});

@@ -45,7 +45,7 @@ async function start() {
   await shells.run(200);
   const failure = (request: Promise<unknown>) =>
     shells.until(request.catch((error) => error)) as Promise<CallFailedError>;
-  return { a, failure, logged };
+  return { a, failure, logged, shells };
 }
 
 test("a failure names each hop once, and has the thrown error's plain fields", async () => {
@@ -61,7 +61,7 @@ test("a failure names each hop once, and has the thrown error's plain fields", a
 });
 
 test("calls, object calls and registrations reject with their caller's frame", async () => {
-  const { a, failure } = await start();
+  const { a, failure, shells } = await start();
   const requests = [
     () => a.call({ name: "orders" }, 0),
     () => a.call({ name: "stuck" }, 0),
@@ -70,6 +70,7 @@ test("calls, object calls and registrations reject with their caller's frame", a
     () => a.names.register("orders", a.spawn(), { wait: true, timeoutMs: 100 }),
   ];
   for (const request of requests) {
+    await shells.run(200);
     const returningCaller = () => request();
     expect((await failure(returningCaller())).stack).toContain("returningCaller");
     // Past the limit on captures, only the async stack is left.

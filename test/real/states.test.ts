@@ -162,6 +162,8 @@ test("a damaged object is named, and the others are exported", async () => {
     ...["torn", '"a"'].map((text) => createHash("sha256").update(text).digest("hex")),
   );
   for (const name of await readdir(damaged)) await writeFile(join(damaged, name), "");
+  await host.node.settled();
+  await expect(request("GET", "states-export/torn").then((response) => response.text())).rejects.toThrow();
   expect(await states("export torn")).toStrictEqual({
     code: 1,
     stdout: '{"key":"b","version":1,"state":2}\n',

@@ -141,9 +141,15 @@ async function sendLines(
   const { outgoing } = c.env;
   outgoing.writeHead(200, Object.fromEntries(empty.headers));
   outgoing.write(first.value);
-  await pipeline(lines, outgoing).catch((error: unknown) => {
-    // The client cannot be told why.
-    logger.warn({ error, path: c.req.path }, "An export of states ended early.");
-  });
+  const logged = async function* (): AsyncGenerator<string> {
+    try {
+      yield* lines;
+    } catch (error) {
+      // The client only sees that the connection is cut.
+      if (!outgoing.destroyed) logger.warn({ error, path: c.req.path }, "An export of states failed.");
+      throw error;
+    }
+  };
+  await pipeline(logged, outgoing).catch(() => undefined);
   return RESPONSE_ALREADY_SENT;
 }

@@ -10,6 +10,8 @@ import { NotHostedError, NotSupportedError } from "./errors.ts";
 import { chunkBytesOf, type StateReply, type StateRequest, stateVersionOf } from "./protocol.ts";
 
 const RETRY_MS = 50;
+/** Longer, because each try makes the host read a large state again. */
+const NO_ROOM_RETRY_MS = 1_000;
 /** A store's error is reported after this many tries, so that one lost connection does not end a long import. */
 const STORE_TRIES = 3;
 const STORE_RETRY_MS = 250;
@@ -92,7 +94,7 @@ export class HostLink {
       // With `together`, only the hosts know the right shard.
       const isCorrected = tries === 0 && reply.shard !== undefined && reply.shard !== shard;
       shard = reply.shard ?? shard;
-      if (!isCorrected) await pause(clock, RETRY_MS);
+      if (!isCorrected) await pause(clock, reply === LOST ? NO_ROOM_RETRY_MS : RETRY_MS);
     }
     const outcome = request.kind === "change" ? " It may have happened." : "";
     throw new TimeoutError(operation, timeoutMs, [], `${reason ? ` ${reason}` : ""}${outcome}`, blockedBy);

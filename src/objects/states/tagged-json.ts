@@ -33,7 +33,7 @@ const TAGS: Readonly<Record<string, string>> = {
 const NO_LIMIT = { name: "stateBytes", bytes: Number.MAX_SAFE_INTEGER } as const;
 const UINT8 = VIEWS.indexOf(Uint8Array);
 const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
-const ISO_TIME = /^(?:\d{4}|[+-]\d{6})-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/;
+const ISO_TIME = /^(?:\d{4}|[+-]\d{6})-\d\d-(\d\d)(?=[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)$)/;
 
 type GraphNode = readonly unknown[];
 
@@ -224,7 +224,7 @@ function nodeOf(
   switch (tag) {
     case "$date": {
       if (content === null) return [NODE.DATE, Number.NaN];
-      const atMs = typeof content === "string" && ISO_TIME.test(content) ? Date.parse(content) : Number.NaN;
+      const atMs = typeof content === "string" ? parseTime(content) : Number.NaN;
       return Number.isNaN(atMs) ? undefined : [NODE.DATE, atMs];
     }
     case "$bytes":
@@ -258,6 +258,14 @@ function nodeOf(
       if (!isObject(content)) return undefined;
       return [tag === "$dictionary" ? NODE.DICTIONARY : NODE.OBJECT, ...properties(content)];
   }
+}
+
+/** @returns NaN unless the text is an ISO time with a zone */
+function parseTime(text: string): number {
+  const [date, day] = ISO_TIME.exec(text) ?? [];
+  // `Date.parse` would read February 30 as a day in March.
+  if (new Date(`${date}T00:00:00Z`).getUTCDate() !== Number(day)) return Number.NaN;
+  return Date.parse(text.replace(" ", "T"));
 }
 
 function isObject(json: unknown): json is object {

@@ -39,6 +39,7 @@ test("tagged JSON keeps every value type", () => {
     const back = fromTaggedJson(JSON.parse(JSON.stringify(toTaggedJson(value))));
     expect(Buffer.from(encodeState(back).bytes)).toStrictEqual(Buffer.from(encodeState(value).bytes));
   }
+  expect(fromTaggedJson({ $date: "1970-01-01 01:00:00.005+0100" })).toStrictEqual(new Date(5));
   expect(toTaggedJson({ a: [1, "b"], at: new Date(0) })).toStrictEqual({
     a: [1, "b"],
     at: { $date: "1970-01-01T00:00:00.000Z" },
@@ -55,6 +56,7 @@ test.each([
   ['{"key":"a","state":1,"version":3}', "only know version 2"],
   ['{"key":"a","state":12345678901234567890}', "loses digits"],
   ['{"key":"a","state":{"$date":"1/2/2024"}}', "$date is"],
+  ['{"key":"a","state":{"$date":"2030-02-30T00:00:00Z"}}', "$date is"],
   ['{"key":"a","state":{"$bytes":"!"}}', "$bytes is"],
   ['{"key":"a","state":{"$ref":1}}', "$ref is"],
   ['{"key":"a","state":1,"answers":"AAAA"}', "answers is"],

@@ -52,9 +52,10 @@ WHERE (SELECT min(alarm_ms) FROM ${object} AS o WHERE o.type = $1 AND o.shard = 
     read: `SELECT version::text, alarm_ms::text AS alarm, encode(state, 'base64') AS state, octet_length(state)::text AS length
 FROM ${object} WHERE type = $1 AND key = $2`,
     // Walks the primary key. In most collations a prefix is no range of it, so rows are filtered, and the last one is the cursor.
+    // The subquery hides the limit. Otherwise the planner sorts all rows for each page until an imported table has statistics.
     list: `SELECT key, matches::text, place::text FROM (SELECT key, row_number() OVER (ORDER BY key) AS place,
     state IS NOT NULL AND (starts_with(key, $3) OR starts_with(key, $4)) AS matches
-  FROM ${object} WHERE type = $1 AND key > $2 ORDER BY key LIMIT $5::bigint) AS s
+  FROM ${object} WHERE type = $1 AND key > $2 ORDER BY key LIMIT (SELECT $5::bigint)) AS s
 WHERE s.matches OR s.place = $5::bigint ORDER BY key LIMIT $6`,
     // Claim numbers follow the clock, so deleting a row cannot cause one to be reused.
     clean: `DELETE FROM ${object} WHERE (type, key) IN (SELECT type, key FROM ${object}

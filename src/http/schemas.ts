@@ -185,9 +185,18 @@ export const objectTypeView = z
             example: { shards: 0, forMs: 0 },
           }),
           failing: z
-            .array(z.object({ key: keySchema, times: z.number(), reason: z.string() }))
+            .array(
+              z.object({
+                key: keySchema,
+                times: z.number(),
+                reason: z.string(),
+                byStore: z.boolean().optional(),
+              }),
+            )
             .readonly()
-            .openapi({ description: "Objects that recently failed to start" }),
+            .openapi({
+              description: "Objects that recently failed to start. `byStore`: because the store failed",
+            }),
         }),
       )
       .readonly()

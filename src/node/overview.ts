@@ -2,7 +2,13 @@ import { compareText, type NodeId } from "../kernel/ids.ts";
 import { asInternal } from "../kernel/internal.ts";
 import { UNHOSTED_GROUP } from "../objects/caller/unhosted-types.ts";
 import { hostMetaOf, typeOfGroup } from "../objects/host-meta.ts";
-import { type FailingObject, type HostReport, readReport } from "../objects/host-report.ts";
+import {
+  type FailingObject,
+  type HostReport,
+  readReport,
+  STORE_CHECK_MS,
+  type StoreFailure,
+} from "../objects/host-report.ts";
 import { REPORT } from "../objects/messages.ts";
 import { hasBit, SHARDS } from "../objects/shards.ts";
 import { type CandidateStatus, singletonOfGroup } from "./singleton.ts";
@@ -39,6 +45,8 @@ export interface ObjectHostView {
   readonly active: number | null;
   readonly awaited: HostReport["awaited"];
   readonly failing: readonly FailingObject[];
+  /** Only with `checkStores`: why this host's store does not work. */
+  readonly storeFailure?: StoreFailure;
 }
 
 export interface SingletonView {
@@ -51,15 +59,19 @@ export interface SingletonView {
   readonly failures: readonly { readonly node: NodeId; readonly reason: string }[];
 }
 
-/** Returns all object types, sorted by name. */
-export async function objectTypesOf(node: ClusterNode): Promise<readonly ObjectTypeView[]> {
+/** Returns all object types, sorted by name. With `checkStores`, each host also sends a request to its store. */
+export async function objectTypesOf(
+  node: ClusterNode,
+  { checkStores = false } = {},
+): Promise<readonly ObjectTypeView[]> {
   const missed = unhostedTypes(node);
   const groups = node.groups.list().flatMap((group) => {
     const type = typeOfGroup(group);
     return type === undefined ? [] : { type, members: node.groups.members(group) };
   });
   const pids = groups.flatMap(({ members }) => members.map(({ pid }) => pid));
-  const { replies } = await node.multicall(pids, [REPORT], asInternal({ timeoutMs: REPORT_TIMEOUT_MS }));
+  const timeoutMs = REPORT_TIMEOUT_MS + (checkStores ? STORE_CHECK_MS : 0);
+  const { replies } = await node.multicall(pids, [REPORT, checkStores], asInternal({ timeoutMs }));
   const reports = new Map(replies.map(({ pid, value }) => [pid, readReport(value)]));
   const hosted = groups.flatMap(({ members, type }) => {
     const metas = members.flatMap(({ meta, node: at, pid }) => {
@@ -77,6 +89,7 @@ export async function objectTypesOf(node: ClusterNode): Promise<readonly ObjectT
       active: report?.active ?? null,
       awaited: report?.awaited ?? { shards: 0, forMs: 0 },
       failing: report?.failing ?? [],
+      ...(report?.storeFailure === undefined ? {} : { storeFailure: report.storeFailure }),
     }));
     return {
       type,

@@ -45,8 +45,8 @@ export type HostRequest =
     ]
   /** Looks up the object's pid without starting it. The reply's value is undefined if the object is not running. */
   | readonly [kind: typeof FIND, key: Key]
-  /** Requests the host's status. The reply's value is a `HostReport`. */
-  | readonly [kind: typeof REPORT]
+  /** Requests the host's status. The reply's value is a `HostReport`. Earlier releases ignore `checksStore`. */
+  | readonly [kind: typeof REPORT, checksStore?: boolean]
   /** Continues a search for call cycles from an object. */
   | readonly [kind: typeof PROBE, key: Key, search: CycleSearch]
   /** Releases the waiting read of a watch that has ended. */
@@ -131,7 +131,7 @@ export function readRequest(message: unknown): HostRequest {
       queueId === undefined || (typeof queueId === "number" && typeof acknowledged === "number");
     const isCall = kind === CALL && isMethod && Array.isArray(chain) && hasValidId && hasValidQueue;
     if (isCall && (typeof key === "string" || Array.isArray(key))) return message as unknown as HostRequest;
-    if (kind === REPORT) return [REPORT];
+    if (kind === REPORT) return [REPORT, key === true];
     if (kind === STATES && typeof key === "string" && typeof method === "number")
       return message as unknown as HostRequest;
     if ((kind === FIND || kind === UNWATCH) && (typeof key === "string" || Array.isArray(key)))

@@ -69,7 +69,7 @@ export async function checkCluster(
       ...checkDroppedFrames(frames.dropped, cluster["stampsRefused"] ?? 0),
       ...(withLeases ? [checkLeaseQuorum(reach)] : []),
       ...checkSingletons(node),
-      ...checkObjects(await objectTypesOf(node), leaseTtlOf(environment)),
+      ...checkObjects(await objectTypesOf(node, { checkStores: true }), leaseTtlOf(environment)),
     );
   } catch (error) {
     findings.push(

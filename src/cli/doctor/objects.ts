@@ -1,5 +1,5 @@
 import { nameOfNode } from "../../kernel/ids.ts";
-import type { ObjectTypeView } from "../../node/overview.ts";
+import type { ObjectHostView, ObjectTypeView } from "../../node/overview.ts";
 import { type Finding, fail, warn } from "./finding.ts";
 
 /** After this many consecutive failed starts, an object is not expected to recover by itself. */
@@ -31,25 +31,65 @@ export function checkObjects(types: readonly ObjectTypeView[], ttlMs: number): r
           : "Its nodes are leaving. Start others.",
       );
     const longestMs = HAND_OVER_MS + (strict ? ttlMs : 0);
-    return hosts.flatMap(({ awaited, failing, node }) => [
-      ...(awaited.forMs <= longestMs
-        ? []
-        : [
-            fail(
-              "objects",
-              `Calls to type ${type} have waited ${Math.round(awaited.forMs / 1_000)} s for ${nameOfNode(node)} to own their objects (${awaited.shards} shards).`,
-              "See the log of this node. If the previous owner hangs, stop it.",
-            ),
-          ]),
-      ...failing
-        .filter(({ times }) => times >= MAX_FAILED_STARTS)
-        .map(({ key, reason, times }) =>
-          fail(
-            "objects",
-            `The object ${JSON.stringify(key)} of type ${type} could not start ${times} times in a row: ${reason}`,
-            "Correct its state, or the code that loads it. The next call retries the start.",
-          ),
-        ),
-    ]);
+    return [
+      ...checkStore(type, hosts),
+      ...hosts.flatMap((host) => [...checkAwaited(type, host, longestMs), ...checkStarts(type, host)]),
+    ];
+  });
+}
+
+/** Reports each kind of failure once, because all hosts of a type share its store. */
+function checkStore(type: string, hosts: readonly ObjectHostView[]): readonly Finding[] {
+  return (["check", "load", "save"] as const).flatMap((request) => {
+    const affected = hosts.filter(({ storeFailure }) => storeFailure?.request === request);
+    const reason = affected[0]?.storeFailure?.reason;
+    if (reason === undefined) return [];
+    const nodes = affected.map(({ node }) => nameOfNode(node)).join(", ");
+    if (request === "check")
+      return fail(
+        "objects",
+        `The store of type ${type} is unreachable from ${nodes}: ${reason}`,
+        "Start the store, or correct its address, login or network. Objects work again as soon as it answers.",
+      );
+    return fail(
+      "objects",
+      `The store of type ${type} fails every ${request} of ${nodes}: ${reason}`,
+      "Check whether the store is unreachable, full or read-only, and see its log.",
+    );
+  });
+}
+
+function checkAwaited(
+  type: string,
+  { awaited, node }: ObjectHostView,
+  longestMs: number,
+): readonly Finding[] {
+  if (awaited.forMs <= longestMs) return [];
+  return [
+    fail(
+      "objects",
+      `Calls to type ${type} have waited ${Math.round(awaited.forMs / 1_000)} s for ${nameOfNode(node)} to own their objects (${awaited.shards} shards).`,
+      "See the log of this node. If the previous owner hangs, stop it.",
+    ),
+  ];
+}
+
+function checkStarts(type: string, { failing, storeFailure }: ObjectHostView): readonly Finding[] {
+  return failing.flatMap(({ byStore, key, reason, times }) => {
+    if (times < MAX_FAILED_STARTS) return [];
+    const object = `object ${JSON.stringify(key)} of type ${type}`;
+    if (byStore !== true)
+      return fail(
+        "objects",
+        `The ${object} could not start ${times} times in a row: ${reason}`,
+        "Correct its state, or the code that loads it. The next call retries the start.",
+      );
+    // The finding about the store already explains these.
+    if (storeFailure !== undefined) return [];
+    return warn(
+      "objects",
+      `The store could not load the ${object} ${times} times in a row: ${reason}`,
+      "The store answers now, and the next call retries the load. If that fails too, see the store's log.",
+    );
   });
 }

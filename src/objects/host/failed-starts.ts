@@ -3,6 +3,7 @@ import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import { type FailingObject, MAX_FAILING, reasonOf } from "../host-report.ts";
 import { keyOfText } from "../shards.ts";
+import { isDamage } from "../stores/damage.ts";
 
 /** Backoff after a failed start. Calls are refused meanwhile, so that the failing code does not run for every call. */
 const BACKOFF_MS = { first: 100, last: 30_000 } as const;
@@ -19,6 +20,7 @@ interface Failure {
   readonly times: number;
   /** How many of these failures caused a backoff. */
   readonly backoff: number;
+  readonly byStore: boolean;
 }
 
 /** Tracks the objects of one type whose last start on this node failed, by key string. */
@@ -49,6 +51,7 @@ export class FailedStarts {
       untilMs,
       times: former.times + 1,
       backoff: former.backoff + (backoff ? 1 : 0),
+      byStore: !backoff && !isDamage(cause),
     });
     evictOldest(this.#failures, MAX_FAILURES);
     this.#causes.delete(text);
@@ -67,7 +70,12 @@ export class FailedStarts {
       .filter(([, { untilMs }]) => untilMs > afterMs)
       .sort(([, one], [, other]) => other.times - one.times)
       .slice(0, MAX_FAILING)
-      .map(([text, { reason, times }]) => ({ key: keyOfText(text), times, reason }));
+      .map(([text, { byStore, reason, times }]) => ({
+        key: keyOfText(text),
+        times,
+        reason,
+        ...(byStore ? { byStore } : {}),
+      }));
   }
 
   get #nowMs(): number {

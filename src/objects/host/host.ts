@@ -6,7 +6,6 @@ import type { HandlerContext, Process } from "../../runtime/types.ts";
 import type { Cluster, NodeChange } from "../cluster.ts";
 import { type CycleProbe, continueCycleSearch } from "../deadlock-detector.ts";
 import { groupOf, type HostMeta, hostMetaOf, TOGETHER_DIFFERS } from "../host-meta.ts";
-import type { HostReport } from "../host-report.ts";
 import {
   CALL,
   type CallLink,
@@ -45,6 +44,7 @@ import { SentBackCalls } from "./sent-back-calls.ts";
 import { ShardCloser, type ShardCloserHost } from "./shard-closer.ts";
 import { SplitDetector } from "./split-detector.ts";
 import { StateRequests } from "./states/state-requests.ts";
+import { reportWithStore } from "./store-check.ts";
 import { TypeObserver } from "./type-observer.ts";
 
 /** Ownership changes within this window are published in one update. */
@@ -358,7 +358,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
       this.#handover.receive(request[1], request[2]);
       return [VALUE, undefined];
     }
-    if (request[0] === REPORT) return [VALUE, this.#report()];
+    if (request[0] === REPORT) return this.#report(request[1] === true);
     if (request[0] === STATES) return this.#states.receive(request, context);
     if (request[0] === PROBE) return this.#findCycle(request[1], request[2]);
     const { type } = this.#settings;
@@ -421,8 +421,10 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     return call.answered;
   }
 
-  #report(): HostReport {
-    return { active: this.table.active, awaited: this.#ownership.awaited, failing: this.table.failing() };
+  #report(checksStore: boolean): HostReply | Promise<HostReply> {
+    const { table } = this;
+    const report = { active: table.active, awaited: this.#ownership.awaited, failing: table.failing() };
+    return checksStore ? reportWithStore(report, this.#settings, this.cluster.clock) : [VALUE, report];
   }
 
   #shardOf(key: Key): number {

@@ -3,6 +3,17 @@ export class DamagedError extends Error {
   override readonly name = "DamagedError";
 }
 
+/** True if a store failed because of one object's data, which shows that the store itself works. Redis has a code for it. */
+export function isDamage(error: unknown): boolean {
+  try {
+    const { code, name } = error as { readonly code?: unknown; readonly name?: unknown };
+    return name === "DamagedError" || code === "DAMAGED";
+  } catch {
+    // A user's store can throw anything.
+    return false;
+  }
+}
+
 /** @param what the file or folder, as the subject of a sentence */
 export function damaged(what: string, fault: string): DamagedError {
   return new DamagedError(

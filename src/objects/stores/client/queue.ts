@@ -2,6 +2,7 @@ import { ByteBudget } from "../../../kernel/byte-budget.ts";
 import { type Clock, monotonicNow } from "../../../kernel/clock.ts";
 import { STORE_TIMEOUT_MS, transferMs } from "../deadline.ts";
 import { StoreBacklog, type StoreJob, type WaitingJob } from "./backlog.ts";
+import { FailureStreak } from "./failure-streak.ts";
 import type { StoreProgress } from "./progress.ts";
 import { StoreRate } from "./rate.ts";
 import { type StoreResult, sendToStore } from "./send-to-store.ts";
@@ -43,6 +44,7 @@ interface Timing {
 /** Limits the concurrent requests of one kind (loads, saves or alarm searches) to one store, and queues the rest. */
 export class StoreQueue {
   readonly rate = new StoreRate();
+  readonly failures = new FailureStreak();
   readonly #clock: Clock;
   readonly #progress: StoreProgress;
   readonly #maxRequests: number;
@@ -73,6 +75,11 @@ export class StoreQueue {
   /** The latency of a request that does not have to wait. */
   get baseMs(): number {
     return this.#window.baseMs;
+  }
+
+  /** When the store last answered a request of this queue, on the monotonic clock. */
+  get answeredAtMs(): number {
+    return this.#answeredAtMs;
   }
 
   get isIdle(): boolean {
@@ -146,6 +153,7 @@ export class StoreQueue {
       const nowMs = this.#nowMs;
       // Resolve before sending more requests, because a late reply may make them unnecessary.
       resolve(result);
+      this.failures.record(result, nowMs);
       if ("answer" in result) this.#answered(slot, { beganMs, load, sinceMs: waiting.sinceMs }, nowMs);
       else if (result.late === undefined) this.#rejected(job, slot, nowMs);
       else {
@@ -172,6 +180,7 @@ export class StoreQueue {
   #answeredLate(slot: Slot): void {
     this.#answeredLateAtMs = this.#nowMs;
     this.#window.answeredLate();
+    this.failures.clear();
     this.#recordReply(slot, this.#answeredLateAtMs);
   }
 

@@ -52,6 +52,11 @@ export class StoreClient {
     return this.loads.rate.perMs !== undefined || this.saves.rate.perMs !== undefined;
   }
 
+  /** When the store last answered any request, on the monotonic clock. */
+  get answeredAtMs(): number {
+    return Math.max(this.loads.answeredAtMs, this.saves.answeredAtMs, this.searches.answeredAtMs);
+  }
+
   /** Returns an exponential backoff with jitter (50% to 100%), so that requests that failed together do not retry together. */
   backoffMs(times: BackoffRange, failures: number): number {
     return (exponentialBackoff(times, failures) * (1 + fraction(this.#random))) / 2;

@@ -1,0 +1,79 @@
+import { expect, test } from "vitest";
+import { checkObjects } from "../../../src/cli/doctor/objects.ts";
+import { objectTypesOf } from "../../../src/node/overview.ts";
+import { defineObject } from "../../../src/objects/define.ts";
+import type { ObjectStore } from "../../../src/objects/store.ts";
+import { damaged } from "../../../src/objects/stores/damage.ts";
+import { failureOf, startStage } from "../objects/stage.ts";
+
+const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => ++self.state } });
+
+/** Two hosts, and a third node that calls them and runs the doctor's check. */
+async function start(seed: string, overrides: Partial<ObjectStore> = {}) {
+  const { nodes, shells, store } = await startStage(seed, "a", "b", "doctor");
+  const [a, b, doctor] = nodes;
+  const wrapped: ObjectStore = {
+    claim: (...args) => store.claim(...args),
+    save: (...args) => store.save(...args),
+    due: (...args) => store.due(...args),
+    ...overrides,
+  };
+  for (const node of [a, b]) node.host(Counter, { store: wrapped });
+  await shells.run(1_000);
+  return {
+    store,
+    call: () => shells.until(failureOf(doctor.object(Counter, "x").add())),
+    async findings() {
+      const types = await shells.until(objectTypesOf(doctor, { checkStores: true }));
+      return checkObjects(types, 10_000).map(({ level, what, remedy }) => `${level}: ${what} -> ${remedy}`);
+    },
+    shells,
+  };
+}
+
+test("an unreachable store is reported once, until it is back", async () => {
+  const { call, findings, shells, store } = await start("unreachable");
+  expect(await findings()).toEqual([]);
+  store.refuse();
+  await call();
+  expect(await findings()).toEqual([
+    expect.stringMatching(
+      /^fail: The store of type "counter" is unreachable from a, b: The simulated store refuses\. -> Start the store/,
+    ),
+  ]);
+  await shells.run(3_000);
+  store.heal();
+  expect(await findings()).toEqual([expect.stringMatching(/^warn: The store could not load the object "x"/)]);
+  expect(await call()).toEqual({ resolved: 1 });
+  expect(await findings()).toEqual([]);
+});
+
+test("a store that hangs is reported without any call", async () => {
+  const { findings, store } = await start("hanging");
+  store.stall();
+  expect(await findings()).toEqual([
+    expect.stringContaining("unreachable from a, b: The store did not answer within 3000 ms."),
+  ]);
+});
+
+test.each([
+  ["save", "save"],
+  ["claim", "load"],
+])("a store that fails only at %s is reported", async (method, request) => {
+  const { call, findings } = await start("partly", {
+    [method]: () => Promise.reject(new Error("read-only")),
+  });
+  await call();
+  expect(await findings()).toEqual([
+    expect.stringMatching(`^fail: The store of type "counter" fails every ${request} of [ab]: read-only`),
+  ]);
+});
+
+test("damaged data is not blamed on the store", async () => {
+  const fail = () => Promise.reject(damaged("The folder x", "it is empty"));
+  const { call, findings } = await start("damaged", { claim: fail, due: fail });
+  await call();
+  expect(await findings()).toEqual([
+    expect.stringMatching(/^fail: The object "x" .* is damaged.* -> Correct its state/),
+  ]);
+});

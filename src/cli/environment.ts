@@ -20,6 +20,9 @@ export interface Environment extends ClusterVariables {
   readonly node: string | undefined;
   /** The raw value of `ROLLCALL_TOKEN`. The HTTP service validates it. */
   readonly token: string | undefined;
+  /** Where `serve` has its probe port. It has one if either is set. */
+  readonly probeHost: string | undefined;
+  readonly probePort: number | undefined;
   readonly redis: readonly string[] | undefined;
   /** The kind of lease store, if set explicitly. */
   readonly leases: LeaseKind | undefined;
@@ -38,6 +41,8 @@ interface EnvironmentFlags {
   readonly cluster?: string | undefined;
   readonly node?: string | undefined;
   readonly nats?: string | undefined;
+  readonly probeHost?: string | undefined;
+  readonly probePort?: string | undefined;
 }
 
 const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
@@ -47,6 +52,8 @@ const MAX_TTL_MS = 600_000;
 const EXPECTED = {
   ROLLCALL_NODE: "1 to 128 letters, digits, dots, dashes and underscores",
   ROLLCALL_TOKEN: "any text",
+  ROLLCALL_PROBE_HOST: "an IP address or host name, such as 0.0.0.0",
+  ROLLCALL_PROBE_PORT: "a whole number from 0 to 65535",
   REDIS_URLS: `an odd number of different servers (up to ${MAX_SERVERS}), such as redis://:password@host:6379, separated by commas. Write a comma in a password as %2C`,
   ROLLCALL_LEASES: "redis (with REDIS_URLS) or jetstream (with NATS_URL)",
   ROLLCALL_LEASE_TTL_MS: `a whole number of milliseconds from 50 to ${MAX_TTL_MS}`,
@@ -59,6 +66,8 @@ const EXPECTED = {
 const schema = z.object({
   ROLLCALL_NODE: z.string().refine(isNodeName).optional(),
   ROLLCALL_TOKEN: z.string().optional(),
+  ROLLCALL_PROBE_HOST: z.string().min(1).optional(),
+  ROLLCALL_PROBE_PORT: wholeNumber(0, 65_535).optional(),
   REDIS_URLS: commaList.optional(),
   ROLLCALL_LEASES: z.enum(["redis", "jetstream"]).optional(),
   ROLLCALL_LEASE_TTL_MS: wholeNumber(50, MAX_TTL_MS).optional(),
@@ -89,7 +98,8 @@ export function readEnvironment(variables: EnvVariables, flags: EnvironmentFlags
   } catch (error) {
     if (!(error instanceof InvalidArgumentError)) throw error;
     const { message, path } = error;
-    const source = flagged(path) === undefined ? path : `--${FLAGS[path]}`;
+    const flag = FLAGS[path]?.replace(/[A-Z]/, (letter) => `-${letter.toLowerCase()}`);
+    const source = flagged(path) === undefined ? path : `--${flag}`;
     throw new CommandError(EXIT.usage, source + message.slice(path.length));
   }
 }
@@ -98,6 +108,8 @@ const FLAGS: Readonly<Record<string, keyof EnvironmentFlags>> = {
   ROLLCALL_CLUSTER: "cluster",
   ROLLCALL_NODE: "node",
   NATS_URL: "nats",
+  ROLLCALL_PROBE_HOST: "probeHost",
+  ROLLCALL_PROBE_PORT: "probePort",
 };
 
 function parseEnvironment(read: (name: string) => string | undefined): Environment {
@@ -119,6 +131,8 @@ function parseEnvironment(read: (name: string) => string | undefined): Environme
     ...cluster,
     node: parsed.ROLLCALL_NODE,
     token: parsed.ROLLCALL_TOKEN,
+    probeHost: parsed.ROLLCALL_PROBE_HOST,
+    probePort: parsed.ROLLCALL_PROBE_PORT,
     redis: parsed.REDIS_URLS,
     leases: parsed.ROLLCALL_LEASES,
     leaseTtlMs: parsed.ROLLCALL_LEASE_TTL_MS,

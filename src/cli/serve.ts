@@ -1,4 +1,4 @@
-import { parseTokens, type Service, startService } from "../http.ts";
+import { type ProbeAddress, parseTokens, type Service, startService } from "../http.ts";
 import { type ClusterNode, InvalidArgumentError } from "../index.ts";
 import { pause } from "../kernel/clock.ts";
 import { invalidVariable } from "../node/environment.ts";
@@ -9,9 +9,14 @@ import { CommandError, EXIT, exitCodeOfSignal } from "./exit-codes.ts";
 import { Interrupts } from "./interrupts.ts";
 import { loggerOf, openNode } from "./open-node.ts";
 
+/** Same as the service's default. */
+const PROBE_PORT = 4_790;
+
 interface ServeFlags extends CommonFlags {
   readonly host: string;
   readonly port: number;
+  readonly probeHost?: string;
+  readonly probePort?: string;
   readonly allowHost?: readonly string[];
   readonly allowOrigin?: readonly string[];
   readonly scopes?: readonly string[];
@@ -68,6 +73,7 @@ async function start(environment: Environment, flags: ServeFlags, signal: AbortS
         hosts: flags.allowHost,
         origins: flags.allowOrigin,
         scopes: flags.scopes,
+        probes: probesOf(environment),
         limits: { keepAliveMs: flags.keepAliveMs },
         processMetrics: true,
         logger: loggerOf(environment, "warn"),
@@ -77,7 +83,7 @@ async function start(environment: Environment, flags: ServeFlags, signal: AbortS
       throw signal.reason;
     } catch (error) {
       await node.stop();
-      throw explainListenError(error, flags);
+      throw explainListenError(error, flags, environment);
     }
   } finally {
     signal.removeEventListener("abort", giveUp);
@@ -111,23 +117,42 @@ function tokensOf({ token }: Environment) {
   }
 }
 
-function explainListenError(error: unknown, { host, port }: ServeFlags): unknown {
-  const { code } = error as NodeJS.ErrnoException;
+function probesOf({ probeHost: host, probePort: port }: Environment): ProbeAddress | undefined {
+  return host === undefined && port === undefined ? undefined : { host, port: port ?? PROBE_PORT };
+}
+
+/** What Node adds to an error of `listen`, or of the name lookup before it. */
+interface ListenError extends NodeJS.ErrnoException {
+  readonly address?: string;
+  readonly hostname?: string;
+  readonly port?: number;
+}
+
+function explainListenError(error: unknown, flags: ServeFlags, environment: Environment): unknown {
+  const { code, address, hostname = address, port: failedPort } = error as ListenError;
+  const probes = probesOf(environment);
+  const isProbes =
+    probes !== undefined &&
+    ((failedPort !== undefined && failedPort !== flags.port) ||
+      (hostname === probes.host && probes.host !== undefined && probes.host !== flags.host));
+  const host = isProbes ? (probes.host ?? flags.host) : flags.host;
+  const port = isProbes ? probes.port : flags.port;
+  const prefix = isProbes ? "--probe-" : "--";
   if (code === "EADDRINUSE")
     return new CommandError(
       EXIT.failed,
-      `Port ${port} on ${host} is already in use. Choose another one with --port.`,
+      `Port ${port} on ${host} is already in use. Choose another one with ${prefix}port.`,
     );
   if (code === "EACCES" || code === "EADDRNOTAVAIL" || code === "ENOTFOUND")
     return new CommandError(
       EXIT.failed,
-      `Cannot listen on ${host} port ${port} (${code}). Check --host and --port.`,
+      `Cannot listen on ${host} port ${port} (${code}). Check ${prefix}host and ${prefix}port.`,
     );
   return error;
 }
 
 /** Prints the startup message, with suggestions for what to try next. */
-function printWelcome({ port, url }: Service, node: ClusterNode, { nats }: Environment): void {
+function printWelcome({ port, probes, url }: Service, node: ClusterNode, { nats }: Environment): void {
   const bus = nats === undefined ? "the embedded bus" : "NATS";
   const suggestions = [
     [`open ${url}/ in a browser`, "a live view of nodes, names and groups"],
@@ -139,6 +164,7 @@ function printWelcome({ port, url }: Service, node: ClusterNode, { nats }: Envir
   const lines = [
     `Node ${node.name} of cluster ${node.cluster} is running at ${url} over ${bus}. To stop it, press Ctrl-C or end process ${process.pid}. Try in another terminal:`,
     ...suggestions.map(([what, why]) => `  ${what.padEnd(width)}    ${why}`),
+    ...(probes === undefined ? [] : [`Probes and metrics are at ${probes.url} (/livez, /readyz, /metrics).`]),
   ];
   process.stdout.write(`${lines.join("\n")}\n`);
 }

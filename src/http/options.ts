@@ -6,6 +6,18 @@ import { isText } from "../kernel/text.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { type AccessToken, checkToken } from "./access.ts";
 import { DEFAULT_LIMITS, type ServiceLimits } from "./limits.ts";
+import type { ListenAddress } from "./listen.ts";
+
+/** Where `/livez`, `/readyz` and `/metrics` are served without the API. Clients need no token there. */
+export interface ProbeAddress {
+  /** The address to listen on, such as `0.0.0.0` in a container. Default: the service's `host`, or else `127.0.0.1`. */
+  readonly host?: string | undefined;
+  /** The port to listen on, or 0 for any free port. Default: 4790. */
+  readonly port?: number | undefined;
+}
+
+/** Options of `startProbes`. All are optional. */
+export interface ProbeOptions extends ProbeAddress, Pick<ServiceOptions, "processMetrics" | "logger"> {}
 
 /** Options of `startService`. All are optional. */
 export interface ServiceOptions {
@@ -26,6 +38,8 @@ export interface ServiceOptions {
    * Default: false.
    */
   readonly processMetrics?: boolean | undefined;
+  /** Also serves `/livez`, `/readyz` and `/metrics` on a port of their own, without tokens. Default: no such port. */
+  readonly probes?: ProbeAddress | undefined;
   readonly limits?: { readonly [K in keyof ServiceLimits]?: number | undefined } | undefined;
   readonly logger?: Logger | undefined;
 }
@@ -38,10 +52,13 @@ export interface ServiceSettings {
   readonly hosts: readonly string[];
   readonly origins: readonly string[];
   readonly processMetrics: boolean;
+  readonly probes: ListenAddress | undefined;
   readonly limits: ServiceLimits;
 }
 
+const DEFAULT_HOST = "127.0.0.1";
 const DEFAULT_PORT = 4_780;
+const DEFAULT_PROBE_PORT = 4_790;
 const LOOPBACK = /^(127\.\d{1,3}\.\d{1,3}\.\d{1,3}|::1|localhost)$/;
 
 const EXPECTED_LIMIT = "a whole number from 1 to 1000000000";
@@ -62,12 +79,16 @@ const EXPECTED: Readonly<Record<string, string>> = {
   hosts: "an array of host names without ports",
   origins: "an array of origins, such as https://admin.example",
   processMetrics: "true or false",
+  probes: "an object, such as { port: 4790 }",
   limits: "an object with limits",
 };
 
+const host = z.string().min(1);
+const port = z.int().min(0).max(65_535);
+
 const schema = strictObject({
-  host: z.string().min(1).default("127.0.0.1"),
-  port: z.int().min(0).max(65_535).default(DEFAULT_PORT),
+  host: host.default(DEFAULT_HOST),
+  port: port.default(DEFAULT_PORT),
   tokens: z.array(strictObject({ scope: z.enum(["read", "write", "admin"]), token: z.string() })).default([]),
   scopes: z.array(z.string().refine((scope) => isText(scope))).default([]),
   hosts: z.array(z.string().toLowerCase()).default([]),
@@ -75,7 +96,15 @@ const schema = strictObject({
     .array(z.string().refine((origin) => URL.canParse(origin) && new URL(origin).origin === origin))
     .default([]),
   processMetrics: z.boolean().default(false),
+  probes: strictObject({ host: host.optional(), port: port.default(DEFAULT_PROBE_PORT) }).optional(),
   limits: limits.default({}),
+  logger: z.unknown().optional(),
+});
+
+const probeSchema = strictObject({
+  host: host.default(DEFAULT_HOST),
+  port: port.default(DEFAULT_PROBE_PORT),
+  processMetrics: z.boolean().default(false),
   logger: z.unknown().optional(),
 });
 
@@ -95,15 +124,36 @@ export function parseServiceOptions(options: ServiceOptions): ServiceSettings {
       rest.host,
       "a loopback address such as 127.0.0.1, unless you also set tokens (ROLLCALL_TOKEN)",
     );
-  return { ...rest, tokens, limits: { ...DEFAULT_LIMITS, ...rest.limits } };
+  const probes = rest.probes && { host: rest.probes.host ?? rest.host, port: rest.probes.port };
+  return { ...rest, tokens, probes, limits: { ...DEFAULT_LIMITS, ...rest.limits } };
 }
+
+/** @throws InvalidArgumentError for the first invalid option */
+export function parseProbeOptions(
+  options: ProbeOptions,
+): ListenAddress & { readonly processMetrics: boolean } {
+  const parsed = probeSchema.safeParse(options);
+  if (!parsed.success) throw invalidOption(options, parsed.error.issues[0], PROBE_RULES);
+  return parsed.data;
+}
+
+const PROBE_RULES: OptionRules = {
+  owner: "startProbes()",
+  known: () => ["host", "port", "processMetrics", "logger"],
+  expected: ([option = ""]) => EXPECTED[option],
+  isSecret: () => false,
+};
 
 const OPTION_RULES: OptionRules = {
   owner: "startService()",
-  known: ([option]) =>
-    option === "tokens" ? undefined : Object.keys(option === "limits" ? DEFAULT_LIMITS : EXPECTED),
-  expected: ([option = "", key]) =>
-    option === "limits" && key !== undefined ? EXPECTED_LIMIT : EXPECTED[option],
+  known([option]) {
+    if (option === "probes") return ["host", "port"];
+    return option === "tokens" ? undefined : Object.keys(option === "limits" ? DEFAULT_LIMITS : EXPECTED);
+  },
+  expected([option = "", key]) {
+    if (option === "probes") return EXPECTED[key ?? option];
+    return option === "limits" && key !== undefined ? EXPECTED_LIMIT : EXPECTED[option];
+  },
   isSecret: ([option]) => option === "tokens",
   pathText: (path) =>
     path[0] === "limits" && !Object.hasOwn(DEFAULT_LIMITS, path[1] ?? "")

@@ -1,5 +1,5 @@
 import { createServer, type IncomingMessage, type Server, ServerResponse } from "node:http";
-import type { AddressInfo, Socket } from "node:net";
+import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { getRequestListener } from "@hono/node-server";
 import { InvalidArgumentError } from "../kernel/errors.ts";
@@ -12,8 +12,10 @@ import { createApp } from "./app.ts";
 import type { ServiceParts } from "./context.ts";
 import { hasLeases, TableFeeds } from "./feeds/table-feeds.ts";
 import { Readiness } from "./health.ts";
+import { baseUrlOf, listen } from "./listen.ts";
 import { createMetrics } from "./metrics.ts";
 import { isLoopback, parseServiceOptions, type ServiceOptions, type ServiceSettings } from "./options.ts";
+import { ProbeServer } from "./probe-server.ts";
 import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "./problem.ts";
 import { headersOf } from "./problem-headers.ts";
 import { RateLimiter } from "./rate-limiter.ts";
@@ -30,6 +32,8 @@ export interface Service {
   /** The base URL, such as `http://127.0.0.1:4780`. */
   readonly url: string;
   readonly port: number;
+  /** Where the port of the `probes` option listens. It closes with the service. */
+  readonly probes?: { readonly url: string; readonly port: number } | undefined;
   /**
    * Begins a graceful shutdown: reports `not ready` and sends `draining` to the sessions, but keeps serving until `close`, so
    * that load balancers have time to notice. `deadlineMs` tells the sessions how much time they have left.
@@ -51,8 +55,7 @@ const CHECK_CLIENTS_MS = 1_000;
  * @throws InvalidArgumentError for invalid options; any error from `listen`, such as for a port that is in use
  */
 export async function startService(node: ClusterNode, options: ServiceOptions = {}): Promise<Service> {
-  if (typeof node?.spawn !== "function")
-    throw new InvalidArgumentError("node", "(hidden)", "the node that `await startNode()` returns");
+  checkNode(node);
   const settings = parseServiceOptions(options);
   const parts = await createParts(node, settings, safeLogger(options.logger ?? warningsToStderr));
   const service = new HttpService(parts, settings);
@@ -65,7 +68,12 @@ export async function startService(node: ClusterNode, options: ServiceOptions = 
   return service;
 }
 
-async function createParts(
+export function checkNode(node: ClusterNode): void {
+  if (typeof node?.spawn !== "function")
+    throw new InvalidArgumentError("node", "(hidden)", "the node that `await startNode()` returns");
+}
+
+export async function createParts(
   node: ClusterNode,
   { host, hosts, limits, origins, scopes, tokens }: ServiceSettings,
   logger: ServiceParts["logger"],
@@ -77,6 +85,7 @@ async function createParts(
   const isStrict = hasLeases(node);
   const relay = new Relay({ node, clock, random, limits });
   const readiness = await Readiness.create(node, clock, isStrict, secretId(random), relay.process);
+  void Promise.race([relay.draining, node.closed]).then(() => readiness.leave());
   const sessions = new Sessions({ node, scopes: opened, clock, random, limits, home: relay.process.pid });
   const tableFeeds = new TableFeeds({
     node,
@@ -119,6 +128,7 @@ class HttpService implements Service {
   readonly #settings: ServiceSettings;
   readonly #webSockets: WebSockets;
   readonly #server: Server;
+  readonly #probes: ProbeServer | undefined;
   /** All open connections. Node.js stops tracking upgraded connections, but `close` still waits for them. */
   readonly #sockets = new Set<Duplex>();
   #port = 0;
@@ -130,6 +140,8 @@ class HttpService implements Service {
     const { limits } = settings;
     this.#webSockets = new WebSockets(parts);
     const metrics = createMetrics(parts, this.#webSockets, settings.processMetrics);
+    this.#probes =
+      settings.probes && new ProbeServer(settings.probes, parts.readiness, metrics, parts.logger);
     const app = createApp(parts, metrics, settings.origins);
     // A fallback host name: HTTP/1.0 may omit `Host` and HTTP/1.1 may leave it empty, as some health probes do.
     const listener = getRequestListener(app.fetch, { overrideGlobalObjects: false, hostname: "localhost" });
@@ -161,20 +173,16 @@ class HttpService implements Service {
   }
 
   get url(): string {
-    const { host } = this.#settings;
-    return `http://${host.includes(":") ? `[${host}]` : host}:${this.port}`;
+    return baseUrlOf({ host: this.#settings.host, port: this.#port });
+  }
+
+  get probes(): Service["probes"] {
+    return this.#probes && { url: this.#probes.url, port: this.#probes.port };
   }
 
   async listen(): Promise<void> {
-    const { host, port } = this.#settings;
-    await new Promise<void>((resolve, reject) => {
-      this.#server.once("error", reject);
-      this.#server.listen({ host, port }, () => {
-        this.#server.off("error", reject);
-        this.#port = (this.#server.address() as AddressInfo).port;
-        resolve();
-      });
-    });
+    this.#port = await listen(this.#server, this.#settings);
+    await this.#probes?.listen();
   }
 
   leave({ deadlineMs }: { readonly deadlineMs: number }): void {
@@ -204,6 +212,7 @@ class HttpService implements Service {
     await Promise.all([closed, relayClosed]);
     cancelTimer();
     readiness.end();
+    await this.#probes?.close();
   }
 
   #upgrade(incoming: IncomingMessage, socket: Duplex, head: Buffer): void {

@@ -24,6 +24,11 @@ export const addServe: AddCommand = (program, done) => {
       integerParser("--port", 0, 65_535),
       PORT,
     )
+    .option(
+      "--probe-port <port>",
+      "a second port with only /livez, /readyz and /metrics, without tokens (default: ROLLCALL_PROBE_PORT, or none)",
+    )
+    .option("--probe-host <address>", "the address of that port (default: ROLLCALL_PROBE_HOST, or --host)")
     .option("--allow-host <name...>", "host names that clients may use for the service")
     .option("--allow-origin <origin...>", "origins of web pages that may use the service")
     .option("--scopes <name...>", "scopes that clients may use, besides `default`")
@@ -53,5 +58,6 @@ export const addServe: AddCommand = (program, done) => {
     "serve",
     "serve --port 4781 --node second",
     "serve --nats nats://10.0.0.5:4222 --host 0.0.0.0    # with ROLLCALL_TOKEN set",
+    "serve --probe-host 0.0.0.0 --probe-port 4790        # the API stays on loopback",
   ]);
 };

@@ -38,6 +38,8 @@ export class Relay {
   readonly #options: RelayOptions;
   /** The process at which this service is reached, also by its self-check. It outlives `close`, because a reply may be in flight. */
   readonly process: Process;
+  /** Resolves when the node begins to drain. */
+  readonly draining: Promise<void>;
   readonly #tunnels = new Map<string, Tunnel>();
   /** Outgoing tunnels. The value is true if the request only waits for events, so that its client can retry on another server. */
   readonly #outgoing = new Map<Tunnel, boolean>();
@@ -48,9 +50,14 @@ export class Relay {
     this.#options = options;
     // There may be `connections` tunnels in each direction.
     const maxInFlight = 2 * options.limits.connections * MESSAGES_PER_TUNNEL;
+    let onDraining = (): void => {};
+    this.draining = new Promise((resolve) => {
+      onDraining = resolve;
+    });
     this.process = options.node.spawn((message, context) => this.#receive(message, context), {
       concurrency: Math.min(maxInFlight, 1_000_000),
       mailbox: Math.min(maxInFlight, 10_000_000),
+      onNotice: ({ kind }) => kind === "draining" && onDraining(),
     });
   }
 

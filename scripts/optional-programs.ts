@@ -2,12 +2,13 @@ import { spawnSync } from "node:child_process";
 import { rmSync } from "node:fs";
 import { resolve } from "node:path";
 
-/** Programs that some tests need and Debian has no package of: the package of conda-forge, and the oldest version that will do. */
+/** Programs that some tests need, and that are not taken from Debian: the package of conda-forge, and the oldest version that will do. */
 const PROGRAMS = {
   // Before 4.18, several writers that had all seen the same file could each replace it.
   weed: { condaPackage: "seaweedfs", major: 4, minor: 18, versionArgument: "version" },
   bun: { condaPackage: "bun", major: 1, minor: 3, versionArgument: "--version" },
   deno: { condaPackage: "deno", major: 2, minor: 8, versionArgument: "--version" },
+  "docker-compose": { condaPackage: "docker-compose", major: 2, minor: 20, versionArgument: "version" },
 } as const;
 
 export type OptionalProgram = keyof typeof PROGRAMS;
@@ -24,6 +25,8 @@ export function findProgram(name: OptionalProgram): string | undefined {
   const least = PROGRAMS[name];
   return [resolve(folderOf(name), "bin", name), name].find((command) => {
     const { stdout } = spawnSync(command, [least.versionArgument], { encoding: "utf8" });
+    // conda-forge builds docker-compose without its version number.
+    if (stdout?.trim() === "Docker Compose version dev") return true;
     const [, major, minor] = (/(\d+)\.(\d+)/.exec(stdout ?? "") ?? []).map(Number);
     if (major === undefined || minor === undefined) return false;
     return major > least.major || (major === least.major && minor >= least.minor);

@@ -1,0 +1,81 @@
+# Some counters have no series until their first event, which increase() misses. The `unless … offset` halves catch that event.
+groups:
+  - name: rollcall
+    rules:
+      - alert: RollcallCallsFailing
+        expr: |
+          sum by (job, type, method) (rate(rollcall_object_call_failures_total[5m]))
+            / sum by (job, type, method) (rate(rollcall_object_calls_total[5m])) > 0.05
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.type }}.{{ $labels.method }} fail."
+          description: The dashboard shows the error codes. The log level debug shows each failed call.
+
+      - alert: RollcallCallsSlow
+        expr: |
+          histogram_quantile(0.99,
+            sum by (job, type, method, le) (rate(rollcall_object_call_duration_seconds_bucket[5m]))) > 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The 99th percentile of {{ $labels.type }}.{{ $labels.method }} is {{ $value | humanizeDuration }}."
+          description: Compare the queue wait and the save latency on the dashboard.
+
+      - alert: RollcallCallsRefused
+        expr: sum by (job, type, limit) (rate(rollcall_object_refusals_total[5m])) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Calls to {{ $labels.type }} are refused because of the limit {{ $labels.limit }}."
+          description: Add nodes, make the calls or the store faster, or raise the limit.
+
+      - alert: RollcallSavesFailing
+        expr: sum by (job) (rate(rollcall_object_saves_total{outcome="failed"}[1m])) > 0
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: Objects cannot be saved.
+          description: Run rollcall doctor, which checks the stores.
+
+      - alert: RollcallNodeLost
+        expr: |
+          max by (job, reason) (
+            increase(rollcall_nodes_down_total{reason!="left"}[10m]) > 0
+            or (rollcall_nodes_down_total{reason!="left"} unless rollcall_nodes_down_total offset 10m))
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node went down without draining ({{ $labels.reason }})."
+          description: Look for a crash, an out-of-memory kill, a network fault, or a grace period that is too short.
+
+      - alert: RollcallClusterSplit
+        expr: min by (job) (rollcall_nodes{state="up"}) < count by (job) (rollcall_nodes{state="up"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: Some nodes do not see all the others.
+          description: Check NATS, and that all nodes have the same cluster name and secret. Run rollcall doctor.
+
+      - alert: RollcallNoLeaseMajority
+        expr: rollcall_lease_servers{which="reached"} < ignoring (which) rollcall_lease_servers{which="needed"}
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} reaches no majority of the lease servers."
+          description: Strict names and strict objects do not work there. Run rollcall doctor.
+
+      - alert: RollcallMailboxesFull
+        expr: rate(rollcall_messages_total{outcome="mailboxFull"}[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} drops messages, because mailboxes are full."
+          description: Make the handlers faster, raise their concurrency, or send less.

@@ -1,0 +1,67 @@
+// Counters by name: POST /apples adds one, and GET /apples reads it.
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { setTimeout as sleep } from "node:timers/promises";
+import { defineObject, optionsFromEnvironment, startNode } from "rollcall";
+import { startProbes } from "rollcall/http";
+import { postgresObjects } from "rollcall/postgres";
+
+const { env } = process;
+const host = env.HOST || "127.0.0.1";
+// Stopping takes at most the sum of these three. The container's grace period must be longer.
+const lingerMs = Number(env.LINGER_MS || 5_000);
+const closeMs = Number(env.CLOSE_MS || 5_000);
+const drainMs = Number(env.DRAIN_MS || 25_000);
+
+const Counter = defineObject("counter", {
+  state: () => ({ count: 0 }),
+  calls: { add: (self) => ++self.state.count },
+  reads: { count: (state) => state.count },
+});
+
+// Listen for signals first: as process 1 of a container, Node.js would otherwise ignore one that comes during the start.
+const signalled = Promise.race([once(process, "SIGTERM"), once(process, "SIGINT")]);
+
+const node = await startNode(optionsFromEnvironment());
+// Without a database, states move along in a drain, but are lost in a crash and when a counter is idle.
+const pool = env.DATABASE_URL
+  ? new (await import("pg")).default.Pool({ connectionString: env.DATABASE_URL })
+  : undefined;
+node.host(Counter, { store: pool && postgresObjects(pool), deployment: Number(env.DEPLOYMENT || 0) });
+
+const server = createServer(async (request, response) => {
+  const key = /^\/([\w-]{1,64})$/.exec(request.url)?.[1];
+  if (key === undefined) return void response.writeHead(404).end("Try /apples.\n");
+  try {
+    const counter = node.object(Counter, key);
+    response.end(`${await (request.method === "POST" ? counter.add() : counter.count())}\n`);
+  } catch (error) {
+    console.error(error);
+    response.writeHead(503).end(`${error.code}\n`);
+  }
+});
+await once(server.listen(Number(env.PORT || 3000), host), "listening");
+
+// Last, so that the program is not ready before it can serve.
+const probes = await startProbes(node, { host, port: Number(env.PROBE_PORT || 4790), processMetrics: true });
+console.log(`Serving on port ${server.address().port}, with probes at ${probes.url}`);
+
+// A node stops by itself if NATS keeps refusing its login, for example. Exit, so that the container is restarted.
+void node.closed.then(({ kind, error }) => {
+  if (kind === "stopped") return;
+  console.error(`The node has stopped (${kind}).`, error);
+  process.exit(1);
+});
+
+await signalled;
+// 1. Report "not ready", and keep serving until the load balancers have noticed.
+probes.leave();
+await sleep(lingerMs);
+// 2. Finish the open requests, because a drain does not wait for calls that are made outside its handlers.
+const cutOff = setTimeout(() => server.closeAllConnections(), closeMs);
+await once(server.close(), "close");
+clearTimeout(cutOff);
+// 3. Hand the objects over. The probe port closes when the node has stopped.
+await node.drain({ deadlineMs: drainMs });
+await pool?.end();
+console.log("Drained.");

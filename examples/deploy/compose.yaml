@@ -1,0 +1,56 @@
+# For one developer's machine: the passwords are public, and all ports are published on loopback only.
+name: rollcall-example
+
+services:
+  app:
+    build: .
+    deploy:
+      replicas: 3
+    environment:
+      ROLLCALL_CLUSTER: counters
+      ROLLCALL_SECRET: ${ROLLCALL_SECRET:-for-development-only}
+      NATS_URL: nats://nats:4222
+      DATABASE_URL: postgres://postgres:for-development-only@postgres/postgres
+      # No load balancer has to notice anything here.
+      LINGER_MS: "0"
+      CLOSE_MS: "5000"
+      DRAIN_MS: "25000"
+    # Longer than LINGER_MS + CLOSE_MS + DRAIN_MS. The default is only 10 s.
+    stop_grace_period: 40s
+    restart: on-failure
+    ports:
+      - "127.0.0.1::3000"
+    depends_on:
+      nats:
+        condition: service_healthy
+      postgres:
+        condition: service_healthy
+
+  nats:
+    image: nats:2.11-alpine
+    command: ["--http_port", "8222"]
+    healthcheck:
+      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8222/healthz"]
+      interval: 2s
+
+  postgres:
+    image: postgres:17-alpine
+    environment:
+      POSTGRES_PASSWORD: for-development-only
+    volumes:
+      - states:/var/lib/postgresql/data
+    healthcheck:
+      test: ["CMD", "pg_isready", "--host", "127.0.0.1", "--username", "postgres"]
+      interval: 2s
+      start_period: 30s
+
+  prometheus:
+    image: prom/prometheus:v3.5.0
+    volumes:
+      - ./prometheus.yaml:/etc/prometheus/prometheus.yml:ro
+      - ./alerts.yaml:/etc/prometheus/alerts.yaml:ro
+    ports:
+      - "127.0.0.1:9090:9090"
+
+volumes:
+  states:

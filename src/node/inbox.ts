@@ -22,6 +22,7 @@ import { ownMessage, type Payload, readPayload, withTrace } from "../wire/payloa
 import type { Messages } from "../wire/schema.ts";
 import { attachTrace } from "../wire/trace-wire.ts";
 import type { NodeCore } from "./core.ts";
+import { NODE_SERIAL, type NodeReporter } from "./node-report.ts";
 import type { Scopes } from "./scopes.ts";
 import { keyOf, type ScopedName } from "./strict/key.ts";
 
@@ -45,6 +46,8 @@ const ENTRIES_PER_TURN = 2_000;
 
 /** Dispatches frames that passed the frame gate: cluster messages go to the state machine, and user messages go to mailboxes. */
 export class Inbox {
+  /** Answers calls to the node itself. Undefined until the node has started. */
+  reporter: NodeReporter | undefined;
   readonly #options: InboxOptions;
   readonly #clocks = new PeerClocks();
   /** Incoming calls that have no reply yet, by calling node and call id. */
@@ -221,7 +224,8 @@ export class Inbox {
     const reply = new RemoteReply(this.#options.replies, arrived, this.#pendingRepliesOf(node));
     const delivery = new Delivery(decoded, from, keyOfHolding(holding), reply, chain);
     delivery.isLate = lateMs === undefined || lateMs > LATE_MS;
-    processes.deliver(to, delivery);
+    if (to === NODE_SERIAL && this.reporter !== undefined) this.reporter.answer(delivery.message, reply);
+    else processes.deliver(to, delivery);
   }
 
   #pendingRepliesOf(node: NodeId): HashTable<number, RemoteReply> {

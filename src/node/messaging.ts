@@ -1,5 +1,5 @@
 import { NodeDownError, NoSuchNameError, NoSuchProcessError } from "../kernel/errors.ts";
-import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
+import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { isInternal } from "../kernel/internal.ts";
 import { Value } from "../kernel/value.ts";
 import type { PendingCall } from "../runtime/calls.ts";
@@ -17,6 +17,7 @@ import { repeatedStream, userMessages } from "../wire/message-wire.ts";
 import { payloadOf, withTrace } from "../wire/payload.ts";
 import { checkFrom, membersOf, nameIn, noPeersHint, resolveAddress } from "./addressing.ts";
 import type { NodeCore } from "./core.ts";
+import { NODE_SERIAL, type ReportRequest } from "./node-report.ts";
 import { keyOf, type ScopedName } from "./strict/key.ts";
 import type { Leases } from "./strict/leases.ts";
 import { type Caller, isStrict, StrictMessaging } from "./strict/strict-messaging.ts";
@@ -113,6 +114,19 @@ export class Messaging {
       else failures.push({ to: addresses[index] as Address, error: outcome.reason });
     });
     return { replies, failures };
+  }
+
+  /** Calls another node itself, instead of one of its processes. */
+  async callNode(node: NodeId, request: ReportRequest, timeoutMs: number): Promise<unknown> {
+    const value = Value.encode(request, this.#core.message, "message");
+    const wait = toWaitOptions("call", undefined, timeoutMs);
+    return this.#call(
+      makePid(node, NODE_SERIAL),
+      value,
+      callerOf(this.#core, undefined, undefined),
+      wait,
+      undefined,
+    );
   }
 
   #resolve(to: Address, path: string): Target {

@@ -39,6 +39,7 @@ import { holderOf } from "./addressing.ts";
 import { checkOptions, checkSpawnOptions, toPid } from "./arguments.ts";
 import { spawnProcess } from "./core.ts";
 import { MonitorHandles } from "./monitor-handles.ts";
+import { NodeReporter, type ReportRequest } from "./node-report.ts";
 import { isObjectAddress, ObjectMessaging } from "./object-messaging.ts";
 import { openObjects } from "./objects.ts";
 import { type NodeParts, statsOf } from "./parts.ts";
@@ -88,6 +89,22 @@ export function tracerOf(node: ClusterNode): Tracer | undefined {
   return partsOfNodes.get(node)?.core.tracer;
 }
 
+/**
+ * Asks `target`, which may be `node` itself, for a report. Resolves with undefined if `node` is from another copy of this package.
+ *
+ * @throws NoSuchProcessError if `target` runs an earlier version; NodeDownError, TimeoutError
+ */
+export async function askNode(
+  node: ClusterNode,
+  target: NodeId,
+  request: ReportRequest,
+  timeoutMs: number,
+): Promise<unknown> {
+  const parts = partsOfNodes.get(node);
+  if (target === node.id) return parts?.inbox.reporter?.report(request);
+  return parts?.messaging.callNode(target, request, timeoutMs);
+}
+
 /** @throws InvalidArgumentError if `node` was not returned by `startNode` */
 export function partsOf(node: ClusterNode): NodeParts {
   const parts = typeof node === "object" && node !== null ? partsOfNodes.get(node) : undefined;
@@ -125,6 +142,9 @@ export class RunningNode implements ClusterNode {
     partsOfNodes.set(this, shell.parts);
     this.#objects = openObjects(this, shell.parts);
     this.#objectMessaging = new ObjectMessaging(shell.parts, this.#objects);
+    shell.parts.inbox.reporter = new NodeReporter(shell.parts.core, () =>
+      statsOf(this.#parts, this.#objects),
+    );
     attachFactory(this, PUBSUB_FACTORY, (options) => openPubSub(partsOf(this), options));
   }
 

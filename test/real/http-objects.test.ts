@@ -137,3 +137,20 @@ test("the service lists types with their hosts, and singletons with who runs the
   });
   expect(lost).toMatchObject({ type: "lost", hosts: [], missedBy: [here.node.id] });
 });
+
+test("any service reports a node's load and a type's calls", async () => {
+  for (const target of [there.node.name, there.node.id, here.node.id]) {
+    const { body } = await here.client.get(`/v1/nodes/${encodeURIComponent(target)}/load`);
+    expect(body).toMatchObject({
+      node: expect.stringContaining(target),
+      load: { pendingCalls: { used: 0 } },
+    });
+  }
+  const { calls } = there.node.stats().objects.byType["list"]?.methods["add"] ?? {};
+  expect((await here.client.get("/v1/objects/list/calls")).body).toMatchObject({
+    ...{ counted: [there.node.id], unavailable: [], silent: [] },
+    methods: expect.arrayContaining([expect.objectContaining({ method: "add", calls, errors: 1 })]),
+  });
+  for (const path of ["nodes/nobody/load", "objects/lost/calls", `objects/${"x".repeat(600)}/calls`])
+    expect((await here.client.get(`/v1/${path}`)).status).toBe(404);
+});

@@ -4,6 +4,7 @@ import { InvariantError } from "../../kernel/errors.ts";
 import { checkText } from "../../kernel/text.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
 import { holderJson, memberJson, nodeJson, registrationJson } from "../feeds/tables.ts";
+import { nodeLoad } from "../reports.ts";
 import * as schemas from "../schemas.ts";
 import { endpoint, jsonBody } from "./endpoint.ts";
 
@@ -25,6 +26,18 @@ const listNodes = endpoint({
   status: 200,
   returns: "The nodes. `self` is this node",
   body: z.object({ self: z.string(), cluster: z.string(), items: z.array(schemas.nodeView) }),
+});
+
+const showLoad = endpoint({
+  method: "get",
+  path: "/v1/nodes/{node}/load",
+  tag: "cluster",
+  summary: "Show the load, memory and queues of any live node, given by its name or id",
+  request: { params: z.object({ node: z.string().min(1).openapi({ example: "web-1" }) }) },
+  status: 200,
+  returns:
+    "Current sizes, and counters since the node's start. `load` is null for a node of an earlier version",
+  body: z.object({ node: z.string(), load: nodeLoad.nullable() }),
 });
 
 const stats = endpoint({
@@ -154,6 +167,7 @@ export function addClusterRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePar
   app.openapi(listNodes, (c) =>
     c.json({ self: node.id, cluster: node.cluster, items: node.nodes().map(nodeJson) }, 200),
   );
+  app.openapi(showLoad, async (c) => c.json(await operations.loadOfNode(c.req.valid("param").node), 200));
   app.openapi(stats, (c) => c.json(node.stats(), 200));
   app.openapi(evict, async (c) => {
     const { name } = c.req.valid("param");

@@ -1,6 +1,7 @@
 import type { OpenAPIHono } from "@hono/zod-openapi";
 import { z } from "@hono/zod-openapi";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
+import { typeCalls } from "../reports.ts";
 import * as schemas from "../schemas.ts";
 import { endpoint } from "./endpoint.ts";
 
@@ -13,6 +14,17 @@ const listObjects = endpoint({
   status: 200,
   returns: "The types, in order",
   body: z.object({ items: z.array(schemas.objectTypeView).readonly() }),
+});
+
+const showCalls = endpoint({
+  method: "get",
+  path: "/v1/objects/{type}/calls",
+  tag: "objects",
+  summary: "Show the calls, errors and latency of each method of an object type, summed over its hosts",
+  request: { params: z.object({ type: z.string().min(1).openapi({ example: "list" }) }) },
+  status: 200,
+  returns: "The methods, slowest first",
+  body: typeCalls,
 });
 
 const listSingletons = endpoint({
@@ -29,5 +41,6 @@ const listSingletons = endpoint({
 /** Adds the routes that list object types and singletons, with the nodes that run them. */
 export function addObjectRoutes(app: OpenAPIHono<ServiceEnv>, { operations }: ServiceParts): void {
   app.openapi(listObjects, async (c) => c.json({ items: await operations.objectTypes() }, 200));
+  app.openapi(showCalls, async (c) => c.json(await operations.callsOfType(c.req.valid("param").type), 200));
   app.openapi(listSingletons, (c) => c.json({ items: operations.singletons() }, 200));
 }

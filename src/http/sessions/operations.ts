@@ -9,6 +9,7 @@ import { holderJson, registrationJson } from "../feeds/tables.ts";
 import { toJson } from "../json.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
+import { callsOfType, loadOfNode } from "../reports.ts";
 import type * as schemas from "../schemas.ts";
 import type { Session } from "./session.ts";
 import type { Sessions } from "./sessions.ts";
@@ -165,6 +166,14 @@ export class Operations {
     if (this.#cachedTypes === undefined || monotonicMs - this.#cachedTypes.atMs > CACHE_MS)
       this.#cachedTypes = { seen: this.#withWaitLimit(() => objectTypesOf(node)), atMs: monotonicMs };
     return this.#cachedTypes.seen;
+  }
+
+  callsOfType(type: string) {
+    return this.#withWaitLimit(() => callsOfType(this.#options.node, type));
+  }
+
+  loadOfNode(target: string) {
+    return this.#withWaitLimit(() => loadOfNode(this.#options.node, target));
   }
 
   singletons(): readonly SingletonView[] {

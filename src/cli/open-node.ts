@@ -1,6 +1,9 @@
+import { hostname } from "node:os";
 import { type DestinationStream, destination, pino, stdSerializers } from "pino";
 import { type ClusterNode, type Logger, startNode } from "../index.ts";
 import { busOf } from "../node/environment.ts";
+import { makeName } from "../node/launch.ts";
+import { SystemRandom } from "../runtime/system-random.ts";
 import type { Environment, LogLevel } from "./environment.ts";
 import { openLeases } from "./leases.ts";
 
@@ -13,6 +16,11 @@ interface OpenNodeOptions {
   readonly logLevel?: LogLevel | undefined;
   /** Aborting this signal cancels startup, or stops the running node. */
   readonly signal?: AbortSignal | undefined;
+}
+
+/** Returns a name for the node of a one-off command. The live page hides nodes with this prefix. */
+export function oneOffName(): string {
+  return makeName(`rollcall-cli-${hostname()}`, new SystemRandom());
 }
 
 /** Starts a node and joins the cluster that the environment configures. */

@@ -3,7 +3,7 @@ import { anyAborted } from "./any-aborted.ts";
 import { type Environment, readEnvironment } from "./environment.ts";
 import { EXIT } from "./exit-codes.ts";
 import { Interrupts } from "./interrupts.ts";
-import { openNode } from "./open-node.ts";
+import { oneOffName, openNode } from "./open-node.ts";
 import { Output } from "./output.ts";
 
 /** The flags shared by all commands that join a cluster. */
@@ -31,6 +31,8 @@ export interface RunOptions {
   readonly needsLeases?: boolean;
   /** Suppresses the hint that no other node was found, for long-running commands that may start alone. */
   readonly mayBeAlone?: boolean;
+  /** True if other nodes deal with the command's processes. Its node then gets an ordinary name, and the live page shows it. */
+  readonly isMember?: boolean;
 }
 
 /**
@@ -53,7 +55,7 @@ export async function runInCluster(
   const signal = anyAborted(interrupts.signal, output.closed, ended.signal);
   try {
     const node = await openNode(
-      { ...environment, node: flags.node },
+      { ...environment, node: flags.node ?? (options.isMember === true ? undefined : oneOffName()) },
       { needsLeases: options.needsLeases ?? false, signal },
     );
     void node.closed.then(({ error }) => ended.abort(error));

@@ -124,7 +124,7 @@ class DeferredBusCallbacks {
 }
 
 /** Builds a default node name from the sanitized host name and a random suffix, which separates nodes on the same host. */
-function makeName(host: string, random: Random): string {
+export function makeName(host: string, random: Random): string {
   const clean =
     host
       .replace(/[^A-Za-z0-9._-]/g, "-")

@@ -26,7 +26,7 @@ export const addJoin: AddCommand = (program, done) => {
       const meta = parseMeta(flags.meta);
       const work = runInCluster(
         flags,
-        { mayBeAlone: true },
+        { mayBeAlone: true, isMember: true },
         async ({ json, node, output, scope, signal }) => {
           const member = node.spawn((message, { from, missed }) => {
             if (json) output.jsonLine({ group, from: from ?? null, message, missed });

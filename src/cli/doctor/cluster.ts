@@ -8,6 +8,7 @@ import { realClock } from "../../runtime/real-clock.ts";
 import { anyAborted } from "../any-aborted.ts";
 import type { Environment } from "../environment.ts";
 import { leaseTtlOf, openLeases } from "../leases.ts";
+import { oneOffName } from "../open-node.ts";
 import { type Finding, fail, leaseFinding, ok, skipped, warn } from "./finding.ts";
 import { checkObjects } from "./objects.ts";
 
@@ -43,7 +44,7 @@ export async function checkCluster(
   try {
     await using node = await startNode({
       cluster: environment.cluster,
-      name,
+      name: name ?? oneOffName(),
       bus: busOf(environment),
       leases: withLeases ? await openLeases(environment, true) : undefined,
       secret: secrets.length === 0 ? undefined : secrets,

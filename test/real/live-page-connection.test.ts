@@ -4,7 +4,7 @@ import { startService } from "../../src/http.ts";
 import { type ClusterNode, embeddedBus, startNode } from "../../src/index.ts";
 import { openBrowser } from "../support/chromium.ts";
 import { freePort } from "../support/free-port.ts";
-import { DESKTOP, PHONE, says, textOf, type Visit, visit } from "../support/page-visit.ts";
+import { DESKTOP, giveToken, PHONE, says, textOf, type Visit, visit } from "../support/page-visit.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 
 const MANY = 100_000;
@@ -39,13 +39,6 @@ async function open(url: string, options = {}): Promise<Page> {
   return opened.page;
 }
 
-async function give(page: Page, token: string): Promise<void> {
-  if (!(await page.locator("#token-dialog").isVisible()))
-    await page.getByRole("button", { name: "Token" }).click();
-  await page.getByLabel("Token", { exact: true }).fill(token);
-  await page.getByRole("button", { name: "Use" }).click();
-}
-
 describe("the live page and its connection", () => {
   test("the live page says when its node is not heard, and takes up the thread when it is again", async () => {
     const service = await startService(node, { port: 0 });
@@ -78,9 +71,9 @@ describe("the live page and its connection", () => {
     const page = await open(`${service.url}/`, { ...PHONE, colorScheme: "light" });
     await says(page, "#status-text", "Token needed");
     await says(page, "#token-why", "This request needs a token that allows read");
-    await give(page, "wrong-token-of-the-test");
+    await giveToken(page, "wrong-token-of-the-test");
     await says(page, "#token-why", "The token is unknown");
-    await give(page, READ);
+    await giveToken(page, READ);
     await says(page, "#status-text", "Live");
     const evict = page.getByRole("button", { name: "Evict a/b?c#d <b>" });
     await evict.click();
@@ -88,7 +81,7 @@ describe("the live page and its connection", () => {
     await page.getByRole("button", { name: "Evict", exact: true }).click();
     await says(page, "#said", "a/b?c#d <b> was not evicted: The token does not allow admin");
     await evict.waitFor({ state: "hidden" });
-    await give(page, ADMIN);
+    await giveToken(page, ADMIN);
     await page.reload();
     await evict.click();
     await page.getByRole("button", { name: "Cancel" }).click();

@@ -1,10 +1,23 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { defineObject, type Key } from "../../src/index.ts";
+import { type Service, startService } from "../../src/http.ts";
+import {
+  type ClusterNode,
+  defineObject,
+  embeddedBus,
+  type Key,
+  memoryObjects,
+  startNode,
+} from "../../src/index.ts";
+import { partsOf } from "../../src/node/running-node.ts";
+import { memoryLeases } from "../../src/testing.ts";
 import { openBrowser } from "../support/chromium.ts";
+import { rollcallHere } from "../support/cli/in-process.ts";
 import { eventually } from "../support/eventually.ts";
+import { freePort } from "../support/free-port.ts";
 import { LiveStage, MARKUP } from "../support/live-stage.ts";
-import { DESKTOP, PHONE, says, textOf, type Visit, visit } from "../support/page-visit.ts";
+import { DESKTOP, giveToken, PHONE, says, textOf, type Visit, visit } from "../support/page-visit.ts";
 
 let browser: Browser;
 
@@ -171,5 +184,141 @@ describe("the live page during a partition", () => {
 
   test("nothing went wrong in any of the pages, and no other host was asked", () => {
     for (const { complaints } of Object.values(visits)) expect(complaints).toEqual([]);
+  });
+});
+
+describe("the rows of the live page", () => {
+  const READ = "read-token-of-the-test";
+  const ADMIN = "admin-token-of-the-test";
+  const Cart = defineObject("cart", {
+    state: () => ({ items: [] as string[] }),
+    calls: {
+      add: (self, item: string) => self.state.items.push(item),
+      checkout: () => sleep(750),
+      redeem: () => {
+        throw Object.assign(new Error("expired"), { code: "EXPIRED" });
+      },
+    },
+  });
+  let busPort: number;
+  let web: ClusterNode;
+  let worker: ClusterNode;
+  let old: ClusterNode;
+  let service: Service;
+  let page: Page;
+  let complaints: readonly string[];
+
+  beforeAll(async () => {
+    busPort = await freePort();
+    const leases = memoryLeases({ ttlMs: 3_000 });
+    const start = (name: string) =>
+      startNode({ cluster: "shop", name, bus: embeddedBus({ port: busPort }), leases });
+    web = await start("web");
+    [worker, old] = await Promise.all([start("worker"), start("old")]);
+    // Like a node of version 0.1.0, it now answers that there is no such process.
+    partsOf(old).inbox.reporter = undefined;
+    const store = memoryObjects();
+    for (const node of [web, worker]) node.host(Cart, { store });
+    await eventually(() => [web, worker].every((node) => node.groups.count("objects:cart") === 2));
+    for (let key = 0; key < 60; key += 1) await web.object(Cart, `user-${key}`).add("tea");
+    await web.object(Cart, MARKUP).add(MARKUP);
+    await web.object(Cart, ["eu", "a/b"]).add("rice");
+    await web.object(Cart, "user-1").checkout();
+    await expect(web.object(Cart, "user-1").redeem()).rejects.toThrow("expired");
+    const tokens = [
+      { scope: "read", token: READ },
+      { scope: "admin", token: ADMIN },
+    ] as const;
+    service = await startService(web, { port: 0, tokens });
+    ({ complaints, page } = await visit(browser, `${service.url}/`, PHONE));
+    await says(page, "#status-text", "Token needed");
+    await giveToken(page, READ);
+  });
+
+  afterAll(async () => {
+    await page?.context().close();
+    await service?.close();
+    await Promise.all([old, worker].map((node) => node?.stop()));
+    await web?.stop();
+  });
+
+  const row = (list: string, text: string) => page.locator(`${list} summary`, { hasText: text }).first();
+
+  test("one click finds the slow method, over all hosts", async () => {
+    expect([web, worker].map((node) => node.stats().objects.active > 0)).toEqual([true, true]);
+    await row("#object-rows", "cart").click();
+    await says(page, ".methods tbody", /^checkout 1 0 [\d.]+ m?s ≤ /);
+    await says(page, ".methods tbody", / add 62 0 /);
+    await says(page, ".methods tbody", / redeem EXPIRED 1 1 1 /);
+    await says(page, "#object-rows", "Counted on 2 hosts");
+    expect(await fits(page)).toBe(true);
+  });
+
+  test("only an admin sees keys and states, as text", async () => {
+    await row("#object-rows", "Keys and states").click();
+    await says(page, ".states", "need an admin token");
+    await giveToken(page, ADMIN);
+    await row("#object-rows", "Keys and states").click();
+    await says(page, ".states", /\d\d keys so far/);
+    await page.getByRole("button", { name: "More keys" }).click();
+    await says(page, ".states", /62 keys$/);
+    await row(".keys", "<img").click();
+    await says(page, ".keys", JSON.stringify(MARKUP));
+    await row(".keys", '["eu","a/b"]').click();
+    await says(page, ".keys", '"rice"');
+    expect(await page.locator("main img").count()).toBe(0);
+    expect(await fits(page)).toBe(true);
+    await page.getByLabel("Keys that start with").fill("user-5");
+    await page.keyboard.press("Enter");
+    await says(page, ".states", /11 keys$/);
+    await giveToken(page, READ);
+    await page.locator(".keys").waitFor({ state: "detached" });
+  });
+
+  test("a group opens by keyboard, and keeps focus when it moves", async () => {
+    for (const group of ["large", "large", MARKUP])
+      worker.groups.join(group, worker.spawn(), { meta: "<b>tea</b>" });
+    await says(page, "#group-rows", /^large 2 .*<img/);
+    await row("#group-rows", "<img").press("Enter");
+    await says(page, "#group-rows .members", /^worker@\w+\/\w+ "<b>tea<\/b>"$/);
+    for (const node of [web, old]) node.groups.join(MARKUP, node.spawn());
+    await says(page, "#group-rows", /^<img.* old@.* web@.* worker@.* 3 members large 2/);
+    await page.keyboard.press("Space");
+    await page.locator(".members").waitFor({ state: "detached" });
+  });
+
+  test("a node without a service shows its load, an old one cannot", async () => {
+    const busy = worker.spawn(() => new Promise(() => {}));
+    for (let sent = 0; sent < 8; sent += 1) worker.send(busy, sent);
+    await row("#node-list", "worker").click();
+    await says(page, "#node-list", /CPU \d+ % of a core.* Heap [\d.]+ MiB of .* In mailboxes 7 /);
+    busy.exit();
+    await row("#node-list", "old").click();
+    await says(page, "#node-list", "not available. The node runs an earlier version");
+    old.host(Cart, { store: memoryObjects() });
+    await says(page, "#object-rows", "Calls on old: not available");
+    expect(await fits(page)).toBe(true);
+  });
+
+  test("a strict singleton on another node counts as a strict name", async () => {
+    expect(await textOf(page, "#strict-count")).toBe("0");
+    worker.singleton("billing", () => ({}), { strict: true });
+    await says(page, "#strict-count", /^1$/);
+    await says(page, "#name-rows", /^billing CP ?singleton worker/);
+  });
+
+  test("a switch shows internal groups and command-line nodes", async () => {
+    const variables = { ROLLCALL_CLUSTER: "shop", ROLLCALL_BUS_PORT: String(busPort) };
+    expect((await rollcallHere(["nodes"], variables)).stdout).toContain("worker");
+    await eventually(() => web.nodes().length === 3);
+    await web.names.register("after", web.spawn());
+    await says(page, "#timeline", "after (AP) registered");
+    expect(await textOf(page, "main")).not.toMatch(/rollcall-cli-|objects:cart|singleton:billing/);
+    expect(await textOf(page, "#groups-note")).toBe("2 groups (2 internal hidden)");
+    await page.getByLabel("Show internal").check();
+    await says(page, "#group-rows", /objects:cart.*singleton:billing/);
+    await says(page, "#node-list", "rollcall-cli-");
+    await says(page, "#timeline", "Node rollcall-cli-");
+    expect(complaints).toEqual([]);
   });
 });

@@ -51,3 +51,11 @@ export async function says(page: Page, where: string, expected: string | RegExp)
     { what: () => `${where} says ${JSON.stringify(seen)} and not ${expected}` },
   );
 }
+
+/** Enters an access token on the live page. */
+export async function giveToken(page: Page, token: string): Promise<void> {
+  if (!(await page.locator("#token-dialog").isVisible()))
+    await page.getByRole("button", { name: "Token" }).click();
+  await page.getByLabel("Token", { exact: true }).fill(token);
+  await page.getByRole("button", { name: "Use" }).click();
+}

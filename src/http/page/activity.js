@@ -18,7 +18,8 @@ const TONE_ICONS = { good: "+", bad: "✕", warn: "?", calm: "·", clash: "≠",
  */
 export function drawTimeline(model, { kind, text }) {
   const needle = text.toLowerCase();
-  const { entries, missed } = model.timeline;
+  const { missed } = model.timeline;
+  const entries = model.timeline.entries.filter(({ isInternal }) => model.showsInternal || !isInternal);
   const matchesKind = (/** @type {Entry} */ entry) =>
     kind === "" || entry.kind === kind || (kind === "moves" && entry.tone === "moved");
   const matchesText = (/** @type {Entry} */ { names, parts }) =>

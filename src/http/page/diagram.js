@@ -2,6 +2,7 @@ import { createSvgElement, element, reconcile, setText } from "./dom.js";
 import { describeNodeDown, formatDuration, pluralize } from "./format.js";
 import { missingNodes } from "./health.js";
 import { LABEL_WIDTH, layout, MAX_DRAWN_NODES, zigzagPath } from "./layout.js";
+import { drawNodeList, toggleNode } from "./node-list.js";
 import { escapeInvisible, truncate } from "./safe-text.js";
 
 /**
@@ -74,7 +75,7 @@ export function drawDiagram(model, nowMs) {
     createNode,
     (group, node) => updateNode(group, node, positions),
   );
-  drawList(nodes);
+  drawNodeList(nodes);
 }
 
 /**
@@ -84,7 +85,7 @@ export function drawDiagram(model, nowMs) {
  */
 function nodesOf(model, nowMs) {
   const at = { x: 0, y: 0 };
-  const up = [...model.nodes.values()].map((node) => {
+  const up = model.shownNodes.map((node) => {
     const { members, names, strict } = model.holdings(node.id);
     const state = node.id === model.hello?.self ? /** @type {const} */ ("self") : node.state;
     const objects = model.objects.get(node.id) ?? 0;
@@ -162,8 +163,9 @@ function title(id, { x, y }, text) {
 }
 
 /** @param {DiagramNode} node */
-function createNode({ at }) {
+function createNode({ at, id }) {
   const group = createSvgElement("g");
+  group.addEventListener("click", () => toggleNode(id));
   const mark = createSvgElement("path", { class: "cross" });
   group.append(
     createSvgElement("circle", { class: "halo" }),
@@ -229,29 +231,4 @@ function setLabel(label, text) {
  */
 function move(target, { x, y }) {
   target.style.transform = `translate(${x.toFixed(1)}px, ${y.toFixed(1)}px)`;
-}
-
-/** @param {DiagramNode[]} nodes */
-function drawList(nodes) {
-  reconcile(
-    element("node-list"),
-    nodes,
-    ({ id }) => id,
-    ({ id }) => {
-      const item = document.createElement("li");
-      const dot = document.createElement("span");
-      dot.className = "dot";
-      dot.setAttribute("aria-hidden", "true");
-      const name = document.createElement("bdi");
-      name.title = escapeInvisible(id);
-      item.append(dot, name, document.createElement("small"));
-      return item;
-    },
-    (/** @type {HTMLElement} */ item, node) => {
-      item.dataset["state"] = node.state;
-      const [, name, stateText] = item.children;
-      if (name !== undefined) setText(name, truncate(escapeInvisible(node.name), 40));
-      if (stateText !== undefined) setText(stateText, node.title);
-    },
-  );
 }

@@ -1,23 +1,19 @@
-import { createElement, element, reconcile, setText } from "./dom.js";
-import { pluralize } from "./format.js";
+import { createElement, element, reconcile, setBadge, setText } from "./dom.js";
+import { formatJson, pluralize } from "./format.js";
 import { escapeInvisible, nodeName, truncate } from "./safe-text.js";
 
 /**
  * @typedef {import("./model.js").Model} Model
  * @typedef {import("./model.js").NameRow} NameRow
  * @typedef {import("./model.js").StrictRow} StrictRow
- * @typedef {import("./model.js").MemberRow} MemberRow
  *
  * @typedef {{ kind: "AP", row: NameRow } | { kind: "CP", row: StrictRow }} NameItem
- * @typedef {{ group: string, members: Map<string, MemberRow> }} Group
  * @typedef {{ text: string, kind: string, canEvict: boolean, evict: (row: NameRow) => void }} DirectoryOptions
  */
 
 /** Maximum rows displayed. Users can find the others by searching. */
 const MAX_NAMES = 200;
-const MAX_GROUPS = 60;
-const MAX_NODES = 6;
-const NAME_CHARS = 120;
+export const NAME_CHARS = 120;
 const META_CHARS = 64;
 const META_OPEN_CHARS = 20_000;
 
@@ -58,16 +54,7 @@ export function topMatches(items, matches, isBefore, limit) {
  * @param {Model} model
  * @param {DirectoryOptions} options
  */
-export function drawDirectory(model, options) {
-  drawNames(model, options);
-  drawGroups(model, options);
-}
-
-/**
- * @param {Model} model
- * @param {DirectoryOptions} options
- */
-function drawNames(model, { canEvict, evict, kind, text }) {
+export function drawNames(model, { canEvict, evict, kind, text }) {
   const needle = text.toLowerCase();
   const matches = (/** @type {NameItem} */ { row }) =>
     needle === "" || containsText(row.name, needle) || containsText(row.pid, needle);
@@ -87,7 +74,7 @@ function drawNames(model, { canEvict, evict, kind, text }) {
   );
   setText(
     element("names-note"),
-    formatCountNote(count, first.length, model.names.size + model.strict.size, "name"),
+    formatCountNote(count, first.length, model.names.size + model.strictCount, "name"),
   );
 }
 
@@ -98,14 +85,14 @@ function drawNames(model, { canEvict, evict, kind, text }) {
  */
 function* nameItems(model, kind) {
   if (kind !== "CP") for (const row of model.names.values()) yield { kind: "AP", row };
-  if (kind !== "AP") for (const row of model.strict.values()) yield { kind: "CP", row };
+  if (kind !== "AP") for (const row of model.strictRows()) yield { kind: "CP", row };
 }
 
 /**
  * @param {string} text
  * @param {string} needle in lower case
  */
-function containsText(text, needle) {
+export function containsText(text, needle) {
   return text.toLowerCase().includes(needle);
 }
 
@@ -115,7 +102,7 @@ function containsText(text, needle) {
  * @param {number} total
  * @param {string} noun
  */
-function formatCountNote(count, shown, total, noun) {
+export function formatCountNote(count, shown, total, noun) {
   if (total === 0) return `There are no ${noun}s.`;
   if (count === 0) return `None of ${pluralize(total, noun)} matches.`;
   if (count > shown)
@@ -139,10 +126,7 @@ function createNameRow({ kind, row }, evict) {
   bdi.title = truncate(escapeInvisible(row.name), 600);
   name.append(bdi);
   const kindCell = createElement("td", "kind");
-  kindCell.append(
-    createElement("span", `badge ${kind.toLowerCase()}`, kind),
-    createElement("small", "token"),
-  );
+  kindCell.append(setBadge(createElement("span"), kind), createElement("small", "token"));
   const holder = createElement("td", "holder");
   holder.append(createElement("bdi"), createElement("small"));
   const actions = createElement("td", "act");
@@ -169,10 +153,11 @@ function updateNameRow(rowElement, { kind, row }, canEvict) {
   if (previous === row) return;
   renderedRows.set(rowElement, row);
   const token = kindCell?.children[1];
-  if (token !== undefined) setText(token, kind === "CP" ? `token ${escapeInvisible(row.token)}` : "");
+  if (token !== undefined && kind === "CP")
+    setText(token, row.token === undefined ? "singleton" : `token ${escapeInvisible(row.token)}`);
   const [node, pid] = holder?.children ?? [];
   if (node !== undefined) setText(node, truncate(escapeInvisible(nodeName(row.node)), 40));
-  if (pid !== undefined) setText(pid, escapeInvisible(row.pid.slice(row.pid.lastIndexOf("/"))));
+  if (pid !== undefined) setText(pid, escapeInvisible(row.pid.slice(row.node.length)));
   if (holder instanceof HTMLElement) holder.title = escapeInvisible(row.pid);
   if (meta !== undefined && !(previous !== undefined && isJsonEqual(previous.meta, row.meta)))
     setMeta(meta, row.meta);
@@ -188,7 +173,7 @@ function updateNameRow(rowElement, { kind, row }, canEvict) {
  * @param {unknown} a
  * @param {unknown} b
  */
-function isJsonEqual(a, b) {
+export function isJsonEqual(a, b) {
   return a === b || JSON.stringify(a) === JSON.stringify(b);
 }
 
@@ -196,7 +181,7 @@ function isJsonEqual(a, b) {
  * @param {Element} cell
  * @param {unknown} meta
  */
-function setMeta(cell, meta) {
+export function setMeta(cell, meta) {
   if (meta === null || meta === undefined) {
     cell.replaceChildren();
     return;
@@ -217,66 +202,7 @@ function setMeta(cell, meta) {
   // Render the full metadata lazily, because most rows are never expanded.
   details.addEventListener("toggle", () => {
     if (!details.open || details.children.length > 1) return;
-    details.append(
-      createElement(
-        "pre",
-        "",
-        truncate(escapeInvisible(JSON.stringify(meta, null, 2)).replaceAll("\\u{a}", "\n"), META_OPEN_CHARS),
-      ),
-    );
+    details.append(createElement("pre", "", formatJson(meta, META_OPEN_CHARS)));
   });
   cell.replaceChildren(details);
-}
-
-/**
- * @param {Model} model
- * @param {DirectoryOptions} options
- */
-function drawGroups(model, { text }) {
-  const needle = text.toLowerCase();
-  /** @type {Group[]} */
-  const groups = Array.from(model.groups, ([group, members]) => ({ group, members }));
-  const { count, first } = topMatches(
-    groups,
-    ({ group }) => needle === "" || containsText(group, needle),
-    (a, b) => a.members.size > b.members.size || (a.members.size === b.members.size && a.group < b.group),
-    MAX_GROUPS,
-  );
-  const largest = Math.max(1, first[0]?.members.size ?? 1);
-  reconcile(
-    element("group-rows"),
-    first,
-    ({ group }) => group,
-    ({ group }) => {
-      const rowElement = createElement("li");
-      const name = createElement("bdi", "", truncate(escapeInvisible(group), NAME_CHARS));
-      name.title = truncate(escapeInvisible(group), 600);
-      const bar = createElement("span", "bar");
-      bar.setAttribute("aria-hidden", "true");
-      bar.append(createElement("span"));
-      rowElement.append(name, createElement("b"), bar, createElement("small"));
-      return rowElement;
-    },
-    (/** @type {HTMLElement} */ rowElement, { members }) => {
-      const [, size, bar, nodes] = rowElement.children;
-      if (size !== undefined) setText(size, members.size.toLocaleString("en"));
-      const fill = bar?.firstElementChild;
-      if (fill instanceof HTMLElement) fill.style.transform = `scaleX(${members.size / largest})`;
-      if (nodes !== undefined) setText(nodes, formatNodeCounts(members));
-    },
-  );
-  setText(element("groups-note"), formatCountNote(count, first.length, groups.length, "group"));
-}
-
-/** @param {Map<string, MemberRow>} members */
-function formatNodeCounts(members) {
-  /** @type {Map<string, number>} */
-  const counts = new Map();
-  for (const { node } of members.values()) counts.set(node, (counts.get(node) ?? 0) + 1);
-  const sorted = [...counts].sort(([a, countA], [b, countB]) => countB - countA || (a < b ? -1 : 1));
-  const shown = sorted
-    .slice(0, MAX_NODES)
-    .map(([node, count]) => `${truncate(escapeInvisible(nodeName(node)), 24)} ${count}`);
-  const rest = sorted.length - shown.length;
-  return [...shown, ...(rest > 0 ? [pluralize(rest, "more node")] : [])].join(" · ");
 }

@@ -83,6 +83,7 @@ export function reconcile(parent, items, keyOf, create, update) {
     element.remove();
     children.delete(key);
   }
+  const focused = document.activeElement;
   let cursor = parent.firstElementChild;
   for (const item of items) {
     const key = keyOf(item);
@@ -93,6 +94,26 @@ export function reconcile(parent, items, keyOf, create, update) {
     // Update after insertion, so that the element can be measured.
     update(element, item);
   }
+  // Moving an element takes the focus out of it.
+  if (focused instanceof HTMLElement && focused !== document.activeElement && parent.contains(focused))
+    focused.focus({ preventScroll: true });
+}
+
+/** @type {Readonly<Record<"AP" | "CP", string>>} */
+const KINDS = {
+  AP: "Available: keeps working in a network split, when each side may have its own holder",
+  CP: "Strict: at most one holder, and unavailable without a majority of the lease servers",
+};
+
+/**
+ * @param {HTMLElement} badge
+ * @param {"AP" | "CP"} kind
+ */
+export function setBadge(badge, kind) {
+  badge.className = `badge ${kind.toLowerCase()}`;
+  badge.title = KINDS[kind];
+  setText(badge, kind);
+  return badge;
 }
 
 /** @type {WeakMap<Element, Map<string, Element>>} */

@@ -45,6 +45,40 @@ export function formatDuration(ms) {
 }
 
 /**
+ * Formats a latency with two or three significant digits.
+ *
+ * @param {number} ms
+ */
+export function formatLatency(ms) {
+  if (ms >= 999.5) return `${roundForDisplay(ms / 1_000)} s`;
+  return ms > 0 && ms < 0.01 ? "< 0.01 ms" : `${roundForDisplay(ms)} ms`;
+}
+
+/**
+ * Formats a value as indented JSON, with invisible characters escaped.
+ *
+ * @param {unknown} value untrusted
+ * @param {number} maxLength
+ */
+export function formatJson(value, maxLength) {
+  const lines = truncate(JSON.stringify(value ?? null, null, 2), maxLength).split("\n");
+  return lines.map(escapeInvisible).join("\n");
+}
+
+const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
+
+/** @param {number} bytes */
+export function formatBytes(bytes) {
+  const power = Math.min(BYTE_UNITS.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  return `${roundForDisplay(power === 0 ? Math.round(bytes) : bytes / 1_024 ** power)} ${BYTE_UNITS[power]}`;
+}
+
+/** @param {number} value */
+export function roundForDisplay(value) {
+  return value.toLocaleString("en", { maximumFractionDigits: value >= 10 ? 0 : value >= 1 ? 1 : 2 });
+}
+
+/**
  * Formats names as a list in a sentence, such as "a, b and 3 more".
  *
  * @param {readonly string[]} names untrusted

@@ -34,7 +34,7 @@ export function missingNodes(model, nowMs) {
 
 /** @param {Model} model */
 function lostByName(model) {
-  return [...model.lost.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+  return model.shownLost.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 /**
@@ -45,7 +45,7 @@ function lostByName(model) {
  * @returns {HealthSummary}
  */
 export function summarizeHealth(model, nowMs) {
-  const nodes = [...model.nodes.values()];
+  const nodes = model.shownNodes;
   if (model.hello === undefined || nodes.length === 0)
     return { tone: "unknown", headline: "Waiting for the node", details: [], announcement: "" };
   const lost = missingNodes(model, nowMs).filter(({ reason }) => reason.cause !== "left");

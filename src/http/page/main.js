@@ -1,14 +1,17 @@
 import { Access } from "./access.js";
 import { drawClashes, drawRates, drawTimeline } from "./activity.js";
+import { useToken } from "./api.js";
 import { drawDiagram } from "./diagram.js";
-import { drawDirectory } from "./directory.js";
+import { drawNames } from "./directory.js";
 import { createElement, element, reconcile, setParts, setText } from "./dom.js";
 import { formatDuration, pluralize } from "./format.js";
+import { drawGroups } from "./groups.js";
 import { summarizeHealth } from "./health.js";
 import { LiveStream } from "./live.js";
 import { Model } from "./model.js";
-import { refreshRunning } from "./running.js";
+import { countObjects, drawRunning, fetchRunning } from "./running.js";
 import { escapeInvisible, truncate } from "./safe-text.js";
+import { closeStates } from "./type-states.js";
 
 /* Events update the model immediately. The page is redrawn at most once per frame, and the long lists less often. */
 
@@ -30,17 +33,23 @@ let isDrawScheduled = false;
 let areListsDirty = true;
 let isListTimerSet = false;
 let listsDrawnAtMs = 0;
+/** @type {import("./running.js").Running} */
+let running = { types: [], singletons: [] };
 
 const search = /** @type {HTMLInputElement} */ (element("search"));
 const nameKind = /** @type {HTMLSelectElement} */ (element("name-kind"));
 const eventKind = /** @type {HTMLSelectElement} */ (element("event-kind"));
 const pauseButton = /** @type {HTMLButtonElement} */ (element("hold"));
+const internalSwitch = /** @type {HTMLInputElement} */ (element("internal"));
 let isTimelinePaused = false;
 
 const access = new Access(() => {
+  useToken(access.token);
+  closeStates();
   live.start();
   invalidateLists();
 });
+useToken(access.token);
 
 const live = new LiveStream({
   url: `v1/watch/all?scope=${encodeURIComponent(scope)}`,
@@ -81,16 +90,14 @@ function draw() {
   isDrawScheduled = false;
   const nowMs = Date.now();
   const nodeMs = nowMs + model.skewMs;
+  model.showsInternal = internalSwitch.checked;
   drawStatus(nowMs);
   drawHeader();
   drawHealth(nodeMs);
   drawDiagram(model, nodeMs);
   drawClashes(model);
   drawRates(model.timeline.rates(nodeMs));
-  setText(element("name-count"), model.names.size.toLocaleString("en"));
-  setText(element("strict-count"), model.strict.size.toLocaleString("en"));
-  setText(element("group-count"), model.groups.size.toLocaleString("en"));
-  setText(element("member-count"), pluralize(model.members, "membership"));
+  drawCounts();
   if (!areListsDirty) return;
   if (nowMs - listsDrawnAtMs < LISTS_EVERY_MS) {
     if (!isListTimerSet) setTimeout(onListTimer, LISTS_EVERY_MS - (nowMs - listsDrawnAtMs));
@@ -100,13 +107,24 @@ function draw() {
   areListsDirty = false;
   listsDrawnAtMs = nowMs;
   const text = search.value.trim();
-  drawDirectory(model, {
+  drawNames(model, {
     text,
     kind: nameKind.value,
     canEvict: access.canEvict,
     evict: (row) => access.confirmEvict(row, scope),
   });
+  drawGroups(model, text);
+  drawRunning(running, text);
   if (!isTimelinePaused) drawTimeline(model, { text, kind: eventKind.value });
+}
+
+function drawCounts() {
+  const { groups, members, nodes } = model.hidden;
+  setText(element("name-count"), model.names.size.toLocaleString("en"));
+  setText(element("strict-count"), model.strictCount.toLocaleString("en"));
+  setText(element("group-count"), (model.groups.size - groups).toLocaleString("en"));
+  setText(element("member-count"), pluralize(model.members - members, "membership"));
+  setText(element("nodes-note"), nodes === 0 ? "" : `${pluralize(nodes, "command-line node")} hidden`);
 }
 
 function onListTimer() {
@@ -175,8 +193,9 @@ function drawHealth(nodeMs) {
 
 async function pollRunning() {
   if (document.hidden || status.kind !== "live") return;
-  model.objects = (await refreshRunning(access.token)) ?? model.objects;
-  scheduleDraw();
+  running = (await fetchRunning()) ?? running;
+  model.objects = countObjects(running.types);
+  invalidateLists();
 }
 
 async function pollReadiness() {
@@ -209,7 +228,7 @@ async function pollReadiness() {
   }
 }
 
-for (const input of [search, nameKind, eventKind])
+for (const input of [search, nameKind, eventKind, internalSwitch])
   input.addEventListener("input", () => {
     listsDrawnAtMs = 0;
     invalidateLists();
@@ -236,6 +255,7 @@ document.addEventListener("visibilitychange", () => {
   }
 });
 addEventListener("resize", scheduleDraw);
+new ResizeObserver(scheduleDraw).observe(element("picture"));
 setInterval(scheduleDraw, TICK_MS);
 setInterval(() => void pollReadiness(), READY_EVERY_MS);
 setInterval(() => void pollRunning(), RUNNING_EVERY_MS);

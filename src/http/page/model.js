@@ -1,3 +1,4 @@
+import { isInternalGroup, isOneOffNode, singletonOfGroup } from "./internal.js";
 import { Timeline } from "./timeline.js";
 
 /*
@@ -10,7 +11,7 @@ import { Timeline } from "./timeline.js";
  * @typedef {{ id: string, name: string, state: "up" | "suspect", scopes: string[] }} NodeRow
  * @typedef {{ id: string, name: string, reason: Reason, at: string, names: number, members: number, backAt?: string }} LostRow
  * @typedef {{ name: string, pid: string, node: string, meta: unknown }} NameRow
- * @typedef {NameRow & { token: string }} StrictRow
+ * @typedef {NameRow & { token?: string }} StrictRow `token` is missing if only a singleton's group tells of the holder
  * @typedef {{ group: string, pid: string, node: string, meta: unknown, joins: number }} MemberRow
  * @typedef {{ names: number, strict: number, members: number }} Holdings
  * @typedef {{ self: string, name: string, cluster: string, version: string, scope: string, scopes: string[], at: string,
@@ -35,6 +36,8 @@ export class Model {
   /** @type {Map<string, Map<string, MemberRow>>} */
   groups = new Map();
   members = 0;
+  /** Whether internal groups and one-off command-line nodes are shown and counted. */
+  showsInternal = false;
   /** How many objects run on each node, by its id. @type {ReadonlyMap<string, number>} */
   objects = new Map();
   timeline = new Timeline();
@@ -44,6 +47,16 @@ export class Model {
   revision = 0;
   /** @type {Map<string, Holdings>} */
   #holdings = new Map();
+  /** The part of the memberships that is in internal groups, by node. @type {Map<string, number>} */
+  #internalMembers = new Map();
+  #internalGroups = 0;
+  /**
+   * The running strict singletons, by name. A node knows only the strict names that it holds or has looked up, but every node sees
+   * the singletons' groups.
+   *
+   * @type {Map<string, StrictRow>}
+   */
+  #strictSingletons = new Map();
   /** The rows of snapshots that are still arriving, by table. @type {Map<string, unknown[]>} */
   #partialSnapshots = new Map();
 
@@ -54,7 +67,48 @@ export class Model {
    * @returns {Readonly<Holdings>}
    */
   holdings(id) {
-    return this.#holdings.get(id) ?? NO_HOLDINGS;
+    let { members, names, strict } = this.#holdings.get(id) ?? NO_HOLDINGS;
+    if (!this.showsInternal) members -= this.#internalMembers.get(id) ?? 0;
+    for (const { name, node } of this.#strictSingletons.values())
+      strict += Number(node === id) - Number(this.strict.get(name)?.node === id);
+    return { names, strict, members };
+  }
+
+  /** Returns the strict names that this node knows of, and those of running singletons. */
+  *strictRows() {
+    for (const row of this.strict.values()) if (!this.#strictSingletons.has(row.name)) yield row;
+    for (const row of this.#strictSingletons.values()) {
+      // A holder that was looked up earlier may be outdated, unlike the group.
+      const known = this.strict.get(row.name);
+      yield known?.node === row.node ? known : row;
+    }
+  }
+
+  get strictCount() {
+    let count = this.strict.size;
+    for (const name of this.#strictSingletons.keys()) count += Number(!this.strict.has(name));
+    return count;
+  }
+
+  get shownNodes() {
+    return [...this.nodes.values()].filter((node) => this.#showsNode(node));
+  }
+
+  get shownLost() {
+    return [...this.lost.values()].filter((node) => this.#showsNode(node));
+  }
+
+  /** What is left out while `showsInternal` is off. */
+  get hidden() {
+    if (this.showsInternal) return { nodes: 0, groups: 0, members: 0 };
+    let members = 0;
+    for (const count of this.#internalMembers.values()) members += count;
+    return { nodes: this.nodes.size - this.shownNodes.length, groups: this.#internalGroups, members };
+  }
+
+  /** @param {NodeRow | LostRow} node */
+  #showsNode({ id, name }) {
+    return this.showsInternal || id === this.hello?.self || !isOneOffNode(name);
   }
 
   /**
@@ -116,6 +170,9 @@ export class Model {
     if (table === "groups") {
       this.groups.clear();
       this.members = 0;
+      this.#internalMembers.clear();
+      this.#internalGroups = 0;
+      this.#strictSingletons.clear();
       for (const holdings of this.#holdings.values()) holdings.members = 0;
     }
   }
@@ -179,6 +236,7 @@ export class Model {
   #changeGroup(event, row) {
     const members = this.groups.get(row.group) ?? new Map();
     const wasMember = members.has(row.pid);
+    const existed = members.size > 0;
     if (event === "left") members.delete(row.pid);
     else members.set(row.pid, row);
     if (members.size === 0) this.groups.delete(row.group);
@@ -186,6 +244,28 @@ export class Model {
     const change = Number(members.has(row.pid)) - Number(wasMember);
     this.members += change;
     this.#count(row.node, "members", change);
+    if (!isInternalGroup(row.group)) return;
+    this.#internalGroups += Number(members.size > 0) - Number(existed);
+    const internal = (this.#internalMembers.get(row.node) ?? 0) + change;
+    if (internal === 0) this.#internalMembers.delete(row.node);
+    else this.#internalMembers.set(row.node, internal);
+    const singleton = singletonOfGroup(row.group);
+    if (singleton !== undefined) this.#changeSingleton(singleton, members);
+  }
+
+  /**
+   * @param {string} name
+   * @param {Map<string, MemberRow>} candidates
+   */
+  #changeSingleton(name, candidates) {
+    const holder = [...candidates.values()].find(({ meta }) => {
+      const status = /** @type {{ strict?: unknown, runs?: unknown } | null} */ (meta);
+      return status?.strict === true && status.runs === true;
+    });
+    if (holder === undefined) this.#strictSingletons.delete(name);
+    // The member is not the process that holds the name, so only its node is known.
+    else if (this.#strictSingletons.get(name)?.node !== holder.node)
+      this.#strictSingletons.set(name, { name, node: holder.node, pid: holder.node, meta: null });
   }
 
   /**

@@ -1,6 +1,11 @@
-import { createElement, element, reconcile, setParts, setText } from "./dom.js";
+import { getJson } from "./api.js";
+import { containsText } from "./directory.js";
+import { createElement, element, reconcile, setBadge, setParts, setText } from "./dom.js";
 import { formatList, pluralize, userText } from "./format.js";
+import { OpenRows, partsOfRow } from "./open-rows.js";
 import { nodeName } from "./safe-text.js";
+import { showCalls } from "./type-calls.js";
+import { showStates } from "./type-states.js";
 
 /* Displays the cluster's objects and singletons. They are polled, because the service has to query other nodes for them. */
 
@@ -11,39 +16,40 @@ import { nodeName } from "./safe-text.js";
  * @typedef {{ type: string, strict: boolean, stored: boolean, free: number, hosts: HostRow[], missedBy: string[] }} TypeRow
  * @typedef {{ name: string, strict: boolean, running: string[], standingBy: string[],
  *   failures: { node: string, reason: string }[] }} SingletonRow
+ * @typedef {{ types: TypeRow[], singletons: SingletonRow[] }} Running
  */
 
 const MAX_ROWS = 100;
 
-/**
- * @param {string | undefined} token
- * @returns {Promise<ReadonlyMap<string, number> | undefined>} object counts by node, or undefined on failure. Never rejects
- */
-export async function refreshRunning(token) {
-  /** @type {RequestInit} */
-  const options = {
-    cache: "no-store",
-    headers: token === undefined ? {} : { authorization: `Bearer ${token}` },
-  };
+const openTypes = new OpenRows();
+
+/** @returns {Promise<Running | undefined>} undefined on failure. Never rejects */
+export async function fetchRunning() {
   try {
-    const [types, singletons] = await Promise.all(
-      ["v1/objects", "v1/singletons"].map(async (url) => {
-        const response = await fetch(url, options);
-        if (!response.ok) throw new Error(response.statusText);
-        return (await response.json()).items;
-      }),
-    );
-    drawRows("object", types, (/** @type {TypeRow} */ { type }) => type, describeType);
-    drawRows("singleton", singletons, (/** @type {SingletonRow} */ { name }) => name, describeSingleton);
-    return countObjects(types);
+    const [types, singletons] = await Promise.all([getJson("v1/objects"), getJson("v1/singletons")]);
+    return { types: types.items, singletons: singletons.items };
   } catch {
     // The page already shows elsewhere that the service is unreachable or needs a token.
     return undefined;
   }
 }
 
-/** @param {TypeRow[]} types */
-function countObjects(types) {
+/**
+ * @param {Running} running
+ * @param {string} text the search
+ */
+export function drawRunning({ singletons, types }, text) {
+  const needle = text.toLowerCase();
+  drawRows("object", types, needle, ({ type }) => type, describeType);
+  drawRows("singleton", singletons, needle, ({ name }) => name, describeSingleton);
+}
+
+/**
+ * Returns how many objects run on each node.
+ *
+ * @param {TypeRow[]} types
+ */
+export function countObjects(types) {
   /** @type {Map<string, number>} */
   const counts = new Map();
   for (const { hosts } of types)
@@ -53,37 +59,51 @@ function countObjects(types) {
 
 /**
  * @template {{ strict: boolean }} T
- * @param {string} kind
+ * @param {"object" | "singleton"} kind
  * @param {T[]} rows
+ * @param {string} needle in lower case
  * @param {(row: T) => string} nameOf
  * @param {(row: T) => { summary: Part[], errors: Part[] }} describe
  */
-function drawRows(kind, rows, nameOf, describe) {
-  element(`${kind}-card`).hidden = rows.length === 0;
+function drawRows(kind, rows, needle, nameOf, describe) {
+  const matches = rows.filter((row) => containsText(nameOf(row), needle));
+  element(`${kind}-card`).hidden = matches.length === 0;
   reconcile(
     element(`${kind}-rows`),
-    rows.slice(0, MAX_ROWS),
+    matches.slice(0, MAX_ROWS),
     nameOf,
-    (row) => {
-      const item = createElement("li");
-      const name = createElement("b");
-      setParts(name, [userText(nameOf(row))]);
-      item.append(name, createElement("span"), createElement("small"), createElement("small", "fault"));
-      return item;
-    },
+    (row) => createRow(kind, nameOf(row)),
     (/** @type {HTMLElement} */ item, row) => {
-      const [, badge, where, fault] = item.children;
+      const [, badge, where, fault] = kind === "object" ? partsOfRow(item).heading : item.children;
       const { errors, summary } = describe(row);
-      if (badge !== undefined) {
-        badge.className = `badge ${row.strict ? "cp" : "ap"}`;
-        setText(badge, row.strict ? "CP" : "AP");
-      }
+      if (badge instanceof HTMLElement) setBadge(badge, row.strict ? "CP" : "AP");
       if (where !== undefined) setParts(where, summary);
       if (fault !== undefined) setParts(fault, errors);
     },
   );
-  const rest = rows.length - MAX_ROWS;
-  setText(element(`${kind}-note`), rest > 0 ? `${pluralize(rest, "more", "more")}` : "");
+  const rest = matches.length - MAX_ROWS;
+  setText(
+    element(`${kind}-note`),
+    rest > 0 ? `${pluralize(rest, "more", "more")}. Search to find them.` : "",
+  );
+}
+
+/**
+ * @param {"object" | "singleton"} kind
+ * @param {string} name
+ */
+function createRow(kind, name) {
+  const label = createElement("b");
+  setParts(label, [userText(name)]);
+  const heading = [label, createElement("span"), createElement("small"), createElement("small", "fault")];
+  if (kind === "object")
+    return openTypes.create(name, heading, (body) => {
+      showCalls(body, name);
+      showStates(body, name);
+    });
+  const item = createElement("li");
+  item.append(...heading);
+  return item;
 }
 
 /** @param {TypeRow} type */

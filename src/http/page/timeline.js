@@ -1,4 +1,5 @@
 import { describeEnd, describeNodeDown, describeVerdict, formatList, pluralize, userText } from "./format.js";
+import { isInternalGroup, isOneOffNode } from "./internal.js";
 import { nodeName } from "./safe-text.js";
 
 /**
@@ -18,6 +19,7 @@ import { nodeName } from "./safe-text.js";
  * @property {number} atMs
  * @property {Tone} tone
  * @property {Table | "clashes"} kind
+ * @property {boolean} isInternal true if it is about an internal group or a one-off command-line node
  * @property {number} count
  * @property {Part[]} parts
  * @property {string} mergeKey the merge key: later events with the same key are merged into this entry
@@ -86,7 +88,14 @@ export class Timeline {
     }
     this.#lastKey += 1;
     this.entries.unshift({ ...entry, key: this.#lastKey, atMs, count: 1 });
-    this.entries.length = Math.min(this.entries.length, MAX_ENTRIES);
+    if (this.entries.length > MAX_ENTRIES) this.#dropOldest();
+  }
+
+  /** Internal entries get at most half of the room, so that they cannot push out all that are shown by default. */
+  #dropOldest() {
+    const internal = this.entries.filter(({ isInternal }) => isInternal).length;
+    const isInternalFull = internal > MAX_ENTRIES / 2;
+    this.entries.splice(isInternalFull ? this.entries.findLastIndex(({ isInternal }) => isInternal) : -1, 1);
   }
 
   /**
@@ -169,12 +178,17 @@ export class Timeline {
     const { parts, tone } = this.#describe(timelineEvent, atMs);
     const isNamed = table !== "nodes" && event !== "clash" && tone !== "moved";
     const subject = reason?.kind === "nodeDown" ? (reason.node ?? "") : timelineEvent.node;
+    const isInternal =
+      table === "nodes"
+        ? isOneOffNode(timelineEvent.name)
+        : table === "groups" && isInternalGroup(timelineEvent.group);
     return {
       tone,
+      isInternal,
       parts:
         scope === undefined || scope === "default" ? parts : [...parts, " (scope ", userText(scope), ")"],
       kind: event === "clash" ? "clashes" : table,
-      mergeKey: isNamed ? [table, event, subject, reason?.kind, scope].join(" ") : "",
+      mergeKey: isNamed ? [table, event, subject, reason?.kind, scope, isInternal].join(" ") : "",
       names: isNamed ? [table === "groups" ? timelineEvent.group : timelineEvent.name] : [],
     };
   }

@@ -51,6 +51,36 @@ describe("what the page knows", () => {
     return { tone, headline, details: toPlainText(details) };
   };
 
+  test("a strict singleton counts once, on the node that runs it", () => {
+    const candidate = (city: string, runs: boolean) => ({
+      ...member("singleton:job", city),
+      meta: { strict: true, runs },
+    });
+    state("groups", [candidate("oslo", true), candidate("lima", false)]);
+    state("strict-names", [{ ...name("job", "oslo"), token: "7" }]);
+    expect([...model.strictRows()]).toMatchObject([{ name: "job", token: "7" }]);
+    applyEvent("groups", "left", candidate("oslo", true));
+    applyEvent("groups", "updated", candidate("lima", true));
+    expect([...model.strictRows()]).toMatchObject([{ name: "job", node: nodeOf("lima") }]);
+    expect(model.strictCount).toBe(1);
+    expect(["oslo", "lima"].map((city) => model.holdings(nodeOf(city)).strict)).toEqual([0, 1]);
+  });
+
+  test("hidden groups and nodes are not counted, and raise no alarm", () => {
+    state("nodes", [node("oslo"), node("lima"), node("rollcall-cli-a")]);
+    state("lost-nodes", [lost("rollcall-cli-b")]);
+    state(
+      "groups",
+      ["objects:cart", "pubsub:app:news", "presence:lobby"].map((group) => member(group, "lima")),
+    );
+    expect(model.hidden).toEqual({ nodes: 1, groups: 2, members: 2 });
+    expect(model.holdings(nodeOf("lima")).members).toBe(1);
+    expect(summarizeHealth(model, START_MS).headline).toBe("Both nodes are reachable");
+    model.showsInternal = true;
+    expect(model.holdings(nodeOf("lima")).members).toBe(3);
+    expect(summarizeHealth(model, START_MS).headline).toBe("3 of 4 nodes are reachable");
+  });
+
   test("the model of the page reads the clock of the node off its own", () => {
     expect(model.skewMs).toBe(5_000);
   });

@@ -131,8 +131,8 @@ describe("on the wire, the trace of a failure", () => {
   });
 
   test("of more causes than are followed is malformed", () => {
-    const cause = { error: new Error("c"), stack: undefined };
-    const trace = { stack: undefined, causes: [cause, cause, cause, cause] };
+    const cause = { error: new Error("c"), stack: undefined, fields: undefined };
+    const trace = { stack: undefined, fields: undefined, causes: [cause, cause, cause, cause] };
     const encode = (causes: (typeof trace)["causes"]) =>
       userMessages.encode({
         kind: "failure",

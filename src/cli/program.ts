@@ -1,4 +1,5 @@
 import { readFileSync } from "node:fs";
+import { inspect } from "node:util";
 import { Command, CommanderError } from "commander";
 import { messageOf } from "../kernel/errors.ts";
 import { readVariable } from "../kernel/variables.ts";
@@ -82,7 +83,7 @@ export async function run(args: readonly string[]): Promise<number> {
     if ((error as NodeJS.ErrnoException).code === "ERR_MODULE_NOT_FOUND") throw error;
     process.stderr.write(`rollcall: ${escapeText(messageOf(error))}\n`);
     if (readVariable(process.env, "LOG_LEVEL") === "debug" && error instanceof Error)
-      process.stderr.write(`${error.stack}\n`);
+      process.stderr.write(`${inspect(error, { depth: 5 }).split("\n").map(escapeText).join("\n")}\n`);
     return exitCodeOf(error);
   }
 }

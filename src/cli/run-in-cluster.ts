@@ -33,6 +33,8 @@ export interface RunOptions {
   readonly mayBeAlone?: boolean;
   /** True if other nodes deal with the command's processes. Its node then gets an ordinary name, and the live page shows it. */
   readonly isMember?: boolean;
+  /** True if the command has failed when a closed pipe stops it, as a cut-off backup has. */
+  readonly mustFinish?: boolean;
 }
 
 /**
@@ -79,7 +81,7 @@ export async function runInCluster(
     }
   } catch (error) {
     if (interrupts.exitCode !== undefined) return interrupts.exitCode;
-    if (output.closed.aborted) return EXIT.ok;
+    if (output.closed.aborted) return options.mustFinish === true ? EXIT.failed : EXIT.ok;
     throw error;
   }
 }

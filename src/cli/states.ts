@@ -43,10 +43,21 @@ export function runStates(
 ): Promise<number> {
   if (action === "import" && process.stdin.isTTY)
     throw new CommandError(EXIT.usage, "The states are missing. Pass them on standard input: < states.jsonl");
-  return runInCluster(flags, {}, ({ node, output, signal }) => {
-    const waiting = { signal, timeoutMs: flags.timeoutMs };
-    return ACTIONS[action]({ states: node.states(type), type, key: keyOfInput(key), flags, output, waiting });
-  });
+  return runInCluster(
+    flags,
+    { mustFinish: action === "export" || action === "import" },
+    ({ node, output, signal }) => {
+      const waiting = { signal, timeoutMs: flags.timeoutMs };
+      return ACTIONS[action]({
+        states: node.states(type),
+        type,
+        key: keyOfInput(key),
+        flags,
+        output,
+        waiting,
+      });
+    },
+  );
 }
 
 async function list({ flags, output, states, waiting }: Job): Promise<number> {
@@ -106,15 +117,23 @@ async function exportAll({ flags, output, states, waiting }: Job): Promise<numbe
 
 async function importAll({ flags, output, states, waiting }: Job): Promise<number> {
   const progress = progressOn(output);
-  const result = await states.import(addAbortSignal(waiting.signal, process.stdin), {
+  let isSaving = false;
+  const importing = states.import(addAbortSignal(waiting.signal, process.stdin), {
     ...waiting,
     overwrite: flags.overwrite,
-    onProgress: (done, total) =>
+    onProgress: (done, total) => {
+      isSaving = total !== undefined;
       progress(() =>
         total === undefined
           ? `Checked ${statesText(done)} so far.`
           : `Done with ${done} of ${statesText(total)}.`,
-      ),
+      );
+    },
+  });
+  const result = await importing.catch((error: unknown) => {
+    if (isSaving && waiting.signal.aborted)
+      output.notice("The import was interrupted and is partly applied. It is safe to repeat.");
+    throw error;
   });
   const { imported, skipped, unchanged } = result;
   if (flags.json === true) output.document(result);

@@ -11,7 +11,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   src: 300,
   "src/bus": 3_500,
   "src/channels": 5_800,
-  "src/cli": 4_400,
+  "src/cli": 4_500,
   "src/clients": 1_300,
   "src/global": 5_000,
   "src/groups": 800,

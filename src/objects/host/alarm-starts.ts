@@ -106,6 +106,15 @@ export class AlarmStarts {
     this.#cluster.memory.add(-TIMER_BYTES);
   }
 
+  /** Cancels every pending start of an object whose state was replaced or deleted. */
+  forget(id: ObjectId): void {
+    const text = textOfKey(id.key);
+    this.cancelTimer(id);
+    this.#retries.get(text)?.();
+    this.#retries.delete(text);
+    this.#queued.delete(text);
+  }
+
   /** Cancels a shard's restart timers, because another node may change its alarms. @returns the objects that had timers */
   cancelTimers(shard: number): readonly ObjectId[] {
     const ids = [...(this.#timers.get(shard)?.values() ?? [])].map(({ id }) => id);

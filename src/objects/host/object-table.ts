@@ -301,7 +301,7 @@ export class ObjectTable {
         slot.end();
         if (!this.#remove(id, slot)) return;
         if (isChanged) this.#failures.succeeded(text);
-        if (isChanged) this.#alarmStarts.cancelTimer(id);
+        if (isChanged) this.#alarmStarts.forget(id);
         for (const request of slot.turns.splice(0)) {
           if (!request.isAwaited() || !this.#host.accepts(id.shard, request.chain))
             request.refuse([NOT_OWNER, id.shard]);

@@ -84,7 +84,7 @@ test.each([true, false])("a change takes its place in the queue (stored: %s)", a
   ]);
   await shells.eventually(() => watch.current?.value === 11, 1_000);
   expect(await shells.until(states.import(line("k", { count: 3 })))).toMatchObject({ skipped: 1 });
-  expect(hooks).toStrictEqual(["start k", "stop k ended", "start k"]);
+  expect(hooks).toStrictEqual(["start k", `stop k ${isStored ? "ended" : "drained"}`, "start k"]);
   expect(await shells.until(states.delete("k"))).toBe(true);
   await shells.eventually(() => watch.current?.value === 0, 1_000);
 });
@@ -176,4 +176,11 @@ test("errors name the missing host, method or release", async () => {
       code: "CALL_FAILED",
       message: expect.stringContaining("store refuses"),
     });
+});
+
+test("a host refuses a request about states that is made of JSON", async () => {
+  const { nodes, shells } = await open("json");
+  const host = nodes[2].groups.members(groupOf("counter"))[0]?.pid;
+  const failure = await shells.until(failureOf(nodes[2].call(host as never, [6, "id", 0, 2, [1]])));
+  expect(failure).toMatchObject({ code: "CALL_FAILED", message: expect.stringContaining("not a request") });
 });

@@ -86,7 +86,9 @@ export class StateChange implements PendingRequest, Turn {
     if (result === "unchanged" || result === "skipped") this.#result = result;
     else {
       activation.turns.unshift(this);
-      this.#host.deactivate(activation, "ended");
+      // Without a store, only a drained object keeps its state, which must survive if its replacement fails.
+      const keepsState = this.#host.store === undefined && this.#record !== undefined;
+      this.#host.deactivate(activation, keepsState ? "drained" : "ended");
     }
   }
 

@@ -1,10 +1,10 @@
-// Searches the model of strict names (docs/models) with spin, and fails unless every search comes to what it has to.
+// Searches the model of strict names (docs/internals/models) with spin, and fails unless every search comes to what it has to.
 // Words on the command line: only runs whose names contain all of them, and the steps of what they find.
 import { fileURLToPath } from "node:url";
 import { MODEL_RUNS } from "./model-runs.ts";
 import { complaintOf, missingPrograms, search } from "./spin.ts";
 
-const MODEL = fileURLToPath(new URL("../docs/models/strict-names.pml", import.meta.url));
+const MODEL = fileURLToPath(new URL("../docs/internals/models/strict-names.pml", import.meta.url));
 
 const words = process.argv.slice(2);
 const runs = MODEL_RUNS.filter(({ name }) => words.every((word) => name.includes(word)));

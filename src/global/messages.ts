@@ -20,7 +20,7 @@ const MAX_NODES = 10_000;
 const refs = list(tuple({ owner: nodeId, id: nat }), MAX_CONTENDERS);
 const losers = oneOf({ exit: [0, {}], notify: [1, {}] });
 
-/** Messages that change the set of arbiters when nodes join or leave. See "Nodes that join and leave" in docs/architecture.md. */
+/** Messages that change the set of arbiters when nodes join or leave. See "Nodes that join and leave" in docs/internals/architecture.md. */
 export const arbiterMembershipMessages = {
   /** Asks a peer to acknowledge once it has no open claims that bypassed the sender. */
   joinAsk: [30, { scope: text, session: nat }],

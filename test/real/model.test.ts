@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { complaintOf, type ModelRun, missingPrograms, search } from "../../scripts/spin.ts";
 import { describeUnless } from "../support/optional.ts";
 
-const MODEL = fileURLToPath(new URL("../../docs/models/strict-names.pml", import.meta.url));
+const MODEL = fileURLToPath(new URL("../../docs/internals/models/strict-names.pml", import.meta.url));
 const missing = missingPrograms().join(" and ");
 const reason =
   missing === "" ? undefined : `the model checker needs ${missing}. On Debian: apt-get install spin gcc`;

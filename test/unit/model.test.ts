@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { MODEL_RUNS } from "../../scripts/model-runs.ts";
 import { complaintOf, type ModelRun, readSearch } from "../../scripts/spin.ts";
 
-const model = readFileSync(new URL("../../docs/models/strict-names.pml", import.meta.url), "utf8");
+const model = readFileSync(new URL("../../docs/internals/models/strict-names.pml", import.meta.url), "utf8");
 
 const COMPLETE = `
 (Spin Version 6.5.2 -- 6 December 2019)

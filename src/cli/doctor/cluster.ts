@@ -89,7 +89,7 @@ function findingOf(details: Readonly<Record<string, unknown>>, message: string):
       ? fail(
           "permissions",
           bus,
-          "Give this user the permissions in docs/architecture.md, for the name of its node (--node).",
+          "Give this user the permissions in docs/internals/architecture.md, for the name of its node (--node).",
         )
       : warn("bus", bus, "Check the log of the NATS server.");
   }

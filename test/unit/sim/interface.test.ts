@@ -67,7 +67,7 @@ const ASKED_OF_MACHINES: Partial<Record<Operation["kind"], string>> = {
 
 /** The table in the docs: each method, and the heading of its column. */
 function told(): ReadonlyMap<string, string> {
-  const text = readFileSync("docs/simulator.md", "utf8");
+  const text = readFileSync("docs/internals/simulator.md", "utf8");
   const [, table = ""] = /\n## What programs use\n[\s\S]*?\n(\|[\s\S]*?)\n\n/.exec(text) ?? [];
   const [heads = [], , ...rows] = table.split("\n").map((row) => row.split("|").map((cell) => cell.trim()));
   return new Map(

@@ -89,7 +89,7 @@ export class StateRequests {
     read: (reply: unknown) => unknown,
   ): Promise<StateReply> {
     if (typeof client.store[method] !== "function") {
-      const reason = `The store of ${quote(this.#shards.type)} cannot ${method} states, because it has no ${method}() method. Add one: see docs/states.md.`;
+      const reason = `The store of ${quote(this.#shards.type)} cannot ${method} states, because it has no ${method}() method. Add one: see docs/object-stores.md.`;
       return { kind: "unsupported", reason };
     }
     // Not the queue of loads, so that an export does not make the host refuse calls.

@@ -1,0 +1,48 @@
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import type { OsProcess } from "../support/os-process.ts";
+import { Programs } from "../support/program.ts";
+
+const TROUBLESHOOTING = readFileSync("docs/guides/troubleshooting.md", "utf8");
+const SOURCE = readdirSync("src", { recursive: true, encoding: "utf8" })
+  .filter((name) => name.endsWith(".ts"))
+  .map((name) => readFileSync(join("src", name), "utf8"))
+  .join("\n");
+
+function firstGroups(text: string, pattern: RegExp): readonly string[] {
+  return [...text.matchAll(pattern)].map(([, group = ""]) => group);
+}
+
+/** Runs a page's first program in a cluster of its own, followed by `more`. */
+function runFirstProgram(page: string, more = ""): OsProcess {
+  const programs = new Programs("operations");
+  onTestFinished(() => programs.end());
+  const [code = ""] = firstGroups(readFileSync(page, "utf8"), /```js\n([\s\S]*?)```/g);
+  return programs.run("program", code.replace('"shop"', JSON.stringify(programs.folder)) + more);
+}
+
+test("troubleshooting lists every error code", () => {
+  const codes = firstGroups(SOURCE, /extends RollcallError \{\s+readonly code = "(\w+)"/g);
+  expect(codes.length).toBeGreaterThan(24);
+  expect([...firstGroups(TROUBLESHOOTING, /^\| `(\w+)`/gm)].sort()).toEqual([...codes].sort());
+});
+
+test("troubleshooting quotes warnings as the source has them", () => {
+  const quoted = firstGroups(TROUBLESHOOTING, /\*\*"(.+?)"\*\*/g);
+  expect(quoted.length).toBeGreaterThan(20);
+  expect(quoted.filter((warning) => !SOURCE.includes(warning))).toEqual([]);
+});
+
+test("the documented logger shows failed calls", async () => {
+  const program = runFirstProgram(
+    "docs/observability.md",
+    'await node.call({ name: "missing" }, 1).catch(() => node.stop());',
+  );
+  expect(await program.ended()).toBe(0);
+  expect(program.output).toMatch(/A call failed\.[\s\S]*NO_SUCH_NAME/);
+});
+
+test("the documented simulation passes", async () => {
+  expect(await runFirstProgram("docs/testing.md").ended()).toBe(0);
+});

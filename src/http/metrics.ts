@@ -62,7 +62,7 @@ function addTables({ node, tableFeeds }: ServiceParts, gauge: AddMetric, counter
   );
   gauge(
     "names",
-    "Available names in the whole cluster",
+    "Registered non-strict names in the whole cluster",
     () => scopes.map(([scope, { namesTable }]) => [{ scope }, namesTable.size]),
     "scope",
   );

@@ -7,7 +7,7 @@ import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { NatsServer } from "../support/nats-server.ts";
 
-test("an available name has one job; its runner is killed, the command with it, and another one runs it", async () => {
+test("a non-strict name has one job; its runner is killed, the command with it, and another one runs it", async () => {
   await using stage = await RunnerStage.start();
   const { journal } = stage;
   const first = await stage.line(["one", "two", "three"], "stubborn");

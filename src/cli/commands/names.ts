@@ -5,7 +5,7 @@ import { escapeText, formatValue } from "../format-values.ts";
 
 export const addNames: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("names"))
-    .description("list available names and their holders")
+    .description("list registered names and their holders (not strict names)")
     .argument("[prefix]", "list only names that start with this")
     .option("--json", "print one JSON document")
     .action(async (prefix = "") => {

@@ -48,5 +48,8 @@ test("its program puts a service in front of a node of its own, and ends when in
 
 test("it has the defaults of all limits", () => {
   const [, section = ""] = /\n## Limits\n([\s\S]*?)\n## /.exec(PAGE) ?? [];
-  expect(defaultsIn(section)).toEqual(DEFAULT_LIMITS);
+  const rows = [...section.matchAll(/`(\w+)` \(([^)]+)\)/g)].map(
+    ([, name, value]) => `| \`${name}\` | ${value} |`,
+  );
+  expect(defaultsIn(rows.join("\n"))).toEqual(DEFAULT_LIMITS);
 });

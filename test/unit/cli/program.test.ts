@@ -20,7 +20,7 @@ function helpOf(command: Command): string {
 }
 
 test("there are the commands that the reference tells of, and no others", () => {
-  const told = [...REFERENCE.matchAll(/^### `rollcall (\w+)/gm)].map(([, name]) => name);
+  const told = [...REFERENCE.matchAll(/^(?:- )?`rollcall (\w+)[^`]*` /gm)].map(([, name]) => name);
   expect(told.toSorted()).toStrictEqual(program.commands.map((command) => command.name()).toSorted());
   expect(told.length).toBeGreaterThan(12);
 });
@@ -33,8 +33,9 @@ describe.each(commands.map((command) => [command.name(), command] as const))("%s
   });
 
   test("has every option of its own in the reference", () => {
-    const [, section = ""] =
-      new RegExp(`### \`rollcall ${name}\\b([\\s\\S]*?)(?=\n##)`).exec(REFERENCE) ?? [];
+    // An entry ends at the next command or heading.
+    const entry = new RegExp(`\n(?:- )?\`rollcall ${name}\\b([\\s\\S]*?)(?=\n(?:##|- \`rollcall ))`);
+    const [, section = ""] = entry.exec(REFERENCE) ?? [];
     const everywhere = ["--cluster", "--node", "--nats", "--scope", "--json"];
     const own = command.options.map(({ long }) => long ?? "").filter((flag) => !everywhere.includes(flag));
     expect(own.filter((flag) => !section.includes(flag))).toStrictEqual([]);

@@ -1,5 +1,5 @@
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
@@ -20,16 +20,26 @@ import { defaultsIn } from "../support/documented-defaults.ts";
 import type { OsProcess } from "../support/os-process.ts";
 import { Programs } from "../support/program.ts";
 
-const REFERENCE = readFileSync("docs/api.md", "utf8");
+const page = (name: string): string => readFileSync(`docs/${name}`, "utf8");
+
+/** The pages whose code is compiled and run here. */
+const REFERENCE = ["api.md", "limits.md", "nats.md", "processes.md", "names.md", "groups.md"]
+  .map(page)
+  .join("\n");
+
+const USERS_PAGES = readdirSync("docs", { recursive: true, encoding: "utf8" })
+  .filter((name) => name.endsWith(".md") && !name.startsWith("internals"))
+  .map(page)
+  .join("\n");
 
 function blocks(language: string): readonly string[] {
   const found = REFERENCE.matchAll(new RegExp(`\`\`\`${language}\\n([\\s\\S]*?)\`\`\``, "g"));
   return [...found].map((match) => match[1] ?? "");
 }
 
-/** What stands under a heading of the second level. */
+/** The text under a heading of the first or second level, up to the next such heading. */
 function section(heading: string): string {
-  return new RegExp(`\n## ${heading}\n([\\s\\S]*?)\n## `).exec(REFERENCE)?.[1] ?? "";
+  return REFERENCE.split(/^##? /m).find((text) => text.startsWith(`${heading}\n`)) ?? "";
 }
 
 /** The program under that heading, for a reader to run as it is. */
@@ -94,22 +104,22 @@ describe("the reference", () => {
   });
 
   test("the reference has programs that are all run here", () => {
-    const run = ["In one program", "Stopping", "Groups"].map(programUnder);
+    const run = ["API: nodes", "Stopping", "Groups, topics and presence"].map(programUnder);
     expect(blocks("js")).toEqual(run);
   });
 
   test("the reference has most of it in one short program, which says what it should, and ends by itself", async () => {
-    const example = runUnder("In one program");
+    const example = runUnder("API: nodes");
     expect(await example.ended()).toBe(0);
     expect(example.stdout).toBe("an apple costs 12\nshop hears: closing time\nprices is gone: normal\n");
-    const lines = programUnder("In one program").split("\n");
+    const lines = programUnder("API: nodes").split("\n");
     expect(lines.filter((line) => line !== "" && !line.startsWith("//")).length).toBeLessThan(21);
   });
 
   test("the reference has a chat that tells who joins, who speaks and who leaves", async () => {
-    const ann = runUnder("Groups", "ann");
+    const ann = runUnder("Groups, topics and presence", "ann");
     await ann.says("here: ann");
-    const bob = runUnder("Groups", "bob");
+    const bob = runUnder("Groups, topics and presence", "bob");
     await ann.says("* bob joined");
     bob.type("hello");
     await ann.says("bob: hello");
@@ -121,7 +131,7 @@ describe("the reference", () => {
 
   test("the reference has the defaults of all settings", () => {
     const { failureDetection, limits } = parseOptions({ cluster: "any" });
-    expect(defaultsIn(section("Settings"))).toEqual({ ...failureDetection, ...limits });
+    expect(defaultsIn(page("limits.md"))).toEqual({ ...failureDetection, ...limits });
   });
 
   test("the reference has a program that stays up until it is interrupted, and leaves in good order", async () => {
@@ -148,7 +158,7 @@ describe("the reference", () => {
     );
     expect(methods.length).toBeGreaterThan(35);
     const names = [...Object.keys(rollcall).filter((name) => name !== "RollcallError"), ...methods];
-    expect(names.filter((name) => !isTold(name, REFERENCE))).toEqual([]);
+    expect(names.filter((name) => !isTold(name, USERS_PAGES))).toEqual([]);
   });
 
   test("the reference leaves out nothing of strict names: no method of a lease, no option, no statistic", () => {
@@ -156,11 +166,11 @@ describe("the reference", () => {
     const told = [...Object.keys(LEASE), ...Object.keys(STRICT_REGISTER)];
     expect(told.filter((name) => !isTold(name, strictNames))).toEqual([]);
     expect(Object.keys(HOLDER).filter((name) => !isField(name, strictNames))).toEqual([]);
-    expect(Object.keys(NO_LEASES).filter((name) => !isTold(name, REFERENCE))).toEqual([]);
+    expect(Object.keys(NO_LEASES).filter((name) => !isTold(name, USERS_PAGES))).toEqual([]);
   });
 
   test("the reference leaves out nothing of `rollcall/testing`: no export, no type, no option", () => {
-    const ofTesting = section("Testing");
+    const ofTesting = page("testing.md");
     const exported = readFileSync("src/testing.ts", "utf8").matchAll(/\{([^}]+)\}/g);
     const names = [...exported].flatMap(([, list = ""]) => list.match(/\w+/g) ?? []);
     expect(names).toEqual(expect.arrayContaining([...Object.keys(testing), "SimulateOptions", "Simulation"]));

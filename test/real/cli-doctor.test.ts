@@ -131,8 +131,7 @@ test("the doctor finds that a majority was wiped, and says what an operator has 
 });
 
 test("the doctor finds permissions that are missing, and a payload that is too small", async () => {
-  const template =
-    /permissions: \{[\s\S]*?\n\}/.exec(readFileSync("docs/internals/architecture.md", "utf8"))?.[0] ?? "";
+  const template = /permissions: \{[\s\S]*?\n\}/.exec(readFileSync("docs/nats.md", "utf8"))?.[0] ?? "";
   const user = (name: string, permissions: string) => `{ user: "${name}", password: "p", ${permissions} }`;
   const right = template.replaceAll("web-1", "web-2");
   const wrong = template.replace("rc.*.all.web-1", "rc.*.all.nobody");

@@ -5,10 +5,9 @@ import { natsBus, startNode } from "../../src/index.ts";
 import { eventually } from "../support/eventually.ts";
 import { NatsServer } from "../support/nats-server.ts";
 
-/** The permissions as docs/internals/architecture.md gives them, for a node of this name. */
+/** The permissions as docs/nats.md gives them, for a node of this name. */
 function permissionsOf(name: string): string {
-  const template =
-    /permissions: \{[\s\S]*?\n\}/.exec(readFileSync("docs/internals/architecture.md", "utf8"))?.[0] ?? "";
+  const template = /permissions: \{[\s\S]*?\n\}/.exec(readFileSync("docs/nats.md", "utf8"))?.[0] ?? "";
   expect(template).toContain("web-1");
   return template.replaceAll("web-1", name);
 }

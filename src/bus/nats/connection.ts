@@ -414,7 +414,7 @@ function refusedBy(errorText: string): BusClosedError | UnauthorizedError {
   return readPermission(errorText) === undefined
     ? new BusClosedError(`${message}. Check the limits of the server and of the account.`)
     : new UnauthorizedError(
-        `${message}. Check the permissions of this user. docs/internals/architecture.md lists what a node needs.`,
+        `${message}. Check the permissions of this user. docs/nats.md lists what a node needs.`,
       );
 }
 

@@ -89,7 +89,7 @@ function findingOf(details: Readonly<Record<string, unknown>>, message: string):
       ? fail(
           "permissions",
           bus,
-          "Give this user the permissions in docs/internals/architecture.md, for the name of its node (--node).",
+          "Give this user the permissions in docs/nats.md, for the name of its node (--node).",
         )
       : warn("bus", bus, "Check the log of the NATS server.");
   }
@@ -159,7 +159,7 @@ function checkDroppedFrames(
           fail(
             "secret",
             `Another node has a different secret, or only one side has a secret (${dropped.mac} messages dropped).`,
-            "Use the same ROLLCALL_SECRET for all nodes. docs/api.md says how to change it.",
+            'Use the same ROLLCALL_SECRET for all nodes. See "Changing the secret" in docs/api.md.',
           ),
         ]),
     ...(dropped.version === 0

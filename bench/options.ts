@@ -2,6 +2,9 @@ import { parseArgs } from "node:util";
 import { BENCHMARKS } from "./benchmarks.ts";
 import type { Benchmark } from "./contest.ts";
 
+/** The page that `--docs` writes to. The users' page has a selection, and no goals. */
+const DOCS_PAGE = "docs/internals/benchmarks.md";
+
 export const USAGE = `npm run bench -- [options]
 
   --only NAME        one benchmark; may be given again: ${BENCHMARKS.map(({ name }) => name).join(", ")}
@@ -10,7 +13,7 @@ export const USAGE = `npm run bench -- [options]
   --items N          items in a round, such as the clients of channel-recovery (default: what each benchmark says)
   --json             writes JSON to standard output, and the table to standard error
   --json-file FILE   writes JSON to a file besides
-  --docs FILE        puts the table into a Markdown file besides, in place of the one that is there
+  --docs             also replaces the table in ${DOCS_PAGE}
   --profile FOLDER   runs Rollcall alone, and writes a CPU profile of each of its processes`;
 
 export interface BenchOptions {
@@ -47,7 +50,7 @@ export function readOptions(argv: readonly string[]): BenchOptions | undefined {
     items: readCount("--items", values.items, MOST_ITEMS),
     json: values.json,
     jsonFile: values["json-file"],
-    docs: values.docs,
+    docs: values.docs ? DOCS_PAGE : undefined,
     profile: values.profile,
   };
 }
@@ -62,7 +65,7 @@ function parse(argv: readonly string[]) {
       items: { type: "string" },
       json: { type: "boolean", default: false },
       "json-file": { type: "string" },
-      docs: { type: "string" },
+      docs: { type: "boolean", default: false },
       profile: { type: "string" },
       help: { type: "boolean", short: "h", default: false },
     },

@@ -1,4 +1,4 @@
-// `npm run bench`: measures Rollcall beside what one would write without it. See docs/benchmarks.md.
+// `npm run bench`: measures Rollcall beside what one would write without it. See docs/internals/benchmarks.md.
 import { readFileSync, writeFileSync } from "node:fs";
 import { delimiter, resolve } from "node:path";
 import { NatsServer } from "../test/support/nats-server.ts";

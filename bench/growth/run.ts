@@ -1,4 +1,4 @@
-// `npm run bench:growth`: what one item costs among few and among many. See docs/scaling.md.
+// `npm run bench:growth`: what one item costs among few and among many. See docs/internals/benchmarks.md.
 import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";

@@ -1,4 +1,4 @@
-// `npm run soak`: overloads three nodes, and checks that they survive and recover. See docs/benchmarks.md.
+// `npm run soak`: overloads three nodes, and checks that they survive and recover. See docs/internals/benchmarks.md.
 import { delimiter } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";

@@ -8,8 +8,8 @@ import { expect, onTestFinished, test } from "vitest";
 test("`bench:growth --quick --docs` writes a table and a plot of five subjects at three sizes", async () => {
   const folder = await mkdtemp(join(tmpdir(), "growth-"));
   onTestFinished(() => rm(folder, { recursive: true }));
-  const page = join(folder, "scaling.md");
-  await copyFile("docs/scaling.md", page);
+  const page = join(folder, "benchmarks.md");
+  await copyFile("docs/internals/benchmarks.md", page);
   const words = ["--import", "tsx", "bench/growth/run.ts", "--quick", "--docs", page];
   const { stdout } = await promisify(execFile)(process.execPath, words);
   expect(stdout.match(/\| (1|10|100)( \| [\d.,–]+){4} \|$/gm)).toHaveLength(5 * 3);

@@ -1,0 +1,11 @@
+import { readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+import { readOptions } from "../../../bench/options.ts";
+import { replaceWritten } from "../../../bench/report.ts";
+
+test("`--docs` writes to the contributors' page, which has a place for the table", () => {
+  expect(readOptions([])?.docs).toBeUndefined();
+  const page = readOptions(["--docs"])?.docs ?? "";
+  expect(page).toBe("docs/internals/benchmarks.md");
+  expect(replaceWritten(readFileSync(page, "utf8"), "bench", "new figures")).toContain("new figures");
+});

@@ -17,6 +17,7 @@ const DEBIAN_PACKAGES = new Map([
   ["chromium", "chromium-headless-shell"],
   ["python3", "python3"],
   ["curl", "curl"],
+  ["jq", "jq"],
   ["spin", "spin"],
   // With the headers of the C library, which the package gcc only recommends.
   ["gcc", "build-essential"],

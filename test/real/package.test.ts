@@ -1,11 +1,11 @@
 import { execFile } from "node:child_process";
-import { cp, mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { cp, readdir, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { createServer } from "vite";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import manifest from "../../package.json" with { type: "json" };
 import { findProgram } from "../../scripts/optional-programs.ts";
 import { CHANNEL_MISUSES, CHANNEL_PROGRAMS } from "../support/channel-programs.ts";
 import { openBrowser } from "../support/chromium.ts";
@@ -14,6 +14,7 @@ import { NatsServer } from "../support/nats-server.ts";
 import { CROWDED, SHORT_LIVED } from "../support/node-flags.ts";
 import { describeWith } from "../support/optional.ts";
 import { OsProcess } from "../support/os-process.ts";
+import { PackedArchive } from "../support/packed-archive.ts";
 import { says, visit } from "../support/page-visit.ts";
 import { PostgresServer } from "../support/postgres-server.ts";
 import { RedisServer } from "../support/redis-server.ts";
@@ -23,18 +24,9 @@ const run = promisify(execFile);
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const BIN = join(ROOT, "node_modules", ".bin");
 
-interface Manifest {
-  readonly version: string;
-  readonly exports: Readonly<Record<string, unknown>>;
-  readonly dependencies: Readonly<Record<string, string>>;
-  readonly optionalDependencies: Readonly<Record<string, string>>;
-}
-
-let manifest: Manifest;
-let tarball: string;
+let archive: PackedArchive;
 /** Somebody's program, with the package and all that it depends on. */
 let program: string;
-const folders: string[] = [];
 let nats: NatsServer;
 let redis: RedisServer;
 let postgres: PostgresServer;
@@ -53,12 +45,9 @@ beforeAll(async () => {
 });
 
 beforeAll(async () => {
-  manifest = JSON.parse(await readFile(join(ROOT, "package.json"), "utf8"));
-  const packed = await newFolder();
-  await run("npm", ["pack", "--ignore-scripts", "--pack-destination", packed], { cwd: ROOT });
-  tarball = join(packed, `rollcall-${manifest.version}.tgz`);
+  archive = await PackedArchive.create();
   const { dependencies, optionalDependencies } = manifest;
-  program = await install([
+  program = await archive.install([
     ...Object.keys({ ...dependencies, ...optionalDependencies }),
     "@types/node",
     "ioredis",
@@ -74,28 +63,7 @@ beforeAll(async () => {
   await cp(new URL("package", import.meta.url), program, { recursive: true });
 });
 
-afterAll(() => Promise.all(folders.map((folder) => rm(folder, { recursive: true }))));
-
-async function newFolder(): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), "rollcall-package-"));
-  folders.push(folder);
-  return folder;
-}
-
-/** As `npm install` does, but with the packages that are here: a test is to need no registry. */
-async function install(packages: readonly string[]): Promise<string> {
-  const folder = await newFolder();
-  const own = join(folder, "node_modules", "rollcall");
-  await mkdir(own, { recursive: true });
-  await run("tar", ["-xzf", tarball, "--strip-components=1", "-C", own]);
-  for (const name of packages) {
-    const link = join(folder, "node_modules", name);
-    await mkdir(dirname(link), { recursive: true });
-    await symlink(join(ROOT, "node_modules", name), link);
-  }
-  await writeFile(join(folder, "package.json"), JSON.stringify({ dependencies: { rollcall: "*" } }));
-  return folder;
-}
+afterAll(() => archive.remove());
 
 const rollcall = (folder: string, ...words: readonly string[]) =>
   run(process.execPath, [...CROWDED, join(folder, "node_modules/rollcall/dist/cli/main.js"), ...words]).catch(
@@ -104,8 +72,11 @@ const rollcall = (folder: string, ...words: readonly string[]) =>
 
 test("the package has what is run and read, and nothing else", async () => {
   const files = await readdir(join(program, "node_modules", "rollcall"), { recursive: true });
-  expect(files).toContain(join("docs", "api.md"));
-  expect(files.filter((name) => /\.map$|(?<!\.d)\.ts$|^src|\.built-of$/.test(name))).toStrictEqual([]);
+  for (const page of ["api.md", "live-page.png", join("guides", "deploy.md")])
+    expect(files).toContain(join("docs", page));
+  expect(
+    files.filter((name) => /\.map$|(?<!\.d)\.ts$|^src|^docs.internals|\.built-of$/.test(name)),
+  ).toStrictEqual([]);
 });
 
 /** The extension of imports, and keywords of the code for `using` and for parameter properties. */
@@ -147,7 +118,7 @@ test.each([
 });
 
 test("the main entry point needs no socket.io-adapter", async () => {
-  const bare = await install(Object.keys(manifest.dependencies));
+  const bare = await archive.install(Object.keys(manifest.dependencies));
   const source = `const { startNode } = await import("rollcall");
 const missing = await import("rollcall/socket.io").catch((error) => error.message);
 console.log(typeof startNode, missing);`;
@@ -206,7 +177,7 @@ describe("the command", () => {
   });
 
   test("the command loads what a command needs when that is run, and not for help, its version and typing errors", async () => {
-    const bare = await install(["commander", "picocolors"]);
+    const bare = await archive.install(["commander", "picocolors"]);
     expect(await rollcall(bare, "--version")).toMatchObject({ stdout: `${manifest.version}\n` });
     expect(await rollcall(bare, "serve", "--help")).toMatchObject({
       stdout: expect.stringContaining("--port"),
@@ -293,7 +264,7 @@ export async function typed(node: ClusterNode): Promise<string> {
     const { stdout } = await run(join(BIN, "publint"), ["run", own, "--pack", "false", "--strict"]);
     expect(stdout).toContain("All good!");
     // Whoever requires it gets an ES module: Node.js can do that, older versions of TypeScript do not know.
-    await run(process.execPath, [...CROWDED, join(BIN, "attw"), tarball, "--profile", "esm-only"]);
+    await run(process.execPath, [...CROWDED, join(BIN, "attw"), archive.file, "--profile", "esm-only"]);
   });
 });
 
@@ -321,7 +292,7 @@ describe("channels in a browser", () => {
 
   beforeAll(async () => {
     const { dependencies, optionalDependencies } = manifest;
-    folder = await install([
+    folder = await archive.install([
       ...Object.keys({ ...dependencies, ...optionalDependencies }),
       "@types/node",
       "react",
@@ -469,7 +440,14 @@ describe.concurrent("in use", () => {
     describeWith(runtime, runtime, (command) => {
       test.each(["embedded", "NATS"])("a node calls a process and an object on the %s bus", async (bus) => {
         const address = bus === "NATS" ? nats.url : `${await freePort()}`;
-        const result = await resultOf(command, ...words, "calls.mjs", runtime, address, await newFolder());
+        const result = await resultOf(
+          command,
+          ...words,
+          "calls.mjs",
+          runtime,
+          address,
+          await archive.newFolder(),
+        );
         expect(result).toEqual({ doubled: 42, counts: [1, 2] });
       });
     });

@@ -3,7 +3,7 @@ import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 
 /** What the package holds of the docs: README and license come along with every package. */
-const INSTALLED = /^(docs\/[^/]+\.(md|svg)|README\.md|SECURITY\.md|LICENSE)$/;
+const INSTALLED = /^(docs\/[^/]+\.(md|png|svg)|docs\/guides\/[^/]+\.md|README\.md|SECURITY\.md|LICENSE)$/;
 
 const PAGES = [
   ...readdirSync("."),
@@ -55,8 +55,19 @@ test("every link between pages leads to a file, and to a heading if it names one
 
 test("the docs that are installed link to nothing that is not", () => {
   const { files } = JSON.parse(readFileSync("package.json", "utf8"));
-  expect(files).toEqual(expect.arrayContaining(["docs/*.md", "docs/*.svg", "SECURITY.md"]));
-  const installed = LINKS.filter(({ page }) => /^docs\/[^/]+$/.test(page));
+  expect(files.filter((pattern: string) => !pattern.includes("dist"))).toEqual([
+    "docs/*.md",
+    "docs/*.png",
+    "docs/*.svg",
+    "docs/guides/*.md",
+    "SECURITY.md",
+  ]);
+  const installed = LINKS.filter(({ page }) => INSTALLED.test(page));
   expect(installed.length).toBeGreaterThan(50);
   expect(installed.filter(({ path }) => !INSTALLED.test(path))).toEqual([]);
+});
+
+test("the README links to every installed page", () => {
+  const linked = new Set(LINKS.filter(({ page }) => page === "README.md").map(({ path }) => path));
+  expect(PAGES.filter((page) => INSTALLED.test(page) && !linked.has(page))).toEqual(["README.md"]);
 });

@@ -13,11 +13,13 @@ export class OsProcess implements AsyncDisposable {
   readonly child: ChildProcess;
   readonly #closed: Promise<unknown>;
 
-  constructor(words: readonly string[], options: Pick<SpawnOptions, "cwd" | "detached" | "env"> = {}) {
-    this.child = spawn(process.execPath, [...SHORT_LIVED, ...words], {
-      ...options,
-      stdio: ["pipe", "pipe", "pipe"],
-    });
+  /** @param command the program that gets the words. Default: Node.js */
+  constructor(
+    words: readonly string[],
+    options: Pick<SpawnOptions, "cwd" | "detached" | "env"> = {},
+    [program, ...flags]: readonly [string, ...string[]] = [process.execPath, ...SHORT_LIVED],
+  ) {
+    this.child = spawn(program, [...flags, ...words], { ...options, stdio: ["pipe", "pipe", "pipe"] });
     endWithUs(this.child);
     for (const stream of ["stdout", "stderr"] as const)
       this.child[stream]?.setEncoding("utf8").on("data", (text: string) => {

@@ -1,0 +1,216 @@
+import { readdirSync, readFileSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import type { Page } from "playwright-core";
+import { beforeAll, expect, test } from "vitest";
+import manifest from "../../package.json" with { type: "json" };
+import { openBrowser } from "../support/chromium.ts";
+import { codeOf, DocReader } from "../support/doc-reader.ts";
+import { eventually } from "../support/eventually.ts";
+import { freePort } from "../support/free-port.ts";
+import { HttpClient } from "../support/http-client.ts";
+import type { OsProcess } from "../support/os-process.ts";
+import { PackedArchive } from "../support/packed-archive.ts";
+import { says, textOf, visit } from "../support/page-visit.ts";
+
+let archive: PackedArchive;
+const followed = new Set<string>();
+
+beforeAll(async () => {
+  archive = await PackedArchive.create();
+  return () => archive.remove();
+});
+
+/** Defines the test of a page. It fails unless the steps use all code that the page prints. */
+function follow(page: string, claim: string, steps: (reader: DocReader) => Promise<void>): void {
+  followed.add(page);
+  test(`${page}: ${claim}`, async () => {
+    await using reader = await DocReader.open(archive, page);
+    await steps(reader);
+    expect(reader.unused).toEqual([]);
+  });
+}
+
+async function ready(program: OsProcess, words: string): Promise<OsProcess> {
+  await program.says(words);
+  return program;
+}
+
+async function interrupt(program: OsProcess): Promise<void> {
+  program.signal("SIGINT");
+  expect(await program.ended(), program.output).toBe(0);
+}
+
+test("every introductory page with code is followed", () => {
+  const guides = readdirSync("docs/guides").map((name) => `docs/guides/${name}`);
+  const withCode = ["README.md", "docs/tutorial.md", ...guides].filter((page) =>
+    Object.values(codeOf(readFileSync(page, "utf8"))).some((code) => code.length > 0),
+  );
+  expect([...followed].sort()).toEqual(withCode.sort());
+});
+
+follow("README.md", "the service is shown, called and broadcast to", async (reader) => {
+  await reader.save("service.mjs");
+  await reader.save("client.mjs");
+  const port = await freePort();
+  // This is what `npm start` runs.
+  await ready(reader.shell(`npx rollcall serve --port ${port}`), `:${port}`);
+  const page = new HttpClient(`http://127.0.0.1:${port}`);
+  const service = reader.start("node service.mjs");
+  await eventually(async () => (await page.get("/v1/names/prices")).status === 200);
+  expect(await reader.run("node client.mjs")).toContain("an apple costs 12");
+  await service.says("clearing apple");
+  service.signal("SIGINT");
+  await eventually(async () => (await page.get("/v1/names/prices")).status === 404);
+});
+
+async function say(tab: Page, text: string): Promise<void> {
+  await tab.fill("input", text);
+  await tab.press("input", "Enter");
+}
+
+async function allShow(tabs: readonly Page[], where: string, expected: string | RegExp): Promise<void> {
+  for (const tab of tabs) await says(tab, where, expected);
+}
+
+follow("docs/tutorial.md", "the chat survives a kill and moves to NATS", async (reader) => {
+  // The reader has done both, without a registry.
+  reader.command("npm init -y");
+  reader.command(`npm install ./rollcall-${manifest.version}.tgz `);
+  for (const port of [3001, 3002, 3003, 4222, 4780]) await reader.port(port);
+  for (const file of ["server.mjs", "index.html", "page.js"]) await reader.save(file);
+  await reader.run("npx esbuild");
+  const serve = (port: number, variables = "") =>
+    ready(reader.start(`${variables}node server.mjs ${port}`), "PID");
+  await using browser = await openBrowser();
+  const open = async (port: number, name: string) =>
+    (await visit(browser, `http://127.0.0.1:${await reader.port(port)}/?name=${name}`)).page;
+
+  const first = await serve(3001);
+  const [ann, visitor] = await Promise.all([open(3001, "ann"), open(3001, "bob")]);
+  await allShow([ann, visitor], "#online", "Online: ann, bob");
+  await say(ann, "one");
+  await allShow([ann, visitor], "#lines", "ann: one");
+  await visitor.close();
+  await says(ann, "#online", /^Online: ann$/);
+
+  const others = await Promise.all([serve(3002), serve(3003)]);
+  const [bob, cy] = await Promise.all([open(3002, "bob"), open(3003, "cy")]);
+  await allShow([ann, bob, cy], "#online", "Online: ann, bob, cy");
+  await say(cy, "two");
+  await allShow([ann, bob, cy], "#lines", "cy: two");
+  expect((await reader.run("npx rollcall nodes")).match(/^chat-\d+/gm)).toHaveLength(3);
+
+  await reader.run("kill -9", { PID: /PID (\d+)/.exec(first.stdout)?.[1] ?? "" });
+  await says(ann, "#online", "Reconnecting…");
+  await allShow([bob, cy], "#online", "Online: bob, cy");
+  await say(bob, "three");
+  await says(cy, "#lines", "bob: three");
+  const restarted = await serve(3001);
+  await says(ann, "#lines", "bob: three");
+
+  await ready(reader.start("nats-server --"), "Server is ready");
+  for (const server of [restarted, ...others]) await interrupt(server);
+  await allShow([ann, bob, cy], "#online", "Reconnecting…");
+  const nats = "NATS_URL=nats://127.0.0.1:4222 ";
+  await Promise.all([3001, 3002, 3003].map((port) => serve(port, nats)));
+  await allShow([ann, bob, cy], "#online", "Online: ann, bob, cy");
+  await say(ann, "four");
+  await allShow([ann, bob, cy], "#lines", "ann: four");
+  expect(await textOf(ann, "#lines")).toBe("ann: one cy: two bob: three ann: four");
+  expect(await textOf(cy, "#lines")).toBe("cy: two bob: three ann: four");
+
+  const port = await reader.port(4780);
+  await ready(reader.start(`${nats}npx rollcall serve`), `:${port}`);
+  const { body } = await new HttpClient(`http://127.0.0.1:${port}`).get("/v1/nodes");
+  expect(new Set(JSON.stringify(body).match(/chat-\d+/g)).size).toBe(3);
+});
+
+follow("docs/guides/run-a-job-once.md", "no tick is lost across kills", async (reader) => {
+  await reader.save("job.mjs");
+  const all: OsProcess[] = [];
+  const ticksOf = ({ stdout }: OsProcess) =>
+    [...stdout.matchAll(/^report for (.+)\n/gm)].map(([, time = ""]) => Date.parse(time));
+  const start = async () => all.push(await ready(reader.start("node job.mjs"), "ready"));
+  /** Waits for a tick that is still to come, and returns the process that ran it. */
+  const nextRunner = async (): Promise<OsProcess | undefined> => {
+    const nowMs = Date.now();
+    const find = () => all.find((each) => !each.hasEnded && ticksOf(each).some((tick) => tick > nowMs));
+    await eventually(() => find() !== undefined, { what: () => all.map(({ output }) => output).join("\n") });
+    return find();
+  };
+
+  for (let count = 0; count < 3; count += 1) await start();
+  for (let kills = 0; kills < 3; kills += 1) await (await nextRunner())?.kill();
+  // Two ticks fall due while no server runs.
+  const downUntilMs = Date.now() + 2_000;
+  await eventually(() => Date.now() > downUntilMs);
+  await start();
+  await nextRunner();
+
+  const ticks = all.flatMap(ticksOf);
+  const distinct = [...new Set(ticks)].sort((left, right) => left - right);
+  expect(distinct.length).toBeGreaterThan(5);
+  expect(distinct).toEqual(distinct.map((_, index) => Math.min(...ticks) + index * 1_000));
+  expect(ticks.length - distinct.length, "at most one repeat for each kill").toBeLessThanOrEqual(3);
+});
+
+follow("docs/guides/one-owner-per-user.md", "the limit holds across servers and kills", async (reader) => {
+  await reader.save("login.mjs");
+  const login = (device: string, answer: string) =>
+    ready(reader.start(`node login.mjs ann ${device}`), answer);
+  const servers = [
+    await login("phone", "ann has phone (owner"),
+    await login("laptop", "ann has phone, laptop (owner"),
+    await login("tablet", "refused: Too many devices."),
+  ];
+  await Promise.all(servers.map((server) => server.kill()));
+  await interrupt(await login("tablet", "refused: Too many devices."));
+});
+
+follow("docs/guides/deploy.md", "the program and its bundle serve probes and drain", async (reader) => {
+  await reader.save("app.mjs");
+  await reader.run("npx esbuild");
+  reader.env["PROBE_PORT"] = "0";
+  const deploy = async (file: string): Promise<void> => {
+    const app = await ready(reader.shell(`node ${file}`), "ready http");
+    const url = `${/^ready (\S+)/m.exec(app.stdout)?.[1]}`;
+    const readiness = async () => (await fetch(new URL("/readyz", url))).status;
+    await eventually(async () => (await readiness()) === 200);
+    app.signal("SIGTERM");
+    await eventually(async () => (await readiness()) === 503);
+    await app.says("drained");
+    expect(await app.ended()).toBe(0);
+  };
+  await Promise.all(["app.mjs", "bundle.mjs"].map(deploy));
+});
+
+/** Hosts the type that the backup guide refers to. It answers each line of input with the list. */
+const LISTS = `import { defineObject, fileObjects, optionsFromEnvironment, startNode } from "rollcall";
+const List = defineObject("list", {
+  state: () => ({ todos: [] }),
+  calls: { add: (self, title) => self.state.todos.push(title) },
+  reads: { todos: (state) => state.todos },
+});
+const node = await startNode(optionsFromEnvironment());
+node.host(List, { store: fileObjects("./states") });
+await node.object(List, "home").add("milk");
+process.stdin.on("data", async (line) =>
+  console.log(String(line).trim() + ":", JSON.stringify(await node.object(List, "home").todos())));
+console.log("ready");`;
+
+follow("docs/guides/back-up-objects.md", "an export restores an edited state", async (reader) => {
+  await writeFile(join(reader.folder, "lists.mjs"), LISTS);
+  const host = await ready(reader.shell("node lists.mjs"), "ready");
+  await reader.run("npx rollcall states export");
+  await reader.run("npx rollcall states show");
+  host.type("edited");
+  await host.says("edited: []");
+  await reader.run("npx rollcall states import");
+  host.type("restored");
+  await host.says('restored: ["milk"]');
+});
+
+follow("docs/guides/troubleshooting.md", "the doctor checks the bus", async (reader) => {
+  expect(await reader.run("npx rollcall doctor")).toContain("embedded bus");
+});

@@ -1,0 +1,23 @@
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+
+const MAX_WORDS = { page: 3_000, total: 30_000 } as const;
+
+/** The users' pages, with their words as `wc -w` counts them: code and the bars of tables count too. */
+const PAGES = [
+  "README.md",
+  "SECURITY.md",
+  ...["docs", "docs/guides"].flatMap((folder) => readdirSync(folder).map((name) => join(folder, name))),
+]
+  .filter((page) => page.endsWith(".md"))
+  .map((page) => ({ page, words: readFileSync(page, "utf8").match(/\S+/g)?.length ?? 0 }));
+
+test("no users' page exceeds its word limit", () => {
+  expect(PAGES.length).toBeGreaterThan(20);
+  expect(PAGES.filter(({ words }) => words > MAX_WORDS.page)).toEqual([]);
+});
+
+test("the users' pages together stay within their word limit", () => {
+  expect(PAGES.reduce((sum, { words }) => sum + words, 0)).toBeLessThanOrEqual(MAX_WORDS.total);
+});

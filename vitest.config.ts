@@ -27,6 +27,7 @@ const WAITING = [
 ];
 const WORKING = [
   "real/talk-page",
+  "real/printed-programs",
   "sim/fresh",
   "real/sim",
   "real/bench",

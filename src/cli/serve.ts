@@ -154,11 +154,12 @@ function explainListenError(error: unknown, flags: ServeFlags, environment: Envi
 /** Prints the startup message, with suggestions for what to try next. */
 function printWelcome({ port, probes, url }: Service, node: ClusterNode, { nats }: Environment): void {
   const bus = nats === undefined ? "the embedded bus" : "NATS";
+  const command = process.env["npm_lifecycle_event"] === "start" ? "npm start --" : "npx rollcall serve";
   const suggestions = [
     [`open ${url}/ in a browser`, "a live view of nodes, names and groups"],
     [`curl -s -X POST ${url}/v1/sessions`, "opens a session, which can register names and receive messages"],
     [`curl -sN ${url}/v1/watch/names`, "all names, then every change"],
-    [`npm start -- --port ${port + 1}`, "a second node on this machine, with the same names"],
+    [`${command} --port ${port + 1}`, "a second node on this machine, with the same names"],
   ] as const;
   const width = Math.max(...suggestions.map(([what]) => what.length));
   const lines = [

@@ -25,7 +25,9 @@ export {
   NoQuorumError,
   NoSuchNameError,
   NoSuchProcessError,
+  NotHostedError,
   NotLocalError,
+  NotSupportedError,
   NotTrackedError,
   ObjectMovedError,
   RollcallError,
@@ -95,7 +97,6 @@ export type {
 export type { ObjectStats } from "./objects/counts.ts";
 export { checked, defineObject, objectNamed } from "./objects/define.ts";
 export type { MethodStats, ObjectTypeStats } from "./objects/metrics.ts";
-export { NotHostedError, NotSupportedError } from "./objects/states/errors.ts";
 export type {
   SavedState,
   StateExportOptions,

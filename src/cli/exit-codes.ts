@@ -10,10 +10,10 @@ import {
   NoQuorumError,
   NoSuchNameError,
   NoSuchProcessError,
+  NotHostedError,
   TimeoutError,
   UnauthorizedError,
 } from "../kernel/errors.ts";
-import { NotHostedError } from "../objects/states/errors.ts";
 
 /** The exit codes of `rollcall`. They are documented in docs/cli.md, and scripts depend on them. */
 export const EXIT = {

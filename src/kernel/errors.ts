@@ -384,6 +384,22 @@ export function invariant(holds: boolean, rule: string): asserts holds {
   if (!holds) throw new InvariantError(`Bug in Rollcall, please report it. This rule was broken: ${rule}`);
 }
 
+/** No node hosts the object type, so its states cannot be reached. */
+export class NotHostedError extends RollcallError {
+  readonly code = "NOT_HOSTED";
+
+  constructor(readonly type: string) {
+    super(
+      `No node hosts objects of type ${quote(type)}. Their states can only be reached through a running host.`,
+    );
+  }
+}
+
+/** The store of an object type, or the release of one of its hosts, lacks an operation on states. Retrying does not help. */
+export class NotSupportedError extends RollcallError {
+  readonly code = "NOT_SUPPORTED";
+}
+
 /** Returns a message for any thrown value. Never throws. */
 export function messageOf(error: unknown): string {
   try {
@@ -416,7 +432,9 @@ const CLASSES: ReadonlyMap<unknown, unknown> = new Map<string, unknown>([
   ["LIMIT_EXCEEDED", LimitExceededError],
   ["NAME_TAKEN", NameTakenError],
   ["NODE_DOWN", NodeDownError],
+  ["NOT_HOSTED", NotHostedError],
   ["NOT_LOCAL", NotLocalError],
+  ["NOT_SUPPORTED", NotSupportedError],
   ["NOT_TRACKED", NotTrackedError],
   ["NO_LEASES", NoLeasesError],
   ["NO_QUORUM", NoQuorumError],

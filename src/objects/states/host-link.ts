@@ -1,12 +1,18 @@
 import { monotonicNow, pause } from "../../kernel/clock.ts";
-import { CallFailedError, NodeDownError, NoSuchProcessError, TimeoutError } from "../../kernel/errors.ts";
+import {
+  CallFailedError,
+  NodeDownError,
+  NoSuchProcessError,
+  NotHostedError,
+  NotSupportedError,
+  TimeoutError,
+} from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { pack, unpack } from "../../kernel/msgpack.ts";
 import { quote } from "../../kernel/quote.ts";
 import type { Cluster, HostView } from "../cluster.ts";
 import { groupOf, hostMetaOf } from "../host-meta.ts";
 import { type HostRequest, STATES, VALUE } from "../messages.ts";
-import { NotHostedError, NotSupportedError } from "./errors.ts";
 import { chunkBytesOf, type StateReply, type StateRequest, stateVersionOf } from "./protocol.ts";
 
 const RETRY_MS = 50;

@@ -207,7 +207,10 @@ test.concurrent("the whole cluster is killed and started again: names, tokens an
   const token = await a.take("y");
   await Promise.all(cluster.servers.map((server) => server.kill()));
   await Promise.all(cluster.servers.map((server) => server.run()));
-  const b = await member(long, "b");
+  const b = new Member(ownPeer(long, "b"), 0);
+  await b.peer.connected(0);
+  // The servers accept connections before the stream has a stable leader. Until then a request may fail.
+  await eventually(async () => (await b.open()).kind === "kept");
   expect(await b.acquire("y")).toMatchObject({ kind: "held", vote: { session: a.id, token } });
   await a.peer.connected(0);
   a.connection += 1;

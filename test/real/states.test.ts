@@ -1,4 +1,6 @@
+import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
+import { once } from "node:events";
 import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -171,4 +173,15 @@ test("a damaged object is named, and the others are exported", async () => {
       `1 state could not be read. The key of an object is unknown. The folder ${damaged}`,
     ),
   });
+});
+
+test("an export fails if its reader is gone", async () => {
+  host.node.host(typeNamed("cut"));
+  await host.node.states("cut").import('{"key":"a","state":1}\n{"key":"b","state":2}');
+  const words = ["states", "export", "cut", "--nats", stage.nats.url, "--cluster", "stage"];
+  const child = spawn(process.execPath, ["dist/cli/main.js", ...words], {
+    stdio: ["ignore", "pipe", "ignore"],
+  });
+  child.stdout.destroy();
+  expect(await once(child, "exit")).toStrictEqual([1, null]);
 });

@@ -19,8 +19,7 @@ export type Route<A, T> = A extends { topic: infer P } ? (T extends P ? A : neve
 
 type Args<F> = F extends (...args: infer A) => unknown ? A : never;
 type Result<F> = F extends (...args: never) => infer R ? Awaited<R> : never;
-// biome-ignore lint/complexity/noBannedTypes: the payload of `reset` has no properties
-type Reset = { reset: {} };
+type Reset = { reset: Record<never, never> };
 
 /** The handle of a `channel` route. Its value is the presence list, which is empty without `presence: true`. */
 export type Room<R> = R extends { input: infer I; emits: infer O; on: infer H }

@@ -2,6 +2,7 @@ import type { Cancel } from "../../kernel/clock.ts";
 import { LimitExceededError } from "../../kernel/errors.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import type { Pid } from "../../kernel/ids.ts";
+import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { Value } from "../../kernel/value.ts";
 import type { Cluster } from "../cluster.ts";
 import type { Key } from "../store.ts";
@@ -20,7 +21,7 @@ export class Watches {
   readonly #ownerOf: (type: string, shard: number) => Pid | undefined;
   readonly #shared = new Map<string, { readonly loop: WatchLoop; readonly watchers: Set<Watcher> }>();
   /** The loops by type and key. */
-  readonly #byObject = new Map<string, Set<WatchLoop>>();
+  readonly #byObject = new SetsByKey<string, WatchLoop>();
   #opened = 0;
   #cancelCheck: Cancel | undefined;
 
@@ -52,7 +53,7 @@ export class Watches {
 
   onSaved(type: string, key: Key, turn: bigint): void {
     if (this.#shared.size === 0) return;
-    for (const loop of this.#byObject.get(JSON.stringify([type, key])) ?? []) loop.onSaved(turn);
+    for (const loop of this.#byObject.get(JSON.stringify([type, key]))) loop.onSaved(turn);
   }
 
   /** Ends all watches, because the node has stopped. */
@@ -74,16 +75,13 @@ export class Watches {
     const id = `${cluster.id} ${this.#opened}`;
     const ownerOf = (shard: number): Pid | undefined => this.#ownerOf(target.type, shard);
     const loop = new WatchLoop({ cluster, id, ownerOf, onChange }, target);
-    getOrCreate(this.#byObject, JSON.stringify([target.type, target.key]), () => new Set()).add(loop);
+    this.#byObject.add(JSON.stringify([target.type, target.key]), loop);
     this.#checkLater();
     return { loop, watchers };
   }
 
   #remove(name: string, loop: WatchLoop): void {
-    const object = JSON.stringify([loop.target.type, loop.target.key]);
-    const loops = this.#byObject.get(object);
-    loops?.delete(loop);
-    if (loops?.size === 0) this.#byObject.delete(object);
+    this.#byObject.delete(JSON.stringify([loop.target.type, loop.target.key]), loop);
     this.#shared.delete(name);
     if (this.#shared.size > 0) return;
     this.#cancelCheck?.();

@@ -88,3 +88,9 @@ test.each(["-", "__proto__", "constructor", "toJSON", "hasOwnProperty", "", "a/b
     expect(Object.prototype).not.toHaveProperty("a");
   },
 );
+
+test("a change of many entries sends the whole value", () => {
+  const ticked = (count: number) => TODOS.map((todo) => ({ ...todo, done: todo.id < count }));
+  const patches = [50, 51].map((count) => patchBetween(TODOS, ticked(count), JSON.stringify(ticked(count))));
+  expect(patches).toEqual([expect.any(String), undefined]);
+});

@@ -184,3 +184,26 @@ test("a host refuses a request about states that is made of JSON", async () => {
   const failure = await shells.until(failureOf(nodes[2].call(host as never, [6, "id", 0, 2, [1]])));
   expect(failure).toMatchObject({ code: "CALL_FAILED", message: expect.stringContaining("not a request") });
 });
+
+test("an object without a store keeps its state if the replacement does not fit", async () => {
+  const { Counter, shells } = await open("no room");
+  const Small = defineObject("small", Counter.definition);
+  const node = await shells.start("d", { limits: { objectBytes: 1_048_576 } });
+  node.host(Small);
+  await shells.until(node.object(Small, "k").add());
+  const large = line("k", { count: 9, padding: "x".repeat(900_000) });
+  const failure = await shells.until(failureOf(node.states(Small).import(large, { overwrite: true })));
+  expect(failure).toMatchObject({ message: expect.stringContaining("limits.objectBytes") });
+  expect(await shells.until(node.object(Small, "k").count())).toBe(1);
+});
+
+test("a deleted object is not started by the retry of its alarm", async () => {
+  const { hooks, shells, states } = await open("retry");
+  await shells.until(states.import(line("k", { count: -1 }, { alarmMs: 1 })));
+  await shells.eventually(() => hooks.includes("start k"));
+  await shells.run(100);
+  expect(await shells.until(states.delete("k"))).toBe(true);
+  hooks.length = 0;
+  await shells.run(60_000);
+  expect(hooks).toStrictEqual([]);
+});

@@ -1,4 +1,4 @@
-import { readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, posix, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "rolldown";
@@ -27,7 +27,10 @@ await build({
   external: (id, _importer, isResolved) => !isResolved && id !== INLINED && /^(node:|[\w@][^:]*$)/.test(id),
   platform: "neutral",
   tsconfig: false,
-  plugins: [keepModuleUrls()],
+  // Tree-shaking takes a call such as `decodeURIComponent(text)` for pure and removes it, although it may be there to throw. It does so
+  // even in modules that are marked "no-treeshake".
+  treeshake: false,
+  plugins: [provide(INLINED, await usedPartsOfZod()), keepModuleUrls()],
   output: {
     dir: DIST,
     chunkFileNames: "chunks/[name].js",
@@ -40,6 +43,41 @@ await build({
   },
 });
 writeFileSync(join(DIST, `${INLINED}.LICENSE`), readFileSync(join(ROOT, "node_modules", INLINED, "LICENSE")));
+
+/** Returns a module like zod whose `z` has only the members that our modules name. */
+async function usedPartsOfZod() {
+  const code = readdirSync(MODULES, { recursive: true, encoding: "utf8" })
+    .filter((file) => file.endsWith(".js"))
+    .map((file) => readFileSync(join(MODULES, file), "utf8"))
+    .filter((text) => text.includes(`from "${INLINED}"`))
+    .join("\n");
+  const names = new Set(Array.from(code.matchAll(/\bz\s*\.(\w+)/g), ([, name]) => name));
+  const members = [...names].sort().map((name) => `${name}: all.${name}`);
+  const entry = `import { z as all } from "${INLINED}"; export const z = { ${members.join(", ")} };`;
+  const { output } = await build({
+    cwd: ROOT,
+    input: "used-parts",
+    platform: "neutral",
+    tsconfig: false,
+    plugins: [provide("used-parts", entry)],
+    write: false,
+    output: { keepNames: true, minify: false },
+  });
+  return output[0].code;
+}
+
+/**
+ * @param {string} name a specifier
+ * @param {string} code the module that it stands for
+ * @returns {import("rolldown").Plugin}
+ */
+function provide(name, code) {
+  return {
+    name: `provide-${name}`,
+    resolveId: (id) => (id === name ? name : null),
+    load: (id) => (id === name ? code : null),
+  };
+}
 
 /**
  * Modules find files and programs relative to their own URL. This gives each the URL that it would have in `dist` without bundling.

@@ -1,3 +1,4 @@
+import { isUtf8 } from "node:buffer";
 import { OpenAPIHono } from "@hono/zod-openapi";
 import type { Context, MiddlewareHandler } from "hono";
 import { cors } from "hono/cors";
@@ -153,14 +154,11 @@ function addTracing(app: OpenAPIHono<ServiceEnv>, { node }: ServiceParts): void 
  */
 function checkUrlEncoding(address: string): void {
   for (const [escaped] of address.matchAll(/(?:%[0-9a-f]{2})+/gi)) {
-    try {
-      decodeURIComponent(escaped);
-    } catch {
+    if (!isUtf8(Buffer.from(escaped.replaceAll("%", ""), "hex")))
       throw new ServiceError(
         "BAD_REQUEST",
         `The address contains ${escaped.slice(0, 40)}, which is not valid UTF-8. Percent-encode names as UTF-8 (é is %C3%A9).`,
       );
-    }
   }
 }
 

@@ -11,7 +11,7 @@ import { freePort } from "../support/free-port.ts";
 const run = promisify(execFile);
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 
-/** Says what of the service would be read from files. */
+/** Says what of the service would be read from files, and the status of a request with an invalid escape. */
 const PROGRAM = `
 import { embeddedBus, startNode } from ${JSON.stringify(`${ROOT}dist/index.js`)};
 import { startService } from ${JSON.stringify(`${ROOT}dist/http.js`)};
@@ -22,9 +22,10 @@ async function main() {
   const page = await (await fetch(url)).text();
   const script = await (await fetch(url + "/main.js")).text();
   const { info } = await (await fetch(url + "/openapi.json")).json();
+  const { status } = await fetch(url + "/v1/names/caf%E9");
   await close();
   await node.stop();
-  console.log(JSON.stringify({ page, script, version: info.version }));
+  console.log(JSON.stringify({ page, script, version: info.version, status }));
 }
 void main();
 `;
@@ -46,7 +47,7 @@ test.each([
   { format: "es", file: "bundled.mjs" },
   { format: "cjs", file: "bundled.cjs" },
 ] as const)(
-  "a program bundled into one file has the service, its page and its version ($format)",
+  "a program bundled into one file has the service, its page, version and checks ($format)",
   async ({ file, format }) => {
     await build({
       configFile: false,
@@ -68,6 +69,7 @@ test.each([
       page: await readFile(`${ROOT}src/http/page/index.html`, "utf8"),
       script: await readFile(`${ROOT}src/http/page/main.js`, "utf8"),
       version,
+      status: 400,
     });
   },
 );

@@ -34,6 +34,9 @@ const BANNED_MODULES = new Map([
   ["timers/promises", "node:timers"],
   ["perf_hooks", "node:perf_hooks"],
 ]);
+/** A user's bundler may remove a call of these whose result is unused, and with it the error that the call was there to throw. */
+const PURE_GLOBALS =
+  /^((de|en)codeURI(Component)?|atob|btoa|structuredClone|URL|URLSearchParams|RegExp|JSON|BigInt|Number|String|Date|Intl|Buffer|TextDecoder|\w*Array)$/;
 /** Split, so that this file does not break its own rule. */
 const BANNED_NOTES = [
   "TO" + "DO",
@@ -87,7 +90,7 @@ export function packagesImported(file: string, source: string): readonly string[
   return names;
 }
 
-interface SyntaxNode {
+export interface SyntaxNode {
   readonly type: string;
   readonly start: number;
   readonly end: number;
@@ -108,6 +111,8 @@ function breachesOfNode(node: SyntaxNode, file: string): readonly string[] {
       const member = `${nameOf(node["object"])}.${nameOf(node["property"])}`;
       return BANNED_MEMBERS.has(member) ? [member] : [];
     }
+    case "ExpressionStatement":
+      return isRemovable(node["expression"] as SyntaxNode) ? ["unused result"] : [];
     case "NewExpression":
     case "CallExpression":
       return breachesOfCall(node);
@@ -116,6 +121,17 @@ function breachesOfNode(node: SyntaxNode, file: string): readonly string[] {
     default:
       return breachesOfImport(moduleOf(node), file);
   }
+}
+
+function isRemovable(expression: SyntaxNode): boolean {
+  if (expression["operator"] === "void") return isRemovable(expression["argument"] as SyntaxNode);
+  if (expression.type === "MemberExpression") return true;
+  if (expression.type !== "CallExpression" && expression.type !== "NewExpression") return false;
+  const callee = expression["callee"] as SyntaxNode;
+  const hasCallback = (expression["arguments"] as readonly SyntaxNode[]).some(({ type }) =>
+    FUNCTIONS.has(type),
+  );
+  return !hasCallback && PURE_GLOBALS.test(nameOf(callee["object"] ?? callee));
 }
 
 function breachesOfCall(node: SyntaxNode): readonly string[] {
@@ -168,7 +184,7 @@ function nameOf(node: unknown): string {
   return typeof name === "string" ? name : "";
 }
 
-function visit(node: SyntaxNode, see: (node: SyntaxNode) => void): void {
+export function visit(node: SyntaxNode, see: (node: SyntaxNode) => void): void {
   see(node);
   for (const part of Object.values(node)) {
     for (const child of Array.isArray(part) ? part : [part]) {

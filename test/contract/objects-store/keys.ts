@@ -1,5 +1,5 @@
 import { expect } from "vitest";
-import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
+import { InvalidArgumentError } from "../../../src/index.ts";
 import type { Key } from "../../../src/objects/store.ts";
 import { idOf, read, recordOf, type StoreTest, take } from "./stage.ts";
 

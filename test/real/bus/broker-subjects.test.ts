@@ -1,6 +1,6 @@
 import { createConnection } from "node:net";
 import { expect, test } from "vitest";
-import { embeddedBus } from "../../../src/bus/embedded/bus.ts";
+import { embeddedBus } from "../../../src/index.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
 import { freePort } from "../../support/free-port.ts";
 import { NatsServer } from "../../support/nats-server.ts";

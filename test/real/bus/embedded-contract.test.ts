@@ -1,4 +1,4 @@
-import { embeddedBus } from "../../../src/bus/embedded/bus.ts";
+import { embeddedBus } from "../../../src/index.ts";
 import { type BusHarness, describeBus } from "../../contract/bus.contract.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
 import { freePort } from "../../support/free-port.ts";

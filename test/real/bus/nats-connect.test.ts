@@ -2,7 +2,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { connect, nkeys } from "nats";
 import { afterEach, describe, expect, test } from "vitest";
-import { natsBus } from "../../../src/bus/nats.ts";
+import { natsBus } from "../../../src/index.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
 import { makeCertificates } from "../../support/certificates.ts";
 import { eventually } from "../../support/eventually.ts";

@@ -1,8 +1,8 @@
 import { connect as connectV3, type NatsConnection as V3 } from "@nats-io/transport-node";
 import { connect as connectV2, type NatsConnection as V2 } from "nats";
 import { afterAll, beforeAll } from "vitest";
-import { natsBus } from "../../../src/bus/nats.ts";
 import type { Bus } from "../../../src/bus/port.ts";
+import { natsBus } from "../../../src/index.ts";
 import { type BusHarness, describeBus } from "../../contract/bus.contract.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
 import { NatsServer } from "../../support/nats-server.ts";

@@ -4,8 +4,8 @@ import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { fileObjects } from "../../../src/index.ts";
 import type { ObjectStore } from "../../../src/objects/store.ts";
-import { fileObjects } from "../../../src/objects/stores/file.ts";
 import { idOf, read, recordOf, take } from "../../contract/objects-store/stage.ts";
 
 const HOME = idOf("home");

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { memoryObjects } from "../../../src/objects/stores/memory.ts";
+import { memoryObjects } from "../../../src/index.ts";
 import { idOf, recordOf, take } from "../../contract/objects-store/stage.ts";
 import { describeObjectStore } from "../../contract/objects-store.contract.ts";
 

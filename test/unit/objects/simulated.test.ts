@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { defineObject } from "../../../src/objects/define.ts";
-import { simulate } from "../../../src/testing/simulate.ts";
+import { defineObject } from "../../../src/index.ts";
+import { simulate } from "../../../src/testing.ts";
 
 const Session = defineObject("session", {
   strict: true,

@@ -127,7 +127,8 @@ const limits = strictObject({
       (value) => (value === Number.POSITIVE_INFINITY ? MAX_TIMER_MS : value),
       intRange(1, MAX_TIMER_MS, "milliseconds"),
     )
-    .default(30_000),
+    // Zero stands for "not set", which differs from `Infinity` when a node leaves.
+    .default(0),
   pendingCalls: intRange(1, 10_000_000, "calls").default(100_000),
   pendingRequests: intRange(1, 10_000_000, "requests").default(1_000_000),
   processes: intRange(1, 100_000_000, "processes").default(1_000_000),
@@ -325,7 +326,10 @@ export interface Limits {
   readonly drainMs: number;
   /** An async callback that has not finished after this long is reported in a warning. Default: 10,000. */
   readonly slowCallbackMs: number;
-  /** How long `start` or `stop` of a singleton without `strict` may take before another node takes over. `Infinity`: never. Default: 30,000. */
+  /**
+   * How long `start` or `stop` of a singleton without `strict` may take before another node takes over. `Infinity`: never.
+   * By default there is no limit, except that a `start` is abandoned 30 s after its node began to leave.
+   */
   readonly singletonMs: number;
   /** The maximum number of pending calls of one node. */
   readonly pendingCalls: number;

@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import type { Notice } from "../global/types.ts";
-import { MAX_TIMER_MS, pause, waitAtMost } from "../kernel/clock.ts";
+import { MAX_TIMER_MS, monotonicNow, pause, waitAtMost } from "../kernel/clock.ts";
 import {
   BusClosedError,
   InvalidArgumentError,
@@ -34,6 +34,8 @@ const RANK_DELAY_MS = 50;
 const BACKOFF_MS = { first: 1_000, last: 60_000 } as const;
 /** How long a message handler may keep running after the singleton has to stop. */
 const HANDLER_GRACE_MS = 10_000;
+/** Without `limits.singletonMs`, how long `start` may keep running after its node began to leave. */
+const START_GRACE_MS = 30_000;
 /** How long a leaving holder waits for all nodes to learn that it has state to hand over, and then for a successor to fetch it. */
 const ANNOUNCE_MS = 2_000;
 const AWAIT_SUCCESSOR_MS = 5_000;
@@ -43,6 +45,9 @@ const FETCH_STATE_MS = 5_000;
 const FAILED_WARNING =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";
 const LATE_STOP_WARNING = "A singleton that started too late could not be stopped.";
+const OVER_LIMIT_HINT =
+  " It must return within limits.singletonMs. Run the job itself in the background, until signal aborts.";
+const LEAVING_HINT = " This node is leaving and no longer waits for it. End the job when signal aborts.";
 /** Error messages are cut to this length before they are shared with other nodes, because metadata is limited in size. */
 const MAX_ERROR_CHARS = 500;
 
@@ -309,32 +314,37 @@ class Candidate<T> implements Singleton {
   }
 
   /**
-   * Waits for `start` or `stop`, with a timeout. A strict singleton keeps waiting while it has its lease, because the callback
-   * may still be doing the job.
+   * Waits for `start` or `stop`. A callback that has not returned may still be doing the job, so it is abandoned only if the user
+   * has set a limit or this node leaves, and never while a strict singleton has its lease.
    *
-   * @param mayGiveUp called each time `limits.singletonMs` has passed
+   * @param mayGiveUp called each time the limit has passed
    * @throws the callback's error; TimeoutError
    */
   async #awaitCallback<R>(
-    callback: string,
+    callback: "start" | "stop",
     work: Promise<R>,
     { lease }: HeldName,
     mayGiveUp: () => boolean,
   ): Promise<R> {
-    const { drainDeadline, limits } = this.#core;
+    const { clock, drainDeadline, limits } = this.#core;
+    const beganAtMs = monotonicNow(clock);
     const endOfWait = Promise.race([work, this.#member.exited]);
     // In a drain, a `start` that hangs must leave time to pass on the handover state that it received.
     const stage = callback === "start" ? "stopCallbacks" : "handover";
-    while (!(await drainDeadline.wait(stage, limits.singletonMs, endOfWait))) {
-      const hasLimit = limits.singletonMs < MAX_TIMER_MS || drainDeadline.hasPassed(stage);
+    const isLimitSet = limits.singletonMs > 0;
+    const defaultMs = callback === "start" ? START_GRACE_MS : MAX_TIMER_MS;
+    const limitMs = isLimitSet ? limits.singletonMs : defaultMs;
+    if (!isLimitSet) await untilAborted(this.#leaving.signal, endOfWait);
+    while (!(await drainDeadline.wait(stage, limitMs, endOfWait))) {
+      const hasLimit = limitMs < MAX_TIMER_MS || drainDeadline.hasPassed(stage);
       if (hasLimit && lease?.isHeld() !== true && mayGiveUp()) {
-        const operation = `${callback} of the singleton ${quote(this.#name)}`;
         const Timeout = callback === "start" ? StartTimeoutError : TimeoutError;
+        const isOverLimit = isLimitSet && !drainDeadline.hasPassed(stage);
         throw new Timeout(
-          operation,
-          limits.singletonMs,
+          `${callback} of the singleton ${quote(this.#name)}`,
+          isOverLimit ? limitMs : Math.round(monotonicNow(clock) - beganAtMs),
           [],
-          " It must return within limits.singletonMs. Run the job itself in the background, until signal aborts.",
+          isOverLimit ? OVER_LIMIT_HINT : LEAVING_HINT,
         );
       }
       if (drainDeadline.hasPassed(stage)) break;
@@ -448,9 +458,15 @@ class Candidate<T> implements Singleton {
   }
 }
 
-function untilAborted(signal: AbortSignal): Promise<void> {
+/** Resolves when the signal aborts, or earlier if `work` settles. Never rejects. */
+function untilAborted(signal: AbortSignal, work?: Promise<unknown>): Promise<void> {
   return new Promise((resolve) => {
-    if (signal.aborted) resolve();
-    else signal.addEventListener("abort", () => resolve(), { once: true });
+    const done = (): void => {
+      signal.removeEventListener("abort", done);
+      resolve();
+    };
+    signal.addEventListener("abort", done);
+    if (signal.aborted) done();
+    work?.then(done, done);
   });
 }

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { pause } from "../../../src/kernel/clock.ts";
-import type { ClusterNode, Role } from "../../../src/node/types.ts";
+import type { ClusterNode, Role, Started } from "../../../src/node/types.ts";
 import { Shells } from "../../support/shells.ts";
 import { setUp } from "./strict/stage.ts";
 
@@ -114,16 +114,75 @@ test("a start that is slow on every node succeeds on the last, and the late one 
   expect([starts, jobs.filter(({ runsHere }) => runsHere).length, running.size]).toEqual([3, 1, 1]);
 });
 
-test("with singletonMs: Infinity, a start that never returns keeps the name", async () => {
-  const shells = new Shells("no limit");
+/** Starts a job on one node, and then makes a second node a candidate. */
+async function withStandby(start: (shells: Shells) => Started<number>, limits = {}) {
+  const shells = new Shells("standby");
+  const [a, b] = [await shells.start("a", { limits }), await shells.start("b", { limits })];
+  const starts: unknown[] = [];
+  const first = a.singleton<number>("job", () => {
+    starts.push("a");
+    return start(shells);
+  });
+  await shells.run(500);
+  b.singleton("job", ({ handed }) => void starts.push(["b", handed]));
+  return { a, b, first, shells, starts };
+}
+
+test("an endless start keeps the name and warns once", async () => {
+  const { shells, starts } = await withStandby(never);
+  await shells.run(130_000);
+  expect(starts).toEqual(["a"]);
+  expect(shells.log).toMatchObject([{ details: { callback: "start", singleton: "job" } }]);
+});
+
+test("an endless start is abandoned 30 s after leave()", async () => {
+  const { first, shells, starts } = await withStandby(never);
+  await shells.run(20_000);
+  const left = first.leave();
+  await shells.run(29_000);
+  expect(starts).toEqual(["a"]);
+  await shells.until(left, 2_000);
+  await shells.eventually(() => starts.length === 2, 1_000);
+  expect(shells.log.at(-1)).toMatchObject({
+    details: { error: { message: expect.stringMatching(/leaving/) } },
+  });
+});
+
+test("an endless start is abandoned before a drain ends", async () => {
+  const { a, shells, starts } = await withStandby(never);
+  await shells.until(a.drain({ deadlineMs: 5_000 }), 4_900);
+  await shells.eventually(() => starts.length === 2, 1_000);
+});
+
+test("with singletonMs: Infinity, leave() waits for an endless start", async () => {
+  const { first, shells, starts } = await withStandby(never, { singletonMs: Number.POSITIVE_INFINITY });
+  void first.leave();
+  await shells.run(65_000);
+  expect(starts).toEqual(["a"]);
+});
+
+test("a start and a stop of 45 s each hand the state over", async () => {
+  const { first, shells, starts } = await withStandby(async ({ clock }) => {
+    await pause(clock, 45_000);
+    return { stop: () => pause(clock, 45_000).then(() => 7) };
+  });
+  await shells.run(46_000);
+  await shells.until(first.leave());
+  await shells.run(500);
+  expect(starts).toEqual(["a", ["b", 7]]);
+});
+
+test("a node that lost the name does not run a second endless start", async () => {
+  const { a, b, shells } = await withStandby(never);
   let starts = 0;
-  for (const name of ["a", "b"]) {
-    const node = await shells.start(name, { limits: { singletonMs: Number.POSITIVE_INFINITY } });
-    node.singleton("job", () => {
-      starts += 1;
-      return never();
-    });
-  }
+  a.singleton("other job", () => {
+    starts += 1;
+    return never();
+  });
+  await shells.run(500);
+  const usurper = b.spawn();
+  await shells.until(b.names.reregister("other job", usurper));
+  usurper.exit();
   await shells.run(65_000);
   expect(starts).toBe(1);
 });

@@ -103,7 +103,8 @@ export class ObjectWorld implements RunContext {
     const hasLeases =
       variant === "strict" || singleton?.strict === true || operations.some(({ kind }) => kind === "lock");
     const logger = this.hangs.loggerOf(`n${place}`);
-    const member = this.nodes.start(`n${place}`, hasLeases ? { leases: this.leases, logger } : { logger });
+    const options = { logger, limits: { singletonMs: 30_000 }, ...(hasLeases && { leases: this.leases }) };
+    const member = this.nodes.start(`n${place}`, options);
     try {
       const node = await member.started;
       if (member.state !== "running") return;

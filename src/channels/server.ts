@@ -1,6 +1,7 @@
 import type { Server } from "node:net";
 import { createPresence, createPubSub, type Process, type PubSub, type Subscription } from "../index.ts";
 import { pause, waitAtMost } from "../kernel/clock.ts";
+import { asInternal, CHANNELS_GROUP_PREFIX } from "../kernel/internal.ts";
 import { attach, type Endpoint } from "./attach.ts";
 import { Clients } from "./clients.ts";
 import type { Definition } from "./definitions.ts";
@@ -59,12 +60,14 @@ export class ChannelServer {
       request: (...request) => this.#longPolls.handle(...request),
       upgrade: (...upgrade) => void this.#webSockets.handle(...upgrade),
     };
-    this.#disconnects = this.#pubsub.subscribe(DISCONNECT_TOPIC, (userId) => {
-      if (typeof userId === "string") this.#clients.disconnect(userId);
-    });
     this.#process = node.spawn(undefined, {
       onNotice: (notice) => (notice.kind === "draining" ? this.#drainWithin(notice.deadlineMs) : undefined),
     });
+    node.groups.join(CHANNELS_GROUP_PREFIX + name, this.#process);
+    const disconnect = (userId: unknown): void => {
+      if (typeof userId === "string") this.#clients.disconnect(userId);
+    };
+    this.#disconnects = this.#pubsub.subscribe(DISCONNECT_TOPIC, disconnect, asInternal({}));
     void node.closed.then(() => this.close());
   }
 

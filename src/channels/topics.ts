@@ -1,5 +1,6 @@
 import type { ClusterNode, Logger, PubSub, Subscription } from "../index.ts";
 import { TimeoutError } from "../kernel/errors.ts";
+import { asInternal } from "../kernel/internal.ts";
 import type { FeedSubscription } from "./feed.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
@@ -85,9 +86,7 @@ export class Topics {
     const subscription = pubsub.subscribe(
       name,
       (message, { missed }) => this.#received(name, message, missed),
-      {
-        mailbox: limits.mailbox,
-      },
+      asInternal({ mailbox: limits.mailbox }),
     );
     const topic: Topic = { subscription, receivers: new Set(), joins: 0, ready: undefined };
     this.#topics.set(name, topic);

@@ -20,7 +20,7 @@ interface Health {
 const CACHE_MS = 500;
 const CHECK_TIMEOUT_MS = 2_000;
 /** The scope in which a service registers for its self-check call. It keeps that name out of users' name lists. */
-const SERVICE_SCOPE = "rollcall.service";
+export const SERVICE_SCOPE = "rollcall.service";
 
 /** Checks whether the node is ready to accept work. */
 export class Readiness {

@@ -11,7 +11,7 @@ import { AccessControl } from "./access.ts";
 import { createApp } from "./app.ts";
 import type { ServiceParts } from "./context.ts";
 import { hasLeases, TableFeeds } from "./feeds/table-feeds.ts";
-import { Readiness } from "./health.ts";
+import { Readiness, SERVICE_SCOPE } from "./health.ts";
 import { baseUrlOf, listen } from "./listen.ts";
 import { createMetrics } from "./metrics.ts";
 import { isLoopback, parseServiceOptions, type ServiceOptions, type ServiceSettings } from "./options.ts";
@@ -21,6 +21,7 @@ import { headersOf } from "./problem-headers.ts";
 import { RateLimiter } from "./rate-limiter.ts";
 import { secretId } from "./secrets.ts";
 import { forwardUpgrade } from "./sessions/forwarding.ts";
+import { Internals } from "./sessions/internals.ts";
 import { Operations } from "./sessions/operations.ts";
 import { isForwarded, Relay } from "./sessions/relay.ts";
 import { RemoteSessionError } from "./sessions/session-id.ts";
@@ -83,10 +84,19 @@ export async function createParts(
   const opened = new Map<string, Scope>([["default", scopeOf(node)]]);
   for (const scope of scopes) if (!opened.has(scope)) opened.set(scope, await node.scope(scope));
   const isStrict = hasLeases(node);
+  const internals = new Internals(node, await node.scope(SERVICE_SCOPE));
   const relay = new Relay({ node, clock, random, limits });
   const readiness = await Readiness.create(node, clock, isStrict, secretId(random), relay.process);
   void Promise.race([relay.draining, node.closed]).then(() => readiness.leave());
-  const sessions = new Sessions({ node, scopes: opened, clock, random, limits, home: relay.process.pid });
+  const sessions = new Sessions({
+    node,
+    scopes: opened,
+    clock,
+    random,
+    limits,
+    internals,
+    home: relay.process.pid,
+  });
   const tableFeeds = new TableFeeds({
     node,
     scopes: [...opened.values()],
@@ -112,7 +122,7 @@ export async function createParts(
     rateLimiter: new RateLimiter(limits),
     sessions,
     relay,
-    operations: new Operations({ node, clock, scopes: opened, sessions, limits }),
+    operations: new Operations({ node, clock, scopes: opened, sessions, limits, internals }),
     tableFeeds: tableFeeds,
     readiness,
     counts: { requests: new Map(), problems: new Map() },

@@ -20,7 +20,7 @@ const INCARNATION = "[0-9a-z]{17}";
 const TIME_DIGITS = 9;
 const RANDOM_DIGITS = 8;
 
-/** Serials count up from 1 on each node. */
+/** Serials count up on each node, from 1 or from above `PRIVATE_SERIALS`. */
 const SERIAL = "[1-9a-z][0-9a-z]{0,10}";
 
 const NODE_NAME = new RegExp(`^${NAME}$`);
@@ -89,6 +89,14 @@ export function isPidOnNode(pid: Pid, node: NodeId): boolean {
 
 export function serialOfPid(pid: Pid): number {
   return readBase36(pid, pid.indexOf("/") + 1, pid.length);
+}
+
+/** Serials above this belong to Rollcall's private processes. A node that spawns a million a second needs three years to get here. */
+export const PRIVATE_SERIALS = 36 ** 9;
+
+/** True if only Rollcall itself sends to this process. It shows in the pid, so any node can tell without asking or waiting. */
+export function isPrivatePid(pid: Pid): boolean {
+  return serialOfPid(pid) > PRIVATE_SERIALS;
 }
 
 /** Orders strings by UTF-16 code unit: the same on every machine, whatever its locale. */

@@ -1,5 +1,6 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkPid, type Pid } from "../kernel/ids.ts";
+import { isInternal } from "../kernel/internal.ts";
 import { checkFunction, checkMethodOptions, keysOf } from "../runtime/option-checks.ts";
 import { ProcessHandle } from "../runtime/process-handle.ts";
 import type { ProcessSettings } from "../runtime/process-types.ts";
@@ -106,6 +107,7 @@ export function checkSpawnOptions(
     handler,
     concurrency: checkPositiveInt("concurrency", checked.concurrency ?? 1, MAX_CONCURRENCY),
     mailbox: checkPositiveInt("mailbox", checked.mailbox ?? mailbox, MAX_MAILBOX),
+    isPrivate: isInternal(options),
     onError,
     onNotice: checked.onNotice,
   };

@@ -162,7 +162,7 @@ class Candidate<T> implements Singleton {
     };
     const onNotice = ({ kind }: Notice): unknown => (kind === "draining" ? this.leave() : undefined);
     this.#member = spawnProcess(core, {
-      ...checkSpawnOptions(give, { onNotice }, core.limits.mailbox),
+      ...checkSpawnOptions(give, asInternal({ onNotice }), core.limits.mailbox),
       describe: "internal",
     });
     node.groups.join(groupOf(name), this.#member, { meta: this.#status });

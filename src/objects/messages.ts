@@ -132,7 +132,6 @@ export function readRequest(message: unknown): HostRequest {
     const isCall = kind === CALL && isMethod && Array.isArray(chain) && hasValidId && hasValidQueue;
     if (isCall && (typeof key === "string" || Array.isArray(key))) return message as unknown as HostRequest;
     if (kind === REPORT) return [REPORT, key === true];
-    // HTTP clients can call a host's pid, but JSON has no bytes. That keeps states from clients without an admin token.
     const isChunk = id === undefined || (id instanceof Uint8Array && Number.isSafeInteger(args));
     if (kind === STATES && typeof key === "string" && Number.isSafeInteger(method) && isChunk)
       return message as unknown as HostRequest;

@@ -1,5 +1,5 @@
 import { LimitExceededError, NoSuchProcessError, NotLocalError } from "../kernel/errors.ts";
-import { isPidOnNode, makePid, type NodeId, type Pid, serialOfPid } from "../kernel/ids.ts";
+import { isPidOnNode, makePid, type NodeId, type Pid, PRIVATE_SERIALS, serialOfPid } from "../kernel/ids.ts";
 import type { Counts } from "./counts.ts";
 import type { Delivery } from "./delivery.ts";
 import { LocalProcess, undeliveredCause } from "./process.ts";
@@ -13,6 +13,7 @@ export class ProcessTable {
   readonly #allowed: number;
   readonly #bySerial = new Map<number, LocalProcess>();
   #serial = 0;
+  #privateSerial = PRIVATE_SERIALS;
 
   constructor(self: NodeId, host: ProcessHost<LocalProcess>, counts: Counts, allowed: number) {
     this.#self = self;
@@ -51,9 +52,9 @@ export class ProcessTable {
     if (this.#bySerial.size >= this.#allowed) {
       throw new LimitExceededError("processes", this.#allowed, "This node has too many processes");
     }
-    this.#serial += 1;
-    const process = new LocalProcess(this.#host, makePid(this.#self, this.#serial), this.#serial, settings);
-    this.#bySerial.set(this.#serial, process);
+    const serial = settings.isPrivate === true ? ++this.#privateSerial : ++this.#serial;
+    const process = new LocalProcess(this.#host, makePid(this.#self, serial), serial, settings);
+    this.#bySerial.set(serial, process);
     return process;
   }
 

@@ -10,6 +10,8 @@ export interface ProcessSettings {
   readonly handler: Handler | undefined;
   readonly concurrency: number;
   readonly mailbox: number;
+  /** True if the process gets a private pid. */
+  readonly isPrivate?: boolean;
   readonly onError: "continue" | "exit";
   readonly onNotice: ((notice: Notice, context: { readonly self: Process }) => void) | undefined;
   /**

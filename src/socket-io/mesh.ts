@@ -109,7 +109,7 @@ export class Mesh {
     this.#group = `socket.io:${settings.key}`;
     try {
       this.process = node.spawn((frame, { from }) => from && this.#receive(from, frame as Frame), {
-        mailbox: 1_000_000,
+        ...asInternal({ mailbox: 1_000_000 }),
         onNotice: ({ kind }) => kind === "draining" && owner.onDraining(),
       });
       node.groups.join(this.#group, this.process, { meta: role });

@@ -15,7 +15,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/clients": 1_300,
   "src/global": 5_000,
   "src/groups": 800,
-  "src/http": 11_800,
+  "src/http": 12_000,
   "src/kernel": 3_500,
   "src/lease": 7_600,
   "src/machine": 1_800,

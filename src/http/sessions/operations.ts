@@ -11,6 +11,7 @@ import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { callsOfType, loadOfNode } from "../reports.ts";
 import type * as schemas from "../schemas.ts";
+import type { Internals } from "./internals.ts";
 import type { Session } from "./session.ts";
 import type { Sessions } from "./sessions.ts";
 
@@ -24,6 +25,7 @@ interface OperationsOptions {
   readonly scopes: ReadonlyMap<string, Scope>;
   readonly sessions: Sessions;
   readonly limits: ServiceLimits;
+  readonly internals: Internals;
 }
 
 type Send = z.output<typeof schemas.send>;
@@ -60,7 +62,7 @@ export class Operations {
   }
 
   async register(session: Session, scope: string, name: string, options: Register, signal?: AbortSignal) {
-    const { names } = this.scope(scope);
+    const { names } = this.#usableScope(scope);
     const { meta, takeOver, timeoutMs } = options;
     const register = takeOver === true ? names.reregister.bind(names) : names.register.bind(names);
     const registration = await this.#withWaitLimit(() =>
@@ -94,7 +96,7 @@ export class Operations {
     options: RegisterStrict,
     signal?: AbortSignal,
   ) {
-    const { strictNames } = this.scope(scope);
+    const { strictNames } = this.#usableScope(scope);
     const { meta, timeoutMs, wait } = options;
     const lease = await this.#withWaitLimit(() =>
       session.withSlot(() =>
@@ -129,7 +131,7 @@ export class Operations {
   }
 
   join(session: Session, scope: string, group: string, meta: unknown): void {
-    const { groups } = this.scope(scope);
+    const groups = this.#groupsFor(scope, group);
     // Make joining idempotent, so that a client that retries a join does not have to leave twice.
     if (groups.count(group) > 0 && groups.groupsOf(session.process).includes(group)) {
       groups.update(group, session.process, () => meta);
@@ -144,7 +146,7 @@ export class Operations {
   }
 
   publish(scope: string, group: string, { from, message }: Publish): number {
-    return this.scope(scope).groups.publish(group, message, this.#from(from));
+    return this.#groupsFor(scope, group).publish(group, message, this.#from(from));
   }
 
   send({ from, message, to }: Send): void {
@@ -232,10 +234,28 @@ export class Operations {
   }
 
   #address(to: Send["to"]): Address | ObjectAddress {
-    if ("pid" in to) return to.pid as Pid;
-    if ("object" in to) return to;
-    this.scope(to.scope);
+    const { internals } = this.#options;
+    if ("pid" in to) {
+      internals.checkPid(to.pid);
+      return to.pid as Pid;
+    }
+    if ("object" in to) internals.checkObjectType(to.object);
+    else this.#usableScope(to.scope);
     return to;
+  }
+
+  /** Returns a scope in which the client is about to register or call a name. */
+  #usableScope(name: string | undefined): Scope {
+    const scope = this.scope(name);
+    this.#options.internals.checkScope(scope.scope);
+    return scope;
+  }
+
+  /** Returns the groups of a scope in which the client is about to join a group or publish to it. */
+  #groupsFor(name: string, group: string): Scope["groups"] {
+    const { groups, scope } = this.scope(name);
+    this.#options.internals.checkGroup(scope, group);
+    return groups;
   }
 
   #target(target: Target): MonitorTarget {

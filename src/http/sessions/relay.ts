@@ -2,7 +2,7 @@ import type { IncomingMessage } from "node:http";
 import { z } from "zod";
 import type { Clock } from "../../kernel/clock.ts";
 import { LimitExceededError, NodeDownError, NoSuchProcessError } from "../../kernel/errors.ts";
-import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
+import type { Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal.ts";
 import type { Random } from "../../kernel/random.ts";
 import type { ClusterNode } from "../../node/types.ts";
@@ -10,6 +10,7 @@ import type { HandlerContext, Process } from "../../runtime/types.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";
+import { serverGoneError } from "./session-id.ts";
 import { Tunnel, type TunnelMessage } from "./tunnel.ts";
 
 interface RelayOptions {
@@ -27,7 +28,6 @@ const MESSAGES_PER_TUNNEL = 4;
 const line = z.string().max(64);
 const tunnelMessage: z.ZodType<TunnelMessage> = z.discriminatedUnion("kind", [
   z.object({ kind: z.literal("open"), line, client: z.string().max(64) }),
-  // JSON cannot express a Uint8Array, so HTTP clients of the service cannot inject data into a tunnel.
   z.object({ kind: z.literal("data"), line, bytes: z.instanceof(Uint8Array) }),
   z.object({ kind: z.literal("end"), line }),
   z.object({ kind: z.literal("close"), line }),
@@ -54,11 +54,14 @@ export class Relay {
     this.draining = new Promise((resolve) => {
       onDraining = resolve;
     });
-    this.process = options.node.spawn((message, context) => this.#receive(message, context), {
-      concurrency: Math.min(maxInFlight, 1_000_000),
-      mailbox: Math.min(maxInFlight, 10_000_000),
-      onNotice: ({ kind }) => kind === "draining" && onDraining(),
-    });
+    this.process = options.node.spawn(
+      (message, context) => this.#receive(message, context),
+      asInternal({
+        concurrency: Math.min(maxInFlight, 1_000_000),
+        mailbox: Math.min(maxInFlight, 10_000_000),
+        onNotice: ({ kind }) => kind === "draining" && onDraining(),
+      }),
+    );
   }
 
   /** Sets the handler for tunnels that other servers open. */
@@ -146,9 +149,5 @@ const DISCONNECT_CODES: ReadonlySet<unknown> = new Set(["ECONNRESET", "ERR_STREA
 export function toForwardingError(error: unknown, home: Pid): unknown {
   const isCutOff = error instanceof Error && "code" in error && DISCONNECT_CODES.has(error.code);
   if (!(isCutOff || error instanceof NodeDownError || error instanceof NoSuchProcessError)) return error;
-  const node = nodeOfPid(home);
-  return new ServiceError(
-    "NO_SUCH_SESSION",
-    `The server of the session is gone: ${node}. Open a new session.`,
-  );
+  return serverGoneError(home);
 }

@@ -20,6 +20,13 @@ export function ownerOfSession(id: string): Pid | undefined {
   return isPid(home) ? home : undefined;
 }
 
+export function serverGoneError(home: Pid): ServiceError {
+  return new ServiceError(
+    "NO_SUCH_SESSION",
+    `The server of the session is gone: ${nodeOfPid(home)}. Open a new session.`,
+  );
+}
+
 /** Thrown if another server owns the session, so that the request is forwarded there. */
 export class RemoteSessionError extends ServiceError {
   readonly home: Pid;

@@ -8,8 +8,9 @@ import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";
 import type { SharedBudget } from "./inbox.ts";
+import type { Internals } from "./internals.ts";
 import { Session } from "./session.ts";
-import { ownerOfSession, RemoteSessionError, sessionId } from "./session-id.ts";
+import { ownerOfSession, RemoteSessionError, serverGoneError, sessionId } from "./session-id.ts";
 
 interface SessionsOptions {
   readonly node: ClusterNode;
@@ -17,6 +18,7 @@ interface SessionsOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly limits: ServiceLimits;
+  readonly internals: Internals;
   /** The pid at which other servers of the cluster reach this service. */
   readonly home: Pid;
 }
@@ -94,7 +96,9 @@ export class Sessions {
     const session = this.#sessions.get(id);
     if (session !== undefined) return session;
     const home = ownerOfSession(id);
-    if (home !== undefined && home !== this.#options.home) throw new RemoteSessionError(home);
+    // The client chooses the id, and with it the process that the request is forwarded to.
+    if (home !== undefined && home !== this.#options.home)
+      throw this.#options.internals.isService(home) ? new RemoteSessionError(home) : serverGoneError(home);
     throw new ServiceError(
       "NO_SUCH_SESSION",
       home === undefined

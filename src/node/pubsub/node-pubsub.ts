@@ -1,5 +1,6 @@
 import { InvalidArgumentError, LimitExceededError } from "../../kernel/errors.ts";
 import { checkNodeId, type NodeId, type Pid } from "../../kernel/ids.ts";
+import { isInternal } from "../../kernel/internal.ts";
 import { printAs } from "../../kernel/print.ts";
 import { quote } from "../../kernel/quote.ts";
 import { inEmptyContext, runCaught } from "../../kernel/user-code.ts";
@@ -72,7 +73,7 @@ export class NodePubSub implements PubSub {
     try {
       this.#topics.checkCapacity(topic);
       const process = isListener
-        ? this.#spawn(topic, to, checked?.mailbox)
+        ? this.#spawn(topic, to, checked)
         : core.processes.checkLocal(toPid(to, "to"), "subscribe");
       return this.#addSubscription(topic, process, isListener, signal);
     } catch (error) {
@@ -137,7 +138,7 @@ export class NodePubSub implements PubSub {
     throw new InvalidArgumentError(path, part, expected, `${path} is ${quote(part)}. ${why}`);
   }
 
-  #spawn(topic: string, listener: Listener, mailbox: number | undefined): LocalProcess {
+  #spawn(topic: string, listener: Listener, options: SubscribeOptions | undefined): LocalProcess {
     const { core } = this.#parts;
     const settings = checkSpawnOptions(
       (message, context) =>
@@ -148,11 +149,11 @@ export class NodePubSub implements PubSub {
             this.#onListenerError(topic, context.self.pid, error);
           },
         ),
-      { mailbox },
+      { mailbox: options?.mailbox },
       core.limits.mailbox,
     );
     const describe = () => ({ callback: "listener", subject: `topic ${quote(topic)}`, details: { topic } });
-    return spawnProcess(core, { ...settings, describe });
+    return spawnProcess(core, { ...settings, describe, isPrivate: isInternal(options) });
   }
 
   /** Reports a listener's error like a handler's, but with the topic, because users do not know the listener's pid. */

@@ -1,6 +1,7 @@
 import { type Cancel, type Clock, monotonicNow, pause } from "../../kernel/clock.ts";
 import { messageOf, ObjectMovedError } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
+import { asInternal } from "../../kernel/internal.ts";
 import type { ByteLimit } from "../../kernel/value-walk.ts";
 import type { HandlerContext, Process } from "../../runtime/types.ts";
 import type { Cluster, NodeChange } from "../cluster.ts";
@@ -117,7 +118,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     this.table = new ObjectTable(this);
     this.observer = new TypeObserver(cluster, settings, (id) => this.table.slotOf(id)?.turns);
     this.#process = cluster.spawn((message, context) => this.#handle(readRequest(message), context), {
-      concurrency: HOST_CONCURRENCY,
+      ...asInternal({ concurrency: HOST_CONCURRENCY }),
       onNotice: (notice) => (notice.kind === "draining" ? this.close() : this.#ownership.onNotice(notice)),
     });
     this.#ownership = new Ownership({

@@ -1,0 +1,145 @@
+import { Server } from "socket.io";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { createChannels } from "../../src/channels.ts";
+import { createPubSub, defineObject, type Pid } from "../../src/index.ts";
+import { createAdapter } from "../../src/socket-io.ts";
+import { eventually } from "../support/eventually.ts";
+import { type Served, ServiceStage } from "../support/service-stage.ts";
+import { SocketClient } from "../support/socket-client.ts";
+
+const Counter = defineObject("counter", { state: () => ({}), calls: { pid: (self) => self.pid } });
+const FORBIDDEN = { status: 403, body: { code: "FORBIDDEN" } };
+
+let stage: ServiceStage;
+let here: Served;
+let there: Served;
+let closeApps: () => Promise<unknown>;
+/** The pid that the next private process of `there` would get, after those of the apps. */
+let unborn: string;
+
+const memberOf = (group: string): Pid | undefined => here.node.groups.members(group)[0]?.pid;
+const post = (path: string, body: object, via = here) => via.client.ask("POST", path, body);
+const publish = (group: string) => post(`/v1/groups/${encodeURIComponent(group)}/publish`, { message: "hi" });
+
+beforeAll(async () => {
+  stage = await ServiceStage.start();
+  here = await stage.serve({ scopes: ["rollcall:objects", "rollcall.service", "other"] });
+  there = await stage.serve();
+  there.node.host(Counter);
+  there.node.singleton("clock", () => ({ handle: () => "tick" }));
+  const io = new Server({ adapter: createAdapter(there.node) });
+  const app = createChannels(there.node, { name: "talk", connect: () => ({ id: "ann" }) });
+  closeApps = () => Promise.all([app.close(), io.of("/").adapter.close()]);
+  unborn = `${there.node.id}/1000000009`;
+  await eventually(() => here.node.names.whereis("clock") !== undefined);
+  await there.node.settled();
+});
+
+afterAll(async () => {
+  await closeApps();
+  await stage[Symbol.asyncDispose]();
+});
+
+test("clients cannot send to Rollcall's own processes, on any node", async () => {
+  // The relay, the host, the singleton's candidate, the Socket.IO server and the listener of channels.
+  const own = [1, 2, 3, 4, 5].map((serial) => `${there.node.id}/100000000${serial}`);
+  const groups = here.node.groups.list().filter((group) => /^(objects|singleton|socket\.io):/.test(group));
+  expect(groups).toHaveLength(3);
+  expect(own).toEqual(expect.arrayContaining(groups.map(memberOf)));
+  for (const pid of own)
+    expect(await there.node.call(pid as Pid, "x").catch(({ code }) => code)).not.toBe("NO_SUCH_PROCESS");
+
+  using socket = await SocketClient.connect(here.service.url);
+  for (const pid of [...own, unborn]) {
+    const request = { to: { pid }, message: "x" };
+    for (const operation of ["call", "send"]) {
+      expect(await post(`/v1/${operation}`, request)).toMatchObject(FORBIDDEN);
+      expect(await post(`/v1/${operation}`, request, there)).toMatchObject(FORBIDDEN);
+      expect(await socket.ask(operation, request)).toMatchObject({ error: FORBIDDEN.body });
+    }
+  }
+  const load = { to: { pid: `${there.node.id}/0` }, message: { kind: "load" } };
+  expect(await post("/v1/call", load)).toMatchObject({ status: 400 });
+});
+
+test("processes of earlier versions are recognized by their groups and names", async () => {
+  const services = await there.node.scope("rollcall.service");
+  const marks = [
+    ...["objects:old", "singleton:old", "socket.io:old"].map(
+      (group) => (pid: Pid) => there.node.groups.join(group, pid),
+    ),
+    (pid: Pid) => services.names.register("old", pid),
+  ];
+  for (const mark of marks) {
+    const old = there.node.spawn(() => "reached");
+    await mark(old.pid);
+    await there.node.settled();
+    expect(await post("/v1/call", { to: { pid: old.pid }, message: 1 })).toMatchObject(FORBIDDEN);
+    old.exit();
+  }
+  const subscription = createPubSub(there.node, { name: "channels" }).subscribe("phoenix", () => {});
+  await there.node.settled();
+  expect(await publish("pubsub:channels:room:1")).toMatchObject(FORBIDDEN);
+  subscription.unsubscribe();
+});
+
+test.each([
+  "objects:counter",
+  "objects:not-hosted-yet",
+  "objects-missed",
+  "singleton:clock",
+  "socket.io:any",
+  "rollcall.channels:default",
+  "presence:default:room",
+  "pubsub:talk:phoenix",
+  "pubsub:talk:room:1",
+])("clients cannot join or publish to %s", async (group) => {
+  const session = await here.client.openSession();
+  expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject(FORBIDDEN);
+  expect(await publish(group)).toMatchObject(FORBIDDEN);
+  expect(await session.ask("PUT", `/groups/${group}?scope=other`)).toMatchObject({ status: 201 });
+});
+
+test.each(["rollcall:objects", "rollcall.service"])(
+  "clients cannot use names in the scope %s",
+  async (scope) => {
+    using socket = await SocketClient.connect(here.service.url);
+    for (const [operation, fields] of [
+      ["register", { scope, name: "x", takeOver: true }],
+      ["registerStrict", { scope, name: "x" }],
+      ["call", { to: { scope, name: "x" }, message: 1 }],
+      ["send", { to: { scope, strictName: "x" }, message: 1 }],
+    ] as const)
+      expect(await socket.ask(operation, fields)).toMatchObject({ error: FORBIDDEN.body });
+  },
+);
+
+test("clients cannot call the history of a channel", async () => {
+  const to = { object: "rollcall.history.talk", key: "room:1" };
+  expect(await post("/v1/call", { to, message: { call: "head" } })).toMatchObject(FORBIDDEN);
+});
+
+test("a forged session id is not forwarded to the process that it names", async () => {
+  const received: unknown[] = [];
+  const { pid } = there.node.spawn((message) => {
+    received.push(message);
+    throw new Error("not a server");
+  });
+  const answer = await here.client.get(`/v1/sessions/secret.${pid.replace(/[@/]/g, ".")}`);
+  expect(answer).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
+  expect(received).toEqual([]);
+});
+
+test("objects, their pids, singletons and topics stay reachable", async () => {
+  const called = await post("/v1/call", { to: { object: "counter", key: "a" }, message: { call: "pid" } });
+  expect(await post("/v1/send", { to: { pid: called.body["result"] }, message: 1 })).toMatchObject({
+    status: 202,
+  });
+  expect((await post("/v1/call", { to: { name: "clock" }, message: 1 })).body).toEqual({ result: "tick" });
+
+  const received: unknown[] = [];
+  createPubSub(there.node).subscribe("phoenix", (message) => void received.push(message));
+  await there.node.settled();
+  await publish("pubsub:default:phoenix");
+  await eventually(() => received.length === 1);
+});

@@ -139,12 +139,12 @@ function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
 function addTracing(app: OpenAPIHono<ServiceEnv>, { node }: ServiceParts): void {
   const tracer = tracerOf(node);
   if (tracer === undefined) return;
-  app.use((c, next) => {
-    const parent = c.req.header("traceparent");
-    const state = c.req.header("tracestate");
-    if (parent === undefined) return next();
-    return tracer.resume(state === undefined ? parent : `${parent} ${state}`, next);
-  });
+  app.use((c, next) => tracer.at(traceContextOf(c))?.enter(next) ?? next());
+}
+
+function traceContextOf({ req }: Context<ServiceEnv>): string | undefined {
+  const [parent, state] = [req.header("traceparent"), req.header("tracestate")];
+  return parent === undefined || state === undefined ? parent : `${parent} ${state}`;
 }
 
 /**
@@ -207,10 +207,11 @@ function sendProblem(c: Context<ServiceEnv>, parts: ServiceParts, error: unknown
   return c.body(`${JSON.stringify(problem)}\n`, problem.status as 500, headersOf(problem));
 }
 
-function logUnexpected(c: Context<ServiceEnv>, { logger }: ServiceParts, error: unknown): Problem {
+function logUnexpected(c: Context<ServiceEnv>, { logger, node }: ServiceParts, error: unknown): Problem {
+  const trace = tracerOf(node)?.at(traceContextOf(c));
   // The client has disconnected, so this is not a server error.
-  if (c.req.raw.signal.aborted) logger.debug({ error }, "A client of the HTTP service disconnected.");
-  else logger.error({ error, method: c.req.method, path: c.req.path }, "A request failed.");
+  if (c.req.raw.signal.aborted) logger.debug({ error }, "A client of the HTTP service disconnected.", trace);
+  else logger.error({ error, method: c.req.method, path: c.req.path }, "A request failed.", trace);
   return INTERNAL_PROBLEM;
 }
 

@@ -1,7 +1,7 @@
 import type { HttpBindings } from "@hono/node-server";
 import type { Clock } from "../kernel/clock.ts";
 import type { ClusterNode } from "../node/types.ts";
-import type { Logger } from "../runtime/logger.ts";
+import type { TracingLogger } from "../runtime/logger.ts";
 import type { AccessControl } from "./access.ts";
 import type { TableFeeds } from "./feeds/table-feeds.ts";
 import type { Readiness } from "./health.ts";
@@ -15,7 +15,7 @@ import type { Sessions } from "./sessions/sessions.ts";
 export interface ServiceParts {
   readonly node: ClusterNode;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: TracingLogger;
   readonly limits: ServiceLimits;
   readonly access: AccessControl;
   readonly rateLimiter: RateLimiter;

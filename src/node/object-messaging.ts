@@ -5,6 +5,7 @@ import { Value } from "../kernel/value.ts";
 import type { Objects } from "../objects/objects.ts";
 import { checkKey } from "../objects/shards.ts";
 import { keysOf, toWaitOptions } from "../runtime/option-checks.ts";
+import { spanOf } from "../runtime/span-context.ts";
 import { checkFrom } from "./addressing.ts";
 import type { NodeParts } from "./parts.ts";
 import type { CallOptions, Monitor, ObjectAddress, ObjectMessage, SendOptions } from "./types.ts";
@@ -38,19 +39,20 @@ export class ObjectMessaging {
     this.#objects = objects;
   }
 
-  async call(to: ObjectAddress, message: unknown, options: CallOptions | undefined): Promise<unknown> {
-    return this.#call(to, message, options);
-  }
-
   send(to: ObjectAddress, message: unknown, options: SendOptions | undefined): void {
     const { core, log } = this.#parts;
-    this.#call(to, message, options).catch((error: unknown) => {
+    const answer = this.call(to, message, options);
+    answer.catch((error: unknown) => {
       if (!(error instanceof CallFailedError)) {
         core.counts.messages.undelivered += 1;
         return;
       }
       core.counts.messages.handlerErrors += 1;
-      log.warn({ object: to.object, key: to.key, error: messageOf(error) }, SEND_FAILED_WARNING);
+      log.warn(
+        { object: to.object, key: to.key, error: messageOf(error) },
+        SEND_FAILED_WARNING,
+        spanOf(answer),
+      );
     });
   }
 
@@ -61,7 +63,7 @@ export class ObjectMessaging {
   }
 
   /** Rejects if the call fails. @throws synchronously if an argument is invalid */
-  #call(to: ObjectAddress, message: unknown, options: CallOptions | undefined): Promise<unknown> {
+  call(to: ObjectAddress, message: unknown, options: CallOptions | undefined): Promise<unknown> {
     const { limits, message: limit, self } = this.#parts.core;
     const { key, object: type } = checkAddress(to, "to");
     checkFrom(self, options?.from);

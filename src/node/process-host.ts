@@ -13,6 +13,7 @@ import type { ProcessTable } from "../runtime/process-table.ts";
 import type { ProcessHost } from "../runtime/process-types.ts";
 import type { Pump } from "../runtime/pump.ts";
 import type { RunQueue } from "../runtime/run-queue.ts";
+import { spanOf } from "../runtime/span-context.ts";
 import type { Tracer } from "../runtime/tracer.ts";
 import type { Handler } from "../runtime/types.ts";
 import { exitReason } from "../wire/reason.ts";
@@ -67,9 +68,9 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     pump.whenIdle(() => process.announceEnd());
   }
 
-  failed(process: LocalProcess, error: unknown): void {
+  failed(process: LocalProcess, error: unknown, delivery?: Delivery): void {
     this.#options.counts.messages.handlerErrors += 1;
-    this.#options.log.warn({ pid: process.pid, error }, "A handler threw an error.");
+    this.#options.log.warn({ pid: process.pid, error }, "A handler threw an error.", spanOf(delivery));
   }
 
   undelivered(messages: number): void {
@@ -88,11 +89,12 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     );
   }
 
-  mailboxFull(process: LocalProcess, limit: string, allowed: number): void {
+  mailboxFull(process: LocalProcess, limit: string, allowed: number, { trace }: Delivery): void {
     this.#options.counts.messages.mailboxFull += 1;
     this.#options.log.warn(
       { pid: process.pid, limit, allowed },
       "A mailbox is full. New messages for it are dropped until its handler catches up.",
+      this.#options.tracer?.at(trace?.context),
     );
   }
 

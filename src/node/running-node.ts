@@ -25,6 +25,7 @@ import type {
 } from "../objects/types.ts";
 import { callerCodeOf } from "../runtime/metrics.ts";
 import { checkFunction, checkSignal, toWaitOptions } from "../runtime/option-checks.ts";
+import { spanOf } from "../runtime/span-context.ts";
 import type { Tracer } from "../runtime/tracer.ts";
 import type {
   Handler,
@@ -252,14 +253,15 @@ export class RunningNode implements ClusterNode {
     const span = tracer === undefined || isObject ? undefined : startOutgoing(tracer, "call", to, checked);
     const site = isOwn ? undefined : failures.capture();
     counts?.began();
+    let answer: Promise<unknown> | undefined;
     try {
-      const answer = isObject
+      answer = isObject
         ? this.#objectMessaging.call(to, message, checked)
         : this.#parts.messaging.call(to, message, checked, span?.context);
       // The reply type is a contract between caller and callee, and is not checked.
       return (await answer) as T;
     } catch (error) {
-      if (!isOwn) failures.explain(error, site, nameOfCallee(to, message));
+      if (!isOwn) failures.explain(error, site, nameOfCallee(to, message), span ?? spanOf(answer));
       counts?.failed(error);
       span?.fail(error, callerCodeOf(error));
       throw error;

@@ -1,6 +1,7 @@
 import { isInternal } from "../kernel/internal.ts";
 import type { Delivery } from "../runtime/delivery.ts";
 import { codeOf } from "../runtime/metrics.ts";
+import { attachSpan } from "../runtime/span-context.ts";
 import type { Operation } from "../runtime/telemetry.ts";
 import type { Span, Tracer } from "../runtime/tracer.ts";
 import type { Handler, HandlerContext } from "../runtime/types.ts";
@@ -24,17 +25,25 @@ function textOf(value: unknown): string | undefined {
 const spansOfHandlers = new WeakMap<HandlerContext, Span>();
 
 /** Wraps a handler for one traced message. The wrapper runs in the handler's empty context, so the span ends with that context. */
-export function tracedHandler(tracer: Tracer, handler: Handler, { reply, trace }: Delivery): Handler {
+export function tracedHandler(tracer: Tracer, handler: Handler, delivery: Delivery): Handler {
+  const { reply, trace } = delivery;
   return (message, context) => {
     const kind = reply === undefined ? "handleMessage" : "handleCall";
     const span = tracer.start({ kind, name: trace?.destination, pid: context.self.pid }, trace?.context);
     if (span === undefined) return handler(message, context);
     spansOfHandlers.set(context, span);
-    return span.cover(() => span.enter(() => handler(message, context)), codeOf);
+    const onThrown = (error: unknown): string => {
+      // The members of a group share one delivery, so it gets this handler's span only now, just before the error is logged.
+      attachSpan(delivery, span);
+      return codeOf(error);
+    };
+    return span.cover(() => span.enter(() => handler(message, context)), onThrown);
   };
 }
 
-/** Records an error that a wrapper of the user's function has caught, so that the handler itself does not throw. */
-export function failSpanOf(context: HandlerContext, error: unknown): void {
-  spansOfHandlers.get(context)?.fail(error);
+/** Records an error that a wrapper of the user's function has caught, so that the handler itself does not throw. Returns the span. */
+export function failSpanOf(context: HandlerContext, error: unknown): Span | undefined {
+  const span = spansOfHandlers.get(context);
+  span?.fail(error);
+  return span;
 }

@@ -7,7 +7,7 @@ import type { Resolver } from "../resolve/types.ts";
 import type { Callbacks } from "../runtime/callbacks.ts";
 import type { DrainDeadline } from "../runtime/drain-deadline.ts";
 import type { Failures } from "../runtime/failures.ts";
-import type { Logger } from "../runtime/logger.ts";
+import type { TracingLogger } from "../runtime/logger.ts";
 import type { OutgoingCalls } from "../runtime/metrics.ts";
 import type { RunQueue } from "../runtime/run-queue.ts";
 import type { Tracer } from "../runtime/tracer.ts";
@@ -59,7 +59,7 @@ export interface Cluster {
   readonly name: string;
   readonly clock: Clock;
   readonly random: Random;
-  readonly logger: Pick<Logger, "warn">;
+  readonly logger: Pick<TracingLogger, "warn">;
   readonly counts: ObjectCounts;
   readonly metrics: ObjectMetrics;
   /** Counts this node's calls to objects. */

@@ -4,8 +4,10 @@ import { isInternal } from "../kernel/internal.ts";
 import { checkText } from "../kernel/text.ts";
 import type { Value } from "../kernel/value.ts";
 import { checkMethodOptions, checkSignal, keysOf, toWaitOptions } from "../runtime/option-checks.ts";
+import { spanOf } from "../runtime/span-context.ts";
 import { copyArguments } from "./arguments.ts";
 import { CallRouter } from "./caller/call-router.ts";
+import { CallSpans } from "./caller/call-spans.ts";
 import { makeHandle } from "./caller/handle.ts";
 import { type CallSettings, nameOfCall, ObjectCall } from "./caller/object-call.ts";
 import { PidLookup } from "./caller/pid-lookup.ts";
@@ -18,7 +20,7 @@ import { TypeHost } from "./host/host.ts";
 import { HostHandle } from "./host/host-handle.ts";
 import { groupOf, hostMetaOf } from "./host-meta.ts";
 import { CALL, type CallLink, type HostReply, NOT_OWNER, PROBE, VALUE } from "./messages.ts";
-import { checkKey, keyOfText, shardOf, shardOfObject, textOfKey } from "./shards.ts";
+import { checkKey, keyOfText, shardOf, shardOfObject } from "./shards.ts";
 import { TypeStates } from "./states/states.ts";
 import type { States } from "./states/types.ts";
 import type { Key, ObjectStore } from "./store.ts";
@@ -51,9 +53,12 @@ export class Objects {
   readonly #clients = new WeakMap<ObjectStore, StoreClient>();
   readonly #unhosted: UnhostedTypes;
   readonly #watches: Watches;
+  readonly #spans: CallSpans | undefined;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
+    this.#spans =
+      cluster.tracer && new CallSpans(cluster.tracer, (type) => this.#hosts.get(type)?.definition);
     this.#unhosted = new UnhostedTypes(cluster);
     this.#watches = new Watches(cluster, (type, shard) => this.#routerFor(type).liveOwnerOf(shard));
   }
@@ -127,6 +132,7 @@ export class Objects {
         type: name,
         key,
         method,
+        definition,
         id,
         ageMs,
         signal,
@@ -134,10 +140,12 @@ export class Objects {
         isInternal: isInternal(options),
       };
       const waits = caller?.begin({ type: name, key });
+      let answer: Promise<unknown> | undefined;
       try {
-        return await this.call(settings, encodedArgs, shard, waits?.chain);
+        answer = this.call(settings, encodedArgs, shard, waits?.chain);
+        return await answer;
       } catch (error) {
-        throw this.#cluster.failures.explain(error, site, nameOfCall(settings));
+        throw this.#cluster.failures.explain(error, site, nameOfCall(settings), spanOf(answer));
       } finally {
         waits?.end();
       }
@@ -182,9 +190,9 @@ export class Objects {
   ): Promise<unknown> {
     const { id, key, method, type } = settings;
     const question = [CALL, key, method, args.bytes, id, chain] as const;
-    const tracer = settings.isInternal === true ? undefined : this.#cluster.tracer;
-    const span = tracer?.start({ kind: "call", type, key: textOfKey(key), method });
-    return new ObjectCall(this.#cluster, this.#routerFor(type), shard, settings, question, span).promise;
+    const routes = this.#routerFor(type);
+    const span = settings.isInternal === true ? undefined : this.#spans?.start(settings, routes.hasHosts);
+    return new ObjectCall(this.#cluster, routes, shard, settings, question, span).promise;
   }
 
   /** @throws InvalidArgumentError */

@@ -28,10 +28,11 @@ export function startSpan(
   attributes["rollcall.node"] = node.name;
   attributes["rollcall.cluster"] = node.cluster;
   if (operation.pid !== undefined) attributes["rollcall.pid"] = operation.pid;
-  if (operation.type !== undefined) attributes["rollcall.object.type"] = operation.type;
+  if (operation.type !== undefined)
+    attributes["rollcall.object.type"] = operation.requested?.type ?? operation.type;
   if (operation.key !== undefined) attributes["rollcall.object.key"] = operation.key;
   const within = contextOf(parent);
-  return new OpenSpan(tracer.startSpan(name, { kind, attributes }, within), within);
+  return new OpenSpan(tracer.startSpan(name, { kind, attributes }, within), within, operation);
 }
 
 export function resume(text: string, run: () => void): void {
@@ -102,8 +103,10 @@ class OpenSpan implements TelemetrySpan {
   /** The context in which this span is the active one. */
   readonly inner: Context;
   readonly #span: Span;
+  #operation: Operation;
 
-  constructor(span: Span, outer: Context) {
+  constructor(span: Span, outer: Context, operation: Operation) {
+    this.#operation = operation;
     this.#span = span;
     this.inner = trace.setSpan(outer, span);
     this.context = formatContext(span.spanContext());
@@ -113,9 +116,24 @@ class OpenSpan implements TelemetrySpan {
     context.with(this.inner, run);
   }
 
+  rename(operation: Operation): void {
+    const [name, , attributes] = describe(operation);
+    this.#operation = operation;
+    this.#span.updateName(name).setAttributes(attributes);
+  }
+
+  link(text: string): void {
+    const other = parseContext(text);
+    // SDKs before 1.25 lack this method.
+    if (other !== undefined) this.#span.addLink?.({ context: other });
+  }
+
   end(failure: Parameters<TelemetrySpan["end"]>[0]): void {
     const span = this.#span;
     try {
+      // Only now, because `rename` could not remove the attribute.
+      const { requested } = this.#operation;
+      if (requested !== undefined) span.setAttribute("rpc.method_original", requested.method);
       if (failure === undefined || !span.isRecording()) return;
       const { code, error } = failure;
       const message = error === undefined ? code : messageOf(error);

@@ -2,8 +2,9 @@ import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { inEmptyContext, isInEmptyContext, isThenable } from "../kernel/user-code.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
 import type { CallDeadline } from "./load-shedder.ts";
-import type { Logger } from "./logger.ts";
+import type { TracingLogger } from "./logger.ts";
 import type { RunQueue } from "./run-queue.ts";
+import { spanOf } from "./span-context.ts";
 import type { Handler, HandlerContext } from "./types.ts";
 
 /** How often pending callbacks are checked. A younger callback does not count as blocking its callers. */
@@ -42,6 +43,7 @@ export interface CallbackSite {
 
 interface PendingCallback {
   readonly site: CallbackSite;
+  readonly promise: Promise<unknown>;
   readonly sinceMs: number;
   isReported: boolean;
 }
@@ -49,7 +51,7 @@ interface PendingCallback {
 /** Runs all user callbacks of a node: in an empty async context, and with a warning if one does not finish. */
 export class Callbacks {
   readonly #clock: Clock;
-  readonly #logger: Logger;
+  readonly #logger: TracingLogger;
   readonly #runQueue: RunQueue;
   readonly #slowMs: number;
   readonly #timer: Deadline;
@@ -59,7 +61,7 @@ export class Callbacks {
   readonly #blocking = new Map<CallbackSite, PendingCallback>();
   readonly #warnings = new Map<string, { sinceMs: number; given: number; suppressed: number }>();
 
-  constructor(clock: Clock, deadlines: Deadlines, logger: Logger, slowMs: number, runQueue: RunQueue) {
+  constructor(clock: Clock, deadlines: Deadlines, logger: TracingLogger, slowMs: number, runQueue: RunQueue) {
     this.#runQueue = runQueue;
     this.#clock = clock;
     this.#logger = logger;
@@ -104,7 +106,7 @@ export class Callbacks {
   }
 
   #watch(site: CallbackSite, promise: Promise<unknown>): void {
-    const pending = { site, sinceMs: this.#nowMs, isReported: false };
+    const pending = { site, promise, sinceMs: this.#nowMs, isReported: false };
     const settled = (): void => void this.#pending.delete(pending);
     this.#pending.add(pending);
     promise.then(settled, settled);
@@ -138,7 +140,7 @@ export class Callbacks {
     if (this.#pending.size > 0) this.#timer.set(CHECK_EVERY_MS);
   }
 
-  #warn({ sinceMs, site }: PendingCallback, nowMs: number): void {
+  #warn({ promise, sinceMs, site }: PendingCallback, nowMs: number): void {
     const name = site.describe();
     const { callback, details } = name;
     const window = this.#warnings.get(callback) ?? { sinceMs: nowMs, given: 0, suppressed: 0 };
@@ -154,6 +156,7 @@ export class Callbacks {
     this.#logger.warn(
       { callback, ...details, ageMs, ...(suppressed > 0 && { suppressed }) },
       `${stillRunningMessage(name, ageMs)} Check what it awaits.`,
+      spanOf(promise),
     );
   }
 }

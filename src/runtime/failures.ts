@@ -1,6 +1,7 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { CallFailedError, RollcallError } from "../kernel/errors.ts";
-import type { Logger } from "./logger.ts";
+import type { TracingLogger } from "./logger.ts";
+import type { TracePosition } from "./span-context.ts";
 
 /** Capturing a stack costs about as much as a call, so at most this many are captured in advance in each window. */
 const CAPTURES_PER_WINDOW = 100;
@@ -20,13 +21,13 @@ export interface CallSite {
  */
 export class Failures {
   readonly #clock: Clock;
-  readonly #logger: Logger;
+  readonly #logger: TracingLogger;
   /** Errors that several requests share are changed only once. */
   readonly #explained = new WeakSet<RollcallError>();
   #windowEndMs = 0;
   #captures = 0;
 
-  constructor(clock: Clock, logger: Logger) {
+  constructor(clock: Clock, logger: TracingLogger) {
     this.#clock = clock;
     this.#logger = logger;
   }
@@ -48,7 +49,7 @@ export class Failures {
    *
    * @param call what was called, such as `"billing"` or `list("home").add()`. The message then names it, and the failure is logged
    */
-  explain(error: unknown, site: CallSite | undefined, call?: string): unknown {
+  explain(error: unknown, site: CallSite | undefined, call?: string, trace?: TracePosition): unknown {
     // Anything else is the reason of the caller's own signal, as a lost lease is.
     if (!(error instanceof RollcallError) || error.code === "LEASE_LOST") return error;
     if (!this.#explained.has(error)) {
@@ -58,7 +59,7 @@ export class Failures {
       else error.stack = `${error.name}: ${error.message}${String(site.stack).replace(/^.*/, "")}`;
     }
     if (call !== undefined)
-      this.#logger.debug({ call, code: error.code, error: error.message }, "A call failed.");
+      this.#logger.debug({ call, code: error.code, error: error.message }, "A call failed.", trace);
     return error;
   }
 

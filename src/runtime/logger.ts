@@ -1,4 +1,5 @@
-import { inEmptyContext, runCaught } from "../kernel/user-code.ts";
+import { runCaught } from "../kernel/user-code.ts";
+import { inTraceOnly, type TracePosition } from "./span-context.ts";
 
 /** The logger that a node writes to. A pino logger fits this interface. */
 export interface Logger {
@@ -9,6 +10,12 @@ export interface Logger {
 }
 
 type LogLevel = keyof Logger;
+
+/** A logger that writes a line about a call or message within its trace, so that the user's logger can add the trace id. */
+export type TracingLogger = Record<
+  LogLevel,
+  (details: object, message: string, trace?: TracePosition) => void
+>;
 
 /** The default logger. It writes one line of JSON to standard error for each warning and error, and ignores the other levels. */
 export const warningsToStderr: Logger = {
@@ -38,14 +45,14 @@ function jsonReplacer(_key: string, value: unknown): unknown {
 }
 
 /** Wraps a user's logger so that it never throws, because it is called from places that cannot handle an error. */
-export function safeLogger(logger: Logger): Logger {
+export function safeLogger(logger: Logger): TracingLogger {
   const guard =
     (level: LogLevel) =>
-    (details: object, message: string): void =>
-      // Use an empty async context, or a logger that adds request ids would blame an unrelated request. Its errors cannot be
+    (details: object, message: string, trace?: TracePosition): void =>
+      // Drop the current async context, or a logger that adds request ids would blame an unrelated request. Its errors cannot be
       // reported.
       void runCaught(
-        () => inEmptyContext(() => logger[level](details, message)),
+        () => inTraceOnly(trace, () => logger[level](details, message)),
         () => undefined,
       );
   return { debug: guard("debug"), info: guard("info"), warn: guard("warn"), error: guard("error") };

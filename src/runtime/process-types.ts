@@ -32,14 +32,14 @@ export interface ProcessHost<P> {
   /** Ends the process, and reports its exit to the rest of the node and the cluster. */
   ended(process: P, reason: ExitReason): void;
   /** Reports an error from `onNotice`, or from the handler of a message that is not a call. */
-  failed(process: P, error: unknown): void;
+  failed(process: P, error: unknown, delivery?: Delivery): void;
   /** Counts messages that were never handled. */
   undelivered(messages: number): void;
   /** Counts a call that was not started because its caller had given up. */
   expired(): void;
   /** Counts a call that was refused because it would have been answered too late. */
   shed(process: P): void;
-  mailboxFull(process: P, limit: string, allowed: number): void;
+  mailboxFull(process: P, limit: string, allowed: number, delivery: Delivery): void;
   checkReason(reason: ExitReason): ExitReason;
   /** Reports expired leases before a handler runs. This may run user code, and may end this process. */
   beforeHandler(): void;

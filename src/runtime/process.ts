@@ -277,7 +277,7 @@ export class LocalProcess implements Process, Runnable {
     const allowed = { mailbox: this.#settings.mailbox, mailboxBytes, inboundBytes: inbound.allowed }[limit];
     mailbox.noteDropped();
     delivery.reply?.fail({ cause: "mailboxFull", limit, allowed });
-    this.#host.mailboxFull(this, limit, allowed);
+    this.#host.mailboxFull(this, limit, allowed, delivery);
     return false;
   }
 
@@ -454,7 +454,7 @@ export class LocalProcess implements Process, Runnable {
 
   #fail(delivery: Delivery, error: unknown): void {
     if (!this.alive) delivery.reply?.fail({ cause: "noSuchProcess" });
-    else if (delivery.reply === undefined) this.#host.failed(this, error);
+    else if (delivery.reply === undefined) this.#host.failed(this, error, delivery);
     else delivery.reply.fail({ cause: "threw", error });
     if (this.#settings.onError === "exit") this.exit({ kind: "error", error });
   }

@@ -29,6 +29,10 @@ export interface TelemetrySpan {
   readonly context: string | undefined;
   /** Calls `run` at once, with this span as the active one. */
   enter(run: () => void): void;
+  /** Replaces the operation of a call whose method was not known, once a host has replied. */
+  rename?(operation: Operation): void;
+  /** Links to the span with this `context`, because both wait for the same request to a store. */
+  link?(context: string): void;
   end(failure: { readonly code: string; readonly error: unknown } | undefined): void;
 }
 
@@ -63,4 +67,9 @@ export interface Operation {
   readonly type?: string | undefined;
   readonly key?: string | undefined;
   readonly method?: string | undefined;
+  /** What the caller asked for, if `method` is `_OTHER` because it is not known. `type` may then be `_OTHER` too. */
+  readonly requested?: { readonly type: string; readonly method: string } | undefined;
 }
+
+/** Replaces an unknown method or type in span names and labels, as OpenTelemetry's conventions for RPC require. */
+export const UNKNOWN_NAME = "_OTHER";

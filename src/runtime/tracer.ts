@@ -2,6 +2,7 @@ import { isThenable } from "../kernel/user-code.ts";
 import { isTraceContext } from "../wire/trace-context.ts";
 import type { Logger } from "./logger.ts";
 import { callerCodeOf, codeOf, type MetricSink } from "./metrics.ts";
+import { attachSpan, type TracePosition, type WorkSpan } from "./span-context.ts";
 import type {
   MetricName,
   NodeTelemetry,
@@ -31,6 +32,11 @@ export class Tracer implements MetricSink {
   /** Runs a function within the trace that a client named. */
   resume<T>(context: string, run: () => T): T {
     return this.runWithin((inner) => this.#hook?.resume(context, inner), run);
+  }
+
+  /** The position in a trace that a message or a client named. */
+  at(context: string | undefined): TracePosition | undefined {
+    return context === undefined ? undefined : { enter: (run) => this.resume(context, run) };
   }
 
   series(
@@ -87,8 +93,11 @@ export class Tracer implements MetricSink {
   }
 }
 
+/** A `traceparent` whose flags have the lowest bit set. */
+const SAMPLED = /^.{54}[13579bdf]/;
+
 /** A span that never throws an error of its own. Only its first end counts. */
-export class Span {
+export class Span implements WorkSpan {
   /** What a message carries to the next span. */
   readonly context: string | undefined;
   readonly #tracer: Tracer;
@@ -102,13 +111,29 @@ export class Span {
     this.#span = span;
   }
 
+  get isSampled(): boolean {
+    return SAMPLED.test(this.context ?? "");
+  }
+
+  link(other: WorkSpan): void {
+    const { context } = other;
+    if (context !== undefined) this.#tracer.guard(() => this.#span.link?.(context));
+  }
+
+  rename(operation: Operation): void {
+    if (!this.#hasEnded) this.#tracer.guard(() => this.#span.rename?.(operation));
+  }
+
   child(operation: Operation): Span | undefined {
     return this.#tracer.start(operation, this.#span);
   }
 
   /** Runs user code with this span as the active one. Call it inside the empty context of that code. */
   enter<T>(run: () => T): T {
-    return this.#tracer.runWithin((inner) => this.#span.enter(inner), run);
+    const result = this.#tracer.runWithin((inner) => this.#span.enter(inner), run);
+    // The warning about a slow callback finds the span by the callback's promise.
+    if (result instanceof Promise) attachSpan(result, this);
+    return result;
   }
 
   /** Ends the span when `run` has returned or its promise has settled. */
@@ -126,6 +151,7 @@ export class Span {
 
   /** This handles a rejection, so something else must await the promise. */
   endWith(promise: Promise<unknown>, code: (error: unknown) => string = callerCodeOf): void {
+    attachSpan(promise, this);
     promise.then(
       () => this.end(),
       (error) => this.fail(error, code(error)),

@@ -11,6 +11,7 @@ import { formatPath, type MessageValidator, valueAtPath } from "../../pubsub/sch
 import type { AbortListeners } from "../../runtime/abort-listeners.ts";
 import { checkMethodOptions, checkSignal, keysOf } from "../../runtime/option-checks.ts";
 import type { LocalProcess } from "../../runtime/process.ts";
+import type { Span } from "../../runtime/tracer.ts";
 import type { PidLike } from "../../runtime/types.ts";
 import { ownMessage, type Payload, payloadOf, withTrace } from "../../wire/payload.ts";
 import { checkFrom } from "../addressing.ts";
@@ -144,10 +145,7 @@ export class NodePubSub implements PubSub {
       (message, context) =>
         runCaught(
           () => listener(message, { topic, from: context.from, missed: context.missed }),
-          (error) => {
-            failSpanOf(context, error);
-            this.#onListenerError(topic, context.self.pid, error);
-          },
+          (error) => this.#onListenerError(topic, context.self.pid, error, failSpanOf(context, error)),
         ),
       { mailbox: options?.mailbox },
       core.limits.mailbox,
@@ -157,12 +155,12 @@ export class NodePubSub implements PubSub {
   }
 
   /** Reports a listener's error like a handler's, but with the topic, because users do not know the listener's pid. */
-  #onListenerError(topic: string, pid: Pid, error: unknown): void {
+  #onListenerError(topic: string, pid: Pid, error: unknown, span: Span | undefined): void {
     const { counts, processes } = this.#parts.core;
     // Ignore errors that occur after the subscription has ended.
     if (processes.find(pid) === undefined) return;
     counts.messages.handlerErrors += 1;
-    this.#parts.log.warn({ topic, error }, "A listener of a topic threw an error.");
+    this.#parts.log.warn({ topic, error }, "A listener of a topic threw an error.", span);
   }
 
   #addSubscription(
@@ -201,7 +199,8 @@ export class NodePubSub implements PubSub {
       const value = Value.encode(result.value, this.#parts.core.message, validator.pathOf(topic));
       return withTrace(payloadOf(value), original.trace?.context, topic);
     } catch (error) {
-      this.#parts.log.warn({ topic, error }, "A message schema failed. The message was dropped.");
+      const trace = this.#parts.core.tracer?.at(original.trace?.context);
+      this.#parts.log.warn({ topic, error }, "A message schema failed. The message was dropped.", trace);
       return undefined;
     }
   }

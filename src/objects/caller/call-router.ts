@@ -2,7 +2,7 @@ import type { Cancel } from "../../kernel/clock.ts";
 import { CallFailedError, LimitExceededError } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import type { Cluster } from "../cluster.ts";
-import { groupOf, TOGETHER_DIFFERS } from "../host-meta.ts";
+import { groupOf, hostMetaOf, TOGETHER_DIFFERS } from "../host-meta.ts";
 import { CALL, type HostReply, type HostRequest, NOT_OWNER } from "../messages.ts";
 import { Placement } from "../placement.ts";
 import { hasRoom } from "../queue-capacity.ts";
@@ -96,6 +96,11 @@ export class CallRouter {
   /** True if this node knows of any host of the type. */
   get hasHosts(): boolean {
     return this.#cluster.hosts(this.#group).length > 0;
+  }
+
+  /** True if a host of the type has a `together` function. */
+  get hasTogether(): boolean {
+    return this.#cluster.hosts(this.#group).some((host) => hostMetaOf(host)?.hasTogether === true);
   }
 
   /** Returns the host that should get calls for a shard. */

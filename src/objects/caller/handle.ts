@@ -25,8 +25,6 @@ export function makeHandle(
   key: Key,
   call: (method: string, args: readonly unknown[]) => Promise<unknown>,
 ): object {
-  const isDefined = (method: string): boolean =>
-    Object.hasOwn(definition.calls ?? {}, method) || Object.hasOwn(definition.reads ?? {}, method);
   // Without the type's definition, `inspect` could be one of its methods.
   const isReserved = (method: string): boolean =>
     method in ObjectHandle.prototype ||
@@ -34,17 +32,22 @@ export function makeHandle(
   return new Proxy(Object.freeze(new ObjectHandle(name, key)), {
     get(target, method) {
       if (method === "then") return undefined;
-      if (typeof method === "string" && (!isReserved(method) || isDefined(method)))
+      if (typeof method === "string" && (!isReserved(method) || defines(definition, method)))
         return (...args: readonly unknown[]) => {
           const answer = call(method, args);
           // Another library may be probing the handle, and would leave the rejection unhandled.
-          if ("state" in definition && !isDefined(method)) answer.catch(() => undefined);
+          if ("state" in definition && !defines(definition, method)) answer.catch(() => undefined);
           return answer;
         };
       const own: unknown = Reflect.get(target, method);
       return typeof own === "function" && method !== "constructor" ? own.bind(target) : own;
     },
   });
+}
+
+/** True if the definition has a call or read of this name. */
+export function defines(definition: AnyObjectType["definition"] | undefined, method: string): boolean {
+  return Object.hasOwn(definition?.calls ?? {}, method) || Object.hasOwn(definition?.reads ?? {}, method);
 }
 
 class ObjectHandle {

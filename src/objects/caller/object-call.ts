@@ -16,7 +16,6 @@ import { quote } from "../../kernel/quote.ts";
 import { Value } from "../../kernel/value.ts";
 import { mutableCopy } from "../../pubsub/mutable-copy.ts";
 import { isUnsentAnswer } from "../../runtime/reply.ts";
-import type { Span } from "../../runtime/tracer.ts";
 import type { Cluster } from "../cluster.ts";
 import { TOGETHER_DIFFERS } from "../host-meta.ts";
 import {
@@ -34,12 +33,16 @@ import {
   VALUE,
 } from "../messages.ts";
 import type { Key } from "../store.ts";
+import type { AnyObjectType } from "../types.ts";
 import type { CallRouter, RoutedCall } from "./call-router.ts";
+import type { CallSpan } from "./call-spans.ts";
 
 export interface CallSettings {
   readonly type: string;
   readonly key: Key;
   readonly method: string;
+  /** The definition that the caller's handle was made from. */
+  readonly definition?: AnyObjectType["definition"];
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
   readonly id: string | undefined;
@@ -73,6 +76,7 @@ export class ObjectCall implements RoutedCall {
   readonly #cluster: Cluster;
   readonly #routes: CallRouter;
   readonly #settings: CallSettings;
+  readonly #traced: CallSpan | undefined;
   readonly #endsAtMs: number;
   #resolve: (value: unknown) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
@@ -96,7 +100,7 @@ export class ObjectCall implements RoutedCall {
     shard: number,
     settings: CallSettings,
     request: HostRequest,
-    span: Span | undefined,
+    traced: CallSpan | undefined,
   ) {
     const { signal, timeoutMs } = settings;
     this.#cluster = cluster;
@@ -110,8 +114,9 @@ export class ObjectCall implements RoutedCall {
       this.#resolve = resolve;
       this.#reject = reject;
     });
-    this.span = span?.context;
-    span?.endWith(this.promise);
+    this.#traced = traced;
+    this.span = traced?.span.context;
+    traced?.span.endWith(this.promise);
     cluster.outgoing.began();
     if (!cluster.pending.hasRoom(memoryOf(request))) {
       this.fail(cluster.pending.error("Waiting requests take too much memory"));
@@ -148,6 +153,7 @@ export class ObjectCall implements RoutedCall {
 
   onReply(answer: HostReply, by: Pid): void {
     const { id, key, type } = this.#settings;
+    this.#traced?.confirm(methodsShownBy(answer, this.#settings.method));
     switch (answer[0]) {
       case VALUE:
         this.#end();
@@ -198,6 +204,9 @@ export class ObjectCall implements RoutedCall {
   }
 
   onError(error: unknown): boolean {
+    // What threw was the method, unless it was `together`, which runs before the host looks at the method.
+    if (error instanceof CallFailedError)
+      this.#traced?.confirm(this.#routes.hasTogether ? [] : [this.#settings.method]);
     const isGone = error instanceof NodeDownError || error instanceof NoSuchProcessError;
     if (isGone && this.#settings.id !== undefined && !this.#isDone) {
       this.#wasRepeated = true;
@@ -299,6 +308,13 @@ const LIMIT_MESSAGES: Readonly<Record<string, string>> = {
   mailboxBytes: "The calls waiting for the object take too much memory",
   maxObjects: "Too many objects are active on their node",
 };
+
+/** Returns the methods that a host must have to give this reply. */
+function methodsShownBy(answer: HostReply, called: string): readonly string[] {
+  if (answer[0] === NO_METHOD) return answer[1];
+  // A host may refuse a call for its full mailbox before it has looked at the method.
+  return answer[0] === FULL && answer[1] === "mailbox" ? [] : [called];
+}
 
 /** Returns the outcome of a call that was sent and then failed with this error. */
 function outcomeOf(error: unknown): Outcome {

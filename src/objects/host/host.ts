@@ -18,7 +18,6 @@ import {
   HANDOVER,
   type HostReply,
   type HostRequest,
-  NO_METHOD,
   NOT_OWNER,
   PROBE,
   REPORT,
@@ -411,7 +410,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     // A watch must never run a call.
     const isCall = request[9] === undefined && Object.hasOwn(calls, method);
     if (!isCall && !Object.hasOwn(reads, method))
-      return [NO_METHOD, [...Object.keys(calls), ...Object.keys(reads)]];
+      return this.observer.unknownMethod(request, [...Object.keys(calls), ...Object.keys(reads)]);
     const text = textOfKey(key);
     const begin = chain.findIndex(([ofType, ofKey]) => ofType === type && ofKey === text);
     const call = new IncomingCall(this, request, context, type, sendBack);

@@ -263,7 +263,7 @@ export class IncomingCall implements PendingRequest, Turn {
         this.#succeed(reply);
         return;
       }
-      state.ensureSavedForRead();
+      activation.observer.changeFor(this, () => state.ensureSavedForRead());
       saver.whenSaved(() => this.#succeed(reply), sendBack);
     };
     try {

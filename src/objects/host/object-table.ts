@@ -385,11 +385,13 @@ export class ObjectTable {
   }
 
   async #load(starting: StartingObject, record: ObjectRecord | undefined): Promise<LoadedState> {
-    const { cluster, definition } = this.#host;
+    const { cluster, definition, observer } = this.#host;
     const run: RunHook = (name, hook) => {
       starting.enterHook(name);
       const site = { describe: () => callbackName(starting.id, name) };
-      return cluster.runQueue.runOrWait(() => cluster.callbacks.run(site, hook));
+      return cluster.runQueue.runOrWait(() =>
+        cluster.callbacks.run(site, observer.inStart(starting.id, hook)),
+      );
     };
     // Count the record's memory while the hooks run, because `upgrade` may be slow.
     const bytes = record?.state.length ?? 0;
@@ -416,6 +418,7 @@ export class ObjectTable {
     }
     try {
       const loading = this.#loader.load(id, token, {
+        span: this.#host.observer.startLoad(id),
         isAwaited: () => starting.turns.some((request) => request.isAwaited()),
         onFailed: (error) => {
           starting.failure = error;
@@ -424,7 +427,7 @@ export class ObjectTable {
           this.#alarmStarts.loaded(text);
         },
       });
-      const claimed = await this.#host.observer.traceLoad(starting, loading);
+      const claimed = await loading;
       if (claimed === "full" || claimed?.record === undefined) return claimed;
       return { turn: claimed.turn, record: ownCopy(claimed.record) };
     } finally {

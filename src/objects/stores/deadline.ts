@@ -1,4 +1,5 @@
 import type { Cancel, Clock } from "../../kernel/clock.ts";
+import { abortInEmptyContext } from "../../kernel/user-code.ts";
 import type { StoreRequest } from "../store.ts";
 
 /** Timeout for the first attempt of a small store request. */
@@ -75,7 +76,7 @@ export class StoreDeadline implements StoreRequest {
     }
     this.#error = new StoreTimeoutError(this.#waitedMs);
     this.#onExpired(this.#error);
-    this.#controller?.abort(this.#error);
+    if (this.#controller !== undefined) abortInEmptyContext(this.#controller, this.#error);
   }
 
   #hasProgressed(): boolean {

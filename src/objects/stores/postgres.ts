@@ -1,3 +1,4 @@
+import { inEmptyContext } from "../../kernel/user-code.ts";
 import type {
   Claimed,
   Key,
@@ -161,8 +162,8 @@ class PostgresObjects implements ObjectStore {
   /** Periodically deletes old rows without a state, so that reading unknown keys cannot fill the table. */
   #cleanPeriodically(): void {
     if (this.#emptyClaims % CLAIMS_PER_CLEANING === 0)
-      // After a failure, the next cleanup deletes these rows.
-      this.#run("clean", [MAX_CLEANED], undefined).catch(() => undefined);
+      // It is no part of the claim's trace. After a failure, the next cleanup deletes these rows.
+      inEmptyContext(() => this.#run("clean", [MAX_CLEANED], undefined)).catch(() => undefined);
     this.#emptyClaims += 1;
   }
 

@@ -56,7 +56,7 @@ test("methods and error codes cannot create unlimited labels", async () => {
   const failures = stats()?.methods["fail"]?.failures ?? {};
   expect(failures).toMatchObject({ CALL_FAILED: 1, E0: 2, E15: 1, other: 5 });
   expect(Object.keys(failures)).toHaveLength(18);
-  expect(Object.keys(stats()?.methods ?? {}).sort()).toEqual(["add", "fail", "onStart"]);
+  expect(Object.keys(stats()?.methods ?? {}).sort()).toEqual(["_OTHER", "add", "fail", "onStart"]);
   expect(client.stats().calls.object.failures).toEqual({ CALL_FAILED: 23, INVALID_ARGUMENT: 1 });
 });
 

@@ -1,10 +1,10 @@
 import { type Clock, monotonicNow } from "../../../kernel/clock.ts";
-import { messageOf } from "../../../kernel/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { abortInEmptyContext } from "../../../kernel/user-code.ts";
 import { Value } from "../../../kernel/value.ts";
 import type { BlockedCall, CallbackSite } from "../../../runtime/callbacks.ts";
 import type { Runnable, RunQueue, TimeBudget } from "../../../runtime/run-queue.ts";
+import type { TracePosition } from "../../../runtime/span-context.ts";
 import type { Process } from "../../../runtime/types.ts";
 import { type Deferred, deferred } from "../../../runtime/waits.ts";
 import type { ObjectCounts } from "../../counts.ts";
@@ -143,8 +143,8 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     this.#host.deactivate(this, "moved");
   }
 
-  onSaveFailed(error: unknown): void {
-    this.warn("An object could not be saved. The save will be retried.", error);
+  onSaveFailed(error: unknown, span?: TracePosition): void {
+    this.warn("An object could not be saved. The save will be retried.", error, span);
   }
 
   get pid(): Pid {
@@ -203,7 +203,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     const { onStart } = this.#host.definition;
     const { validationError } = this.state;
     this.#hasStarted = onStart === undefined && validationError === undefined;
-    if (validationError !== undefined) this.warn(DAMAGED, validationError);
+    if (validationError !== undefined) this.warn(DAMAGED, validationError, this.observer.starterOf(this.id));
     else if (onStart !== undefined)
       await this.runQueue.runOrWait(() => this.#phase === "starting" && this.#runHook("onStart", onStart));
     if (this.#phase !== "starting") return;
@@ -296,7 +296,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       });
     }
     if (this.#isStopped) return;
-    if (this.#running !== undefined) this.warn(ABANDONED, `${this.#running.turn.name} has not finished`);
+    if (this.turn !== undefined) this.warn(ABANDONED, `${this.turn.name} has not finished`, this.turn.span);
     else if (isStored) {
       const deletion = this.state.deleteIfUnused(this.id.key);
       if (deletion !== undefined) await drainDeadline.wait("storedStop", ABORT_GRACE_MS, deletion);
@@ -492,8 +492,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       abortInEmptyContext(this.#controller, new DOMException("The object has to stop.", "AbortError"));
   }
 
-  warn(message: string, error: unknown): void {
-    const { key, type } = this.id;
-    this.#host.cluster.logger.warn({ object: type, key, error: messageOf(error) }, message);
+  warn(message: string, error: unknown, span?: TracePosition): void {
+    this.observer.warn(this.id, message, error, span);
   }
 }

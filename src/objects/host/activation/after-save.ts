@@ -23,7 +23,7 @@ interface Owner {
   /** Number of effects whose changes are saved but that are still in the run queue. Replies queue behind them. */
   deferredEffects: number;
   runUnqueued(name: string, callback: () => unknown): unknown;
-  warn(message: string, error: unknown): void;
+  warn(message: string, error: unknown, span: Span | undefined): void;
 }
 
 /** Replies to a call once all changes so far are saved. */
@@ -65,7 +65,7 @@ export function runWhenSaved(
           const run = (): unknown => effect(state?.readOnly() as never);
           runCaught(
             () => owner.runUnqueued("after", span === undefined ? run : () => span.enter(run)),
-            (error) => owner.warn(EFFECT_FAILED, error),
+            (error) => owner.warn(EFFECT_FAILED, error, span),
           );
           if (index === effects.length - 1) owner.account.releaseBacklog(bytes);
         });

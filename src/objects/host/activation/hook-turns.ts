@@ -5,15 +5,16 @@ import type { Alarm } from "./alarm.ts";
 interface HookOwner {
   readonly alarm: Alarm;
   readonly state: { readonly validationError: unknown };
+  readonly turn: Turn | undefined;
   readonly isEnding: boolean;
   end(forget: boolean): void;
-  warn(message: string, error: unknown): void;
+  warn(message: string, error: unknown, span?: Turn["span"]): void;
 }
 
 /** Creates the queue entry that runs a postponed `onStart`, after a call has repaired an invalid stored state. */
 export function deferredStartTurn(owner: HookOwner, { onStart }: AnyDefinition): Turn {
   const fail = (error: unknown): void => {
-    owner.warn("onStart of an object threw an error.", error);
+    owner.warn("onStart of an object threw an error.", error, owner.turn?.span);
     owner.end(false);
   };
   return hookTurn("onStart", { run: (self) => onStart?.(self), fail });

@@ -1,11 +1,12 @@
 import { InvalidArgumentError, messageOf } from "../../../kernel/errors.ts";
 import { evictOldest } from "../../../kernel/evict-oldest.ts";
+import type { Span } from "../../../runtime/tracer.ts";
 import type { Cluster } from "../../cluster.ts";
 import { textOfKey } from "../../shards.ts";
 import type { Claimed, ObjectId } from "../../store.ts";
 import { LateReply } from "../../stores/client/late-reply.ts";
 import { readClaim } from "../../stores/client/replies.ts";
-import { readTimeoutMs } from "../../stores/client/send-to-store.ts";
+import { readTimeoutMs, sendInSpan } from "../../stores/client/send-to-store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 
 /** Assumed size of a state until the first one has been loaded. */
@@ -20,6 +21,8 @@ const MAX_SLOW_OBJECTS = 10_000;
 const NOT_LOADED = "An object could not be loaded. Loading is retried while a caller is waiting.";
 
 interface LoadCallbacks {
+  /** The span of the load, which the loader ends. */
+  readonly span?: Span | undefined;
   isAwaited(): boolean;
   /** Called when an attempt fails. A retry may follow. */
   onFailed(error: unknown): void;
@@ -45,10 +48,31 @@ export class Loader {
    *
    * @throws InvalidArgumentError if the store rejects the id, which no retry can fix
    */
-  async load(
+  load(
     id: ObjectId,
     token: bigint | undefined,
-    { isAwaited, onFailed }: LoadCallbacks,
+    callbacks: LoadCallbacks,
+  ): Promise<Claimed | "full" | undefined> {
+    const { span } = callbacks;
+    if (span === undefined) return this.#load(id, token, callbacks);
+    let failure: unknown;
+    const onFailed = (error: unknown): void => {
+      failure = error;
+      callbacks.onFailed(error);
+    };
+    const loading = this.#load(id, token, { ...callbacks, onFailed });
+    loading.then(
+      // If the loader has given up, the span shows the store's last error.
+      (claimed) => (claimed === undefined && failure !== undefined ? span.fail(failure) : span.end()),
+      (error) => span.fail(error),
+    );
+    return loading;
+  }
+
+  async #load(
+    id: ObjectId,
+    token: bigint | undefined,
+    { isAwaited, onFailed, span }: LoadCallbacks,
   ): Promise<Claimed | "full" | undefined> {
     const { clock, logger, memory } = this.#cluster;
     const client = this.#client;
@@ -67,7 +91,7 @@ export class Loader {
         timeoutMs: () => readTimeoutMs(timeouts),
         send: (request) => {
           sent += 1;
-          return client.store.claim(id, token, request);
+          return sendInSpan(span, request, () => client.store.claim(id, token, request));
         },
         read: (reply) => this.#read(reply),
       });
@@ -87,7 +111,7 @@ export class Loader {
       late.expect(result, () => sent === tries);
       onFailed(result.failure);
       const { key, type } = id;
-      logger.warn({ object: type, key, error: messageOf(result.failure) }, NOT_LOADED);
+      logger.warn({ object: type, key, error: messageOf(result.failure) }, NOT_LOADED, span);
       await late.pause(clock, client.backoffMs(RETRY_MS, failures));
       failures += 1;
     }

@@ -1,12 +1,13 @@
 import { type Clock, monotonicNow } from "../../../kernel/clock.ts";
 import type { Outcome } from "../../../kernel/errors.ts";
+import { shareSpans, type WorkSpan } from "../../../runtime/span-context.ts";
 import type { Span } from "../../../runtime/tracer.ts";
 import type { ObjectCounts } from "../../counts.ts";
-import type { Claimed, ObjectId, ObjectRecord } from "../../store.ts";
+import type { Claimed, ObjectId, ObjectRecord, StoreRequest } from "../../store.ts";
 import type { StoreJob } from "../../stores/client/backlog.ts";
 import { LateReply } from "../../stores/client/late-reply.ts";
 import { readSave } from "../../stores/client/replies.ts";
-import { type StoreResult, saveTimeoutMs } from "../../stores/client/send-to-store.ts";
+import { type StoreResult, saveTimeoutMs, sendInSpan } from "../../stores/client/send-to-store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 import type { TypeObserver } from "../type-observer.ts";
 import { type Save, SaveTracker } from "./save-tracker.ts";
@@ -31,7 +32,7 @@ export interface SaverOwner {
   /** Called when a later owner has claimed the object, so that no further save can succeed. */
   onSuperseded(): void;
   /** Called when a save attempt fails. It will be retried. */
-  onSaveFailed(error: unknown): void;
+  onSaveFailed(error: unknown, span: WorkSpan | undefined): void;
 }
 
 /** The changes that the caller was waiting for were not saved, or may not have been. */
@@ -107,7 +108,7 @@ export class Saver {
   change(record: ObjectRecord | undefined): void {
     this.#tracker.change(record);
     const { id, observer, store, turn } = this.#owner;
-    if (store !== undefined && turn?.span !== undefined) observer.startSave(id, turn.span);
+    if (store !== undefined) observer.startSave(id, turn);
     if (store === undefined) {
       this.#tracker.begin();
       this.#confirm();
@@ -153,6 +154,7 @@ export class Saver {
     while (!tracker.isSaved && !tracker.isClosed) {
       let save: Save | undefined;
       let spans: readonly Span[] | undefined;
+      let span: WorkSpan | undefined;
       const sinceMs = monotonicNow(clock);
       this.#queued = {
         isRetry: false,
@@ -165,13 +167,14 @@ export class Saver {
           this.#queued = undefined;
           save = tracker.begin();
           spans = save && observer.takeSaves(id);
-          return save && client.store.save(id, this.#turn, save.seq, save.record, request);
+          span = spans && shareSpans(spans);
+          return save && this.#send(client, save, span, request);
         },
         read: readSave,
       };
       const first = await client.saves.submit(this.#queued);
       if (first === undefined || save === undefined) break;
-      const result = "answer" in first ? first.answer : await this.#retry(client, save, first);
+      const result = "answer" in first ? first.answer : await this.#retry(client, save, span, first);
       if (spans !== undefined) endSaves(spans, result === "saved");
       if (result === "saved") observer.metrics.saveLatency.record(monotonicNow(clock) - sinceMs);
       if (result === "saved") counts.saves += 1;
@@ -187,13 +190,24 @@ export class Saver {
     this.#isSaving = false;
   }
 
+  #send(
+    { store }: StoreClient,
+    { record, seq }: Save,
+    span: WorkSpan | undefined,
+    request: StoreRequest,
+  ): unknown {
+    return sendInSpan(span, request, () => store.save(this.#owner.id, this.#turn, seq, record, request));
+  }
+
   /** Retries a save until the store replies to any attempt, even one that timed out. Returns undefined if the saver has ended. */
   async #retry(
     client: StoreClient,
-    { record, seq }: Save,
+    save: Save,
+    span: WorkSpan | undefined,
     first: StoreResult<SaveResult>,
   ): Promise<SaveResult | undefined> {
-    const { clock, counts, id } = this.#owner;
+    const { clock, counts } = this.#owner;
+    const { record } = save;
     const late = new LateReply<SaveResult>();
     let timeouts = 0;
     const job: StoreJob<SaveResult> = {
@@ -203,14 +217,14 @@ export class Saver {
       timeoutMs: () => saveTimeoutMs(timeouts, bytesOf(record)),
       send: (request) => {
         this.#tracker.recordRetry();
-        return client.store.save(id, this.#turn, seq, record, request);
+        return this.#send(client, save, span, request);
       },
       read: readSave,
     };
     let attempt: StoreResult<SaveResult> | undefined = first;
     for (let failures = 0; attempt !== undefined && "failure" in attempt; failures += 1) {
       counts.failedSaves += 1;
-      this.#owner.onSaveFailed(attempt.failure);
+      this.#owner.onSaveFailed(attempt.failure, span);
       if (this.#isEnded) return undefined;
       if (attempt.late !== undefined) timeouts += 1;
       late.expect(attempt);

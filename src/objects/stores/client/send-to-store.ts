@@ -1,6 +1,7 @@
 import type { Clock } from "../../../kernel/clock.ts";
 import { exponentialBackoff } from "../../../kernel/random.ts";
 import { inEmptyContext } from "../../../kernel/user-code.ts";
+import { attachSpan, type WorkSpan } from "../../../runtime/span-context.ts";
 import type { StoreRequest } from "../../store.ts";
 import { STORE_TIMEOUT_MS, StoreDeadline, transferMs } from "../deadline.ts";
 
@@ -35,6 +36,13 @@ export type StoreResult<T> =
       readonly late?: Promise<{ readonly answer: T }>;
     };
 
+/** Calls a store within the span of a load or save. A store that batches requests finds the span with `spanOf(request)`. */
+export function sendInSpan(span: WorkSpan | undefined, request: StoreRequest, send: () => unknown): unknown {
+  if (span === undefined) return send();
+  attachSpan(request, span);
+  return span.enter(send);
+}
+
 /**
  * Sends one request with a deadline, and validates the reply. Never rejects, whatever the store does.
  *
@@ -57,7 +65,7 @@ export function sendToStore<T>(
       resolve({ failure, late });
     };
     const deadline = new StoreDeadline(clock, timeoutMs, onExpired, stalledMs);
-    // One save covers the calls of many callers, so it must not join the transaction or trace of one of them.
+    // The current context may be that of any caller, and a request must not join its transaction. See `sendInSpan` for traces.
     const run = async (): Promise<void> => {
       try {
         const answer = read(await inEmptyContext(() => send(deadline)));

@@ -1,6 +1,7 @@
 import { monotonicNow } from "../../../kernel/clock.ts";
 import { evictOldest } from "../../../kernel/evict-oldest.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
+import { inTraceOnly, shareSpans, spanOf, type WorkSpan } from "../../../runtime/span-context.ts";
 import type { ObjectRecord, StoreRequest } from "../../store.ts";
 import { StoreTimeoutError, transferMs } from "../deadline.ts";
 import type { EncodedId } from "../id.ts";
@@ -35,6 +36,7 @@ const MAX_SUSPECTS = 10_000;
 
 interface QueuedSave extends Save {
   readonly object: string;
+  readonly span: WorkSpan | undefined;
   readonly timeoutMs: number;
   readonly expiresAtMs: number;
   readonly resolve: (result: SaveResult) => void;
@@ -58,7 +60,8 @@ export class SaveQueue {
     this.#send = send;
   }
 
-  save({ id, record, seq, turn, wasLocked }: Save, { timeoutMs }: StoreRequest): Promise<SaveResult> {
+  save({ id, record, seq, turn, wasLocked }: Save, request: StoreRequest): Promise<SaveResult> {
+    const { timeoutMs } = request;
     return new Promise((resolve, reject) => {
       const object = `${id.type}\0${id.key}`;
       const expiresAtMs = monotonicNow(realClock) + timeoutMs;
@@ -69,6 +72,7 @@ export class SaveQueue {
         record,
         wasLocked,
         object,
+        span: spanOf(request),
         timeoutMs,
         expiresAtMs,
         resolve,
@@ -96,7 +100,10 @@ export class SaveQueue {
       this.#sendWaiting();
     });
     try {
-      const results = await withDeadline(timeoutOf(saves), (request) => this.#send(saves, request));
+      // The current context is that of whichever save made room for this batch.
+      const results = await inTraceOnly(shareSpans(saves.map(({ span }) => span)), () =>
+        withDeadline(timeoutOf(saves), (request) => this.#send(saves, request)),
+      );
       for (const [index, result] of results.entries()) saves[index]?.resolve(result);
       const cleared = saves.filter(({ object }) => this.#suspects.delete(object));
       if (cleared.length > 0) this.#suspectBatchSize = Math.min(MAX_SAVES, 2 * cleared.length);

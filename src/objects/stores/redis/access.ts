@@ -5,6 +5,7 @@ import type { Argument } from "../../../clients/redis/connection.ts";
 import { RedisConnection, toResult } from "../../../clients/redis/connection.ts";
 import { logIn } from "../../../clients/redis/login.ts";
 import { valueAt } from "../../../kernel/unknown-fields.ts";
+import { inEmptyContext } from "../../../kernel/user-code.ts";
 import { WarningFilter } from "../../../kernel/warning-filter.ts";
 import { realClock } from "../../../runtime/real-clock.ts";
 import { extendWhileReceiving, type RequestTime, withDeadline } from "../request.ts";
@@ -109,7 +110,8 @@ export class OwnConnection implements RedisAccess {
   }
 
   commands(): Promise<Commands> {
-    this.#commands ??= this.#dial();
+    // The connection outlives the request that opens it, so it must not keep that trace.
+    this.#commands ??= inEmptyContext(() => this.#dial());
     return this.#commands;
   }
 

@@ -1,4 +1,6 @@
+import { inTraceOnly, shareSpans, spanOf, type WorkSpan } from "../../../runtime/span-context.ts";
 import { STORE_TIMEOUT_MS } from "../deadline.ts";
+import type { RequestTime } from "../request.ts";
 import type { RedisAccess } from "./access.ts";
 import { RedisFailure } from "./failure.ts";
 import { numberOf } from "./replies.ts";
@@ -8,6 +10,7 @@ import type { Commands } from "./script.ts";
 const REPLICAS_MS = 2_000;
 
 interface QueuedWrite {
+  readonly span: WorkSpan | undefined;
   readonly send: (commands: Commands) => Promise<unknown>;
   readonly resolve: (answer: unknown) => void;
   readonly reject: (error: unknown) => void;
@@ -28,10 +31,10 @@ export class ReplicatedWrites {
     this.#replicas = replicas;
   }
 
-  write(send: (commands: Commands) => Promise<unknown>): Promise<unknown> {
+  write(request: RequestTime, send: (commands: Commands) => Promise<unknown>): Promise<unknown> {
     if (this.#replicas === 0) return this.#access.commands().then(send);
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ send, resolve, reject });
+      this.#waiting.push({ span: spanOf(request), send, resolve, reject });
       if (!this.#isRunning) void this.#run();
     });
   }
@@ -43,7 +46,8 @@ export class ReplicatedWrites {
       await undefined;
       const writes = this.#waiting.splice(0);
       try {
-        await this.#writeBatch(writes);
+        // The current context is that of the write that started this loop.
+        await inTraceOnly(shareSpans(writes.map(({ span }) => span)), () => this.#writeBatch(writes));
       } catch (error) {
         for (const { reject } of writes) reject(error);
       }
@@ -54,7 +58,9 @@ export class ReplicatedWrites {
   /** Sends the writes and their `WAIT` on one connection, because `WAIT` covers only its own connection's writes. */
   async #writeBatch(writes: readonly QueuedWrite[]): Promise<void> {
     const commands = await this.#access.commands();
-    const results = await Promise.allSettled(writes.map(({ send }) => send(commands)));
+    const results = await Promise.allSettled(
+      writes.map(({ send, span }) => inTraceOnly(span, () => send(commands))),
+    );
     const wait = { timeoutMs: REPLICAS_MS + STORE_TIMEOUT_MS };
     const confirmed = numberOf(await commands.command(wait, "WAIT", this.#replicas, REPLICAS_MS));
     if (confirmed < this.#replicas)

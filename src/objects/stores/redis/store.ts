@@ -149,7 +149,7 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
     send: Send<unknown>,
   ): Promise<unknown> {
     const run = (request: StoreRequest): Promise<unknown> => {
-      const write = () => this.#writes.write((commands) => send(commands, request));
+      const write = () => this.#writes.write(request, (commands) => send(commands, request));
       const checked = this.#checks.ensure(prefix, request);
       if (checked === undefined) return write();
       // Do not send a claim that the caller has abandoned, because it would take the object from its next owner.

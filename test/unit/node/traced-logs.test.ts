@@ -1,0 +1,99 @@
+import { AsyncLocalStorage } from "node:async_hooks";
+import { trace } from "@opentelemetry/api";
+import { expect, test } from "vitest";
+import { type ClusterNode, createPubSub, defineObject, memoryObjects } from "../../../src/index.ts";
+import { openTelemetry } from "../../../src/otel.ts";
+import { RecordedSpans } from "../../support/recorded-spans.ts";
+import { Shells } from "../../support/shells.ts";
+
+const fail = (): never => {
+  throw new Error("no");
+};
+
+type Act = (node: ClusterNode, slowly: () => Promise<void>) => unknown;
+
+function cartOf(
+  node: ClusterNode,
+  slowly: () => Promise<void>,
+  failing?: "claim" | "save",
+  isSlowStart = false,
+) {
+  const Cart = defineObject("cart", {
+    state: async () => ({ items: 0, started: isSlowStart && (await slowly()) }),
+    calls: { add: (self) => ++self.state.items, fail, slowly, effect: (self) => self.after(fail) },
+  });
+  const inner = memoryObjects();
+  let hasFailed = false;
+  const check = (method: string): void => {
+    if (method !== failing || hasFailed) return;
+    hasFailed = true;
+    fail();
+  };
+  node.host(Cart, {
+    store: {
+      claim: async (...args) => check("claim") ?? inner.claim(...args),
+      save: async (...args) => check("save") ?? inner.save(...args),
+      due: (...args) => inner.due(...args),
+    },
+  });
+  return node.object(Cart, "ann", { timeoutMs: 60_000 });
+}
+
+test.each<[line: string, span: string, Act]>([
+  ["A handler threw", "process", (node) => node.send(node.spawn(fail).pid, 1)],
+  ["A handler threw", "process", (node) => node.send(node.spawn(async () => fail()).pid, 1)],
+  ["The callback handler", "process", (node, slowly) => node.send(node.spawn(slowly).pid, 1)],
+  ["A call failed", "process/call", (node) => node.call(node.spawn(fail).pid, 1)],
+  [
+    "A mailbox is full",
+    "send",
+    (node) => {
+      const { pid } = node.spawn(() => undefined, { mailbox: 1 });
+      for (const message of [1, 2]) node.send(pid, message);
+    },
+  ],
+  [
+    "A listener of a topic",
+    "process",
+    (node) => {
+      createPubSub(node).subscribe("news", fail);
+      createPubSub(node).broadcast("news", 1);
+    },
+  ],
+  ["A call failed", "cart/fail", (...args) => cartOf(...args).fail()],
+  [
+    "A call failed",
+    "cart/fail",
+    (node, slowly) => cartOf(node, slowly) && node.call({ object: "cart", key: "ann" }, { call: "fail" }),
+  ],
+  [
+    "A one-way message",
+    "cart/fail",
+    (node, slowly) => cartOf(node, slowly) && node.send({ object: "cart", key: "ann" }, { call: "fail" }),
+  ],
+  ["The callback cart.slowly", "cart/slowly", (...args) => cartOf(...args).slowly()],
+  ["The callback cart.state", "cart/add", (...args) => cartOf(...args, undefined, true).add()],
+  ["A self.after() callback", "cart/effect", (...args) => cartOf(...args).effect()],
+  ["An object could not be loaded", "load cart", (...args) => cartOf(...args, "claim").add()],
+  ["An object could not be saved", "save cart", (...args) => cartOf(...args, "save").add()],
+])('"%s" is logged in the span %s, and in no other context', async (line, span, act) => {
+  const spans = new RecordedSpans();
+  const transaction = new AsyncLocalStorage<string>();
+  const lines: [spanId: string | undefined, transaction: string | undefined][] = [];
+  const log = (_details: object, message: string): void => {
+    if (message.startsWith(line))
+      lines.push([trace.getActiveSpan()?.spanContext().spanId, transaction.getStore()]);
+  };
+  const shells = new Shells("logs");
+  const node = await shells.start("a", {
+    telemetry: openTelemetry(),
+    logger: { debug: log, info: log, warn: log, error: log },
+    limits: { slowCallbackMs: 500 },
+  });
+  const slowly = () => new Promise<void>((resolve) => shells.clock.after(1_000, resolve));
+  transaction.run("open", () => spans.within("request", () => act(node, slowly))).catch(() => undefined);
+  await shells.run(3_000);
+  expect(lines.map(([spanId, open]) => [spans.placeOf(spanId), open])).toEqual([
+    [`request: ${span}`, undefined],
+  ]);
+});

@@ -16,7 +16,7 @@ export function createMetrics(
 ): Registry {
   const registry = new Registry();
   // Optional, because default metrics cover the whole OS process, and their collectors run until it exits.
-  if (withProcessMetrics) collectDefaultMetrics({ register: registry, prefix: PREFIX });
+  if (withProcessMetrics) addProcessMetrics(registry);
   const metricFactory =
     (Metric: typeof Gauge<string> | typeof Counter<string>, ending = ""): AddMetric =>
     (name, help, collect, ...labelNames) => {
@@ -40,6 +40,13 @@ export function createMetrics(
   addCallMetrics(registry, () => parts.node.stats());
   addService(parts, webSockets, gauge, counter);
   return registry;
+}
+
+function addProcessMetrics(registry: Registry): void {
+  collectDefaultMetrics({ register: registry, prefix: PREFIX });
+  // Prometheus reserves the ending `_total` for counters. Each of these gauges is the sum of the one without that ending.
+  for (const what of ["handles", "requests", "resources"])
+    registry.removeSingleMetric(`${PREFIX}nodejs_active_${what}_total`);
 }
 
 type AddMetric = (name: string, help: string, collect: Collect, ...labelNames: readonly string[]) => void;

@@ -1,7 +1,9 @@
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, pause } from "../kernel/clock.ts";
 import { messageOf } from "../kernel/errors.ts";
 import { asInternal } from "../kernel/internal.ts";
+import { quote } from "../kernel/quote.ts";
 import type { ClusterNode, Scope } from "../node/types.ts";
+import { groupOf, hostMetaOf } from "../objects/host-meta.ts";
 import type { Process } from "../runtime/types.ts";
 
 /** The result of one readiness check. */
@@ -19,6 +21,8 @@ interface Health {
 /** How long a readiness result is cached, because the checks are not free. */
 const CACHE_MS = 500;
 const CHECK_TIMEOUT_MS = 2_000;
+/** A check right after `host()` waits this long for the store's first answer, so that a healthy node is ready at once. */
+const STORE_WAIT = { polls: 25, everyMs: 20 } as const;
 /** The scope in which a service registers for its self-check call. It keeps that name out of users' name lists. */
 export const SERVICE_SCOPE = "rollcall.service";
 
@@ -97,7 +101,7 @@ export class Readiness {
   async #check(): Promise<Health> {
     if (this.#isLeaving)
       return { ready: false, checks: [{ name: "staying", ok: false, detail: "The node is shutting down." }] };
-    const checks = await Promise.all([
+    const checks: Check[] = await Promise.all([
       check("bus", "The bus accepts messages.", () => this.#node.flushed({ timeoutMs: CHECK_TIMEOUT_MS })),
       check("self", "The node answers a call to itself.", () =>
         this.#node.call(
@@ -109,6 +113,7 @@ export class Readiness {
       this.#checkTables(),
       this.#checkLeases(),
     ]);
+    checks.push(...(await this.#checkStores()));
     return { ready: checks.every(({ ok }) => ok), checks };
   }
 
@@ -121,6 +126,20 @@ export class Readiness {
     const reachable = others.filter(({ state }) => state === "up").length;
     const detail = `${reachable} of ${others.length} other nodes are reachable.`;
     return { name: "tables", ok: others.length <= 1 || reachable > 0, detail };
+  }
+
+  /** Fails only until a store's first answer. A later outage hits all nodes, and taking them all out of service would not help. */
+  async #checkStores(): Promise<readonly Check[]> {
+    const result = await check("stores", "", async () => {
+      const awaitsStore = (type: string): boolean =>
+        this.#node.groups.localMembers(groupOf(type)).some((host) => hostMetaOf(host)?.awaitsStore === true);
+      const types = Object.keys(this.#node.stats().objects.byType);
+      for (let poll = 0; poll < STORE_WAIT.polls && types.some(awaitsStore); poll += 1)
+        await pause(this.#clock, STORE_WAIT.everyMs);
+      const type = types.find(awaitsStore);
+      if (type !== undefined) throw new Error(`The store of type ${quote(type)} has not answered yet.`);
+    });
+    return result.ok ? [] : [result];
   }
 
   #checkLeases(): Check {

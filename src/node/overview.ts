@@ -38,7 +38,7 @@ export interface ObjectTypeView {
 export interface ObjectHostView {
   readonly node: NodeId;
   readonly deployment: number;
-  /** False while the host is leaving or, for strict objects, while it cannot reach a majority of the lease servers. */
+  /** False while the host is leaving, waits for its store's first answer, or cannot get the leases of strict objects. */
   readonly ready: boolean;
   readonly shards: number;
   /** The number of active objects. Null if the host did not reply. */

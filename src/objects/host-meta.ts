@@ -10,8 +10,8 @@ export interface HostMeta {
   /** True if the host uses a store, so that states outlive the nodes. */
   readonly isStored: boolean;
   /**
-   * True if the host can take shards. False while it is leaving, or if it hosts strict objects and cannot reach the lease
-   * servers.
+   * True if the host can take shards. False while it is leaving, if it hosts strict objects and cannot reach the lease
+   * servers, or if it awaits its store while another host can serve.
    */
   readonly isAble: boolean;
   /** True if the host's definition has `together`. Missing for nodes of earlier versions. */
@@ -20,6 +20,8 @@ export interface HostMeta {
   readonly hasServed?: boolean;
   /** The `version` of the host's definition. Missing for nodes of earlier versions, which have no requests about states. */
   readonly stateVersion?: number;
+  /** Set until the host's store has answered it. Missing for nodes of earlier versions, which do not check. */
+  readonly awaitsStore?: true;
 }
 
 export const TOGETHER_DIFFERS =
@@ -48,7 +50,8 @@ export function displayHostMeta(group: string, meta: unknown): object | undefine
 /** Parses a group member's metadata. Returns undefined if it is not valid host metadata. */
 export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefined {
   if (typeof meta !== "object" || meta === null) return undefined;
-  const { deployment, hasServed, hasTogether, isAble, isStored, shards, strict } = meta as Partial<HostMeta>;
+  const { awaitsStore, deployment, hasServed, hasTogether, isAble, isStored, shards, strict } =
+    meta as Partial<HostMeta>;
   if (!(shards instanceof Uint8Array) || shards.length !== SHARDS / 8) return undefined;
   if (typeof deployment !== "number") return undefined;
   return {
@@ -59,5 +62,6 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     isAble: isAble === true,
     ...(typeof hasServed === "boolean" && { hasServed }),
     ...(typeof hasTogether === "boolean" && { hasTogether }),
+    ...(awaitsStore === true && { awaitsStore }),
   };
 }

@@ -49,7 +49,7 @@ function checkStore(type: string, hosts: readonly ObjectHostView[]): readonly Fi
       return fail(
         "objects",
         `The store of type ${type} is unreachable from ${nodes}: ${reason}`,
-        "Start the store, or correct its address, login or network. Objects work again as soon as it answers.",
+        "Start the store, or correct its address, login, permissions or network. Objects work again as soon as it answers.",
       );
     return fail(
       "objects",

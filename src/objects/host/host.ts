@@ -1,4 +1,4 @@
-import { type Cancel, type Clock, monotonicNow, pause } from "../../kernel/clock.ts";
+import type { Clock } from "../../kernel/clock.ts";
 import { messageOf, ObjectMovedError } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal.ts";
@@ -6,7 +6,7 @@ import type { ByteLimit } from "../../kernel/value-walk.ts";
 import type { HandlerContext, Process } from "../../runtime/types.ts";
 import type { Cluster, NodeChange } from "../cluster.ts";
 import { type CycleProbe, continueCycleSearch } from "../deadlock-detector.ts";
-import { groupOf, type HostMeta, hostMetaOf, TOGETHER_DIFFERS } from "../host-meta.ts";
+import { groupOf, hostMetaOf, TOGETHER_DIFFERS } from "../host-meta.ts";
 import {
   CALL,
   type CallLink,
@@ -28,7 +28,7 @@ import {
   WAKE,
 } from "../messages.ts";
 import { Placement } from "../placement.ts";
-import { bitsOf, checkKey, SHARDS, shardOfObject, textOfKey } from "../shards.ts";
+import { checkKey, SHARDS, shardOfObject, textOfKey } from "../shards.ts";
 import type { Key, ObjectId } from "../store.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
 import type { AnyDefinition, StopReason } from "../types.ts";
@@ -37,7 +37,9 @@ import type { ActivationHost } from "./activation/activation-host.ts";
 import { timeoutRefusal } from "./activation/turn-backlog.ts";
 import { AlarmSearch, type AlarmSearchOwner } from "./alarm-search.ts";
 import { Handover } from "./handover.ts";
+import type { HostSettings } from "./host-settings.ts";
 import { IncomingCall } from "./incoming-call.ts";
+import { Membership, type MembershipHost } from "./membership.ts";
 import { ObjectTable, type ObjectTableHost } from "./object-table.ts";
 import { Ownership } from "./ownership.ts";
 import { SentBackCalls } from "./sent-back-calls.ts";
@@ -45,31 +47,19 @@ import { ShardCloser, type ShardCloserHost } from "./shard-closer.ts";
 import { SplitDetector } from "./split-detector.ts";
 import { StateRequests } from "./states/state-requests.ts";
 import { reportWithStore } from "./store-check.ts";
+import type { StoreProbe } from "./store-probe.ts";
 import { TypeObserver } from "./type-observer.ts";
 
-/** Ownership changes within this window are published in one update. */
-const PUBLISH_DELAY_MS = 2;
 /** How long a leaving host waits for other nodes to learn of it, so that they can queue for its shards. */
 const LEAVE_NOTICE_MS = 500;
-/** How often to check that this node can run strict objects, and how long it may be disconnected from the bus. */
-const CHECK_MS = 1_000;
-const MAX_OFFLINE_MS = 10_000;
 /** Effectively unlimited, so that calls wait in their objects' queues and not in the mailbox of the host process. */
 const HOST_CONCURRENCY = 1_000_000;
 
 type HostedObjects = Pick<ActivationHost<Activation>, "object" | "probe"> &
   Pick<ShardCloserHost, "hasPendingStopsOnNode">;
 
-export interface HostSettings {
-  readonly type: string;
-  readonly definition: AnyDefinition;
-  readonly store: StoreClient | undefined;
-  readonly maxObjects: number;
-  readonly deployment: number;
-}
-
 /** Hosts the objects of one type on this node. */
-export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserHost {
+export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserHost, MembershipHost {
   readonly cluster: Cluster;
   readonly definition: AnyDefinition;
   readonly store: StoreClient | undefined;
@@ -84,22 +74,19 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   readonly #process: Process;
   readonly #ownership: Ownership;
   readonly #unwatch: readonly (() => void)[];
-  readonly #closing = new AbortController();
+  readonly #membership: Membership;
   readonly hasPendingStopsOnNode: () => boolean;
   readonly #closer = new ShardCloser(this);
   readonly #handover: Handover;
   /** Set when the host starts to leave. Resolves when it stops taking new shards. */
   finalStops: Promise<void> | undefined;
   #closed: Promise<void> | undefined;
-  #cancelPublish: Cancel | undefined;
   readonly #placement: Placement;
   readonly #alarms: AlarmSearch | undefined;
   readonly #refusals = new SentBackCalls();
   readonly #splits: SplitDetector;
   readonly #states: StateRequests;
   #rejoins: number;
-  #isAvailable = true;
-  #hasServed = false;
 
   constructor(cluster: Cluster, objects: HostedObjects, settings: HostSettings) {
     this.cluster = cluster;
@@ -120,12 +107,13 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
       ...asInternal({ concurrency: HOST_CONCURRENCY }),
       onNotice: (notice) => (notice.kind === "draining" ? this.close() : this.#ownership.onNotice(notice)),
     });
+    this.#membership = new Membership(this, settings, this.#process);
     this.#ownership = new Ownership({
       cluster,
       type: settings.type,
       strict: settings.definition.strict === true,
       process: this.#process,
-      onChanged: () => this.#publishSoon(),
+      onChanged: () => this.#membership.publishSoon(),
       close: async (shard, why, isVoluntary, winner) =>
         this.#handover.handOver(shard, await this.#closer.close(shard, why, isVoluntary), winner),
       isBusy: (shard) => this.table.slotsOf(shard).some((slot) => slot.isRunningHook),
@@ -144,21 +132,17 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
       ...{ ...shards, cluster, settings, table: this.table },
       onTaken: (shard) => this.#alarms?.invalidate(shard),
     });
-    cluster.join(this.#group, this.#process, this.#meta());
+    this.#membership.join();
     this.#unwatch = [
       cluster.watch(this.#group, () => this.#assign()),
       cluster.watchNodes((change) => this.#nodeChanged(change)),
     ];
     this.#assign();
     // The node may stop without draining first.
-    void this.#process.exited.then(() => {
-      this.#closing.abort();
-      this.table.abandon();
-    });
-    if (this.definition.strict === true) void this.#monitorHealth();
+    void this.#process.exited.then(() => this.table.abandon());
     if (this.store !== undefined && this.definition.onAlarm !== undefined) {
       this.#alarms = new AlarmSearch(this, settings.type, this.store);
-      void this.#alarms.run(this.#closing.signal);
+      void this.#alarms.run(this.#membership.closing);
     }
   }
 
@@ -191,7 +175,7 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   }
 
   onWithdrawn(): void {
-    this.#publishSoon();
+    this.#membership.publishSoon();
   }
 
   checkReachable(caller: ObjectId, { key, type }: Pick<ObjectId, "key" | "type">): void {
@@ -217,8 +201,15 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   }
 
   get isLastHost(): boolean {
-    const able = this.cluster.hosts(this.#group).filter((host) => hostMetaOf(host)?.isAble === true);
-    return able.length === 1 && able[0]?.pid === this.#process.pid && !this.#process.signal.aborted;
+    return this.#membership.isLastHost;
+  }
+
+  get awaitsStore(): boolean {
+    return this.#membership.awaitsStore;
+  }
+
+  get storeProbe(): StoreProbe | undefined {
+    return this.#membership.storeProbe;
   }
 
   get clock(): Clock {
@@ -263,56 +254,8 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     return groupOf(this.#settings.type);
   }
 
-  #meta(): HostMeta {
-    const owned = this.#ownership?.owned ?? [];
-    this.#hasServed ||= owned.length > 0;
-    return {
-      hasServed: this.#hasServed,
-      stateVersion: this.definition.version ?? 1,
-      shards: bitsOf(owned.filter((shard) => !this.isWithdrawn(shard))),
-      deployment: this.#settings.deployment,
-      strict: this.definition.strict === true,
-      isStored: this.store !== undefined,
-      hasTogether: this.definition.together !== undefined,
-      isAble: this.#isAvailable && !this.#closing.signal.aborted,
-    };
-  }
-
-  /**
-   * Marks this host unavailable while it cannot get leases, so that its shards go to hosts that can. Does the same while it is
-   * disconnected from the bus, where it would keep its leases although its objects are unreachable. Never rejects.
-   */
-  async #monitorHealth(): Promise<void> {
-    const { clock } = this.cluster;
-    let reachedAtMs = monotonicNow(clock);
-    let hasOthers = false;
-    while (!this.#closing.signal.aborted) {
-      await pause(clock, CHECK_MS, this.#closing.signal);
-      const nowMs = monotonicNow(clock);
-      if (this.cluster.isConnected()) {
-        reachedAtMs = nowMs;
-        hasOthers = this.cluster.hosts(this.#group).length > 1;
-      }
-      // If there are no other hosts, giving up the shards would not help.
-      const isCutOff = hasOthers && nowMs - reachedAtMs >= MAX_OFFLINE_MS;
-      const isAble = this.cluster.canLease() && !isCutOff;
-      if (isAble === this.#isAvailable) continue;
-      this.#isAvailable = isAble;
-      this.#publish();
-    }
-  }
-
-  #publishSoon(): void {
-    this.#cancelPublish ??= this.cluster.clock.after(PUBLISH_DELAY_MS, () => this.#publish());
-  }
-
-  #publish(): void {
-    this.#cancelPublish?.();
-    this.#cancelPublish = undefined;
-    if (!this.#process.signal.aborted) this.cluster.update(this.#group, this.#process, this.#meta());
-  }
-
   #assign(): void {
+    this.#membership.onHostsChanged();
     const hosts = this.cluster.hosts(this.#group);
     if (this.#splits.recordHosts(hosts)) this.#reloadObjects();
     else this.#checkRejoins();
@@ -327,7 +270,8 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     const own = Array.from({ length: SHARDS }, (_, shard) => shard).filter(
       (shard) => this.#placement.assignedTo(shard)?.pid === this.#process.pid,
     );
-    this.#ownership.assign(new Set(own));
+    // A host without a working store has no running objects to keep, and fails the calls that reach it.
+    this.#ownership.assign(new Set(own), this.storeProbe?.status === "silent");
   }
 
   /**
@@ -424,7 +368,8 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   #report(checksStore: boolean): HostReply | Promise<HostReply> {
     const { table } = this;
     const report = { active: table.active, awaited: this.#ownership.awaited, failing: table.failing() };
-    return checksStore ? reportWithStore(report, this.#settings, this.cluster.clock) : [VALUE, report];
+    if (!checksStore) return [VALUE, report];
+    return reportWithStore(report, this.#settings, this.cluster.clock, this.storeProbe?.failure);
   }
 
   #shardOf(key: Key): number {
@@ -477,18 +422,15 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     // Defer, because a drain notifies all hosts of this node in the same tick.
     this.finalStops = Promise.resolve().then(() => this.#closer.stopAsLastHost());
     await this.finalStops;
-    this.#closing.abort();
-    this.#publish();
+    this.#membership.close();
     const propagated = async (): Promise<void> => this.cluster.settled().catch(() => undefined);
     await this.cluster.drainDeadline.wait("calls", LEAVE_NOTICE_MS, propagated());
     await this.#ownership.leave("drained");
     if (this.#process.signal.aborted) return;
-    this.#publish();
-    this.cluster.leave(this.#group, this.#process);
+    this.#membership.leave();
     // Nodes that have not yet seen this host leave may still send calls. After two round trips, all of those have been answered.
     await propagated();
     await propagated();
-    this.#cancelPublish?.();
     for (const unwatch of this.#unwatch) unwatch();
     this.#process.exit();
   }

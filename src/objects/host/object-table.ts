@@ -24,6 +24,7 @@ import { mergeState } from "./merge-state.ts";
 import { type PendingRequest, StartingObject } from "./starting-object.ts";
 import { StateChange } from "./states/state-change.ts";
 import { StoreAdmission } from "./store-admission.ts";
+import type { StoreProbe } from "./store-probe.ts";
 
 /** The search for idle objects is spread over this many steps, so that thousands do not stop at once. */
 const SWEEPS = 32;
@@ -39,6 +40,7 @@ export interface ObjectTableHost extends ActivationHost<Activation> {
   accepts(shard: number, chain: readonly CallLink[]): boolean;
   tokenOf(shard: number): bigint | undefined;
   readonly maxObjects: number;
+  readonly storeProbe: StoreProbe | undefined;
 }
 
 /** The objects of one type that run on this node. */
@@ -422,12 +424,14 @@ export class ObjectTable {
         isAwaited: () => starting.turns.some((request) => request.isAwaited()),
         onFailed: (error) => {
           starting.failure = error;
+          this.#host.storeProbe?.onLoadFailed(error);
           this.#failures.failed(text, error, false);
           // Keys that the store cannot load must not block the alarms of others.
           this.#alarmStarts.loaded(text);
         },
       });
       const claimed = await loading;
+      if (typeof claimed === "object") this.#host.storeProbe?.onLoaded();
       if (claimed === "full" || claimed?.record === undefined) return claimed;
       return { turn: claimed.turn, record: ownCopy(claimed.record) };
     } finally {

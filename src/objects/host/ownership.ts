@@ -142,9 +142,10 @@ export class Ownership {
     return this.#assigned;
   }
 
-  assign(shards: ReadonlySet<number>): void {
+  /** @param isUrgent true to release the other shards at once */
+  assign(shards: ReadonlySet<number>, isUrgent: boolean): void {
     this.#assigned = shards;
-    this.#assignedAtMs = this.#nowMs;
+    this.#assignedAtMs = isUrgent ? Number.NEGATIVE_INFINITY : this.#nowMs;
     this.#reconcile();
   }
 

@@ -38,6 +38,8 @@ export interface ShardCloserHost {
   /** True if some object is running a call or hook, or has an `onStop` to run. */
   readonly hasObjectsToStop: boolean;
   readonly owned: readonly number[];
+  /** True if the store has not answered this host yet, so that it cannot serve any object. */
+  readonly awaitsStore: boolean;
   /** True if no other node can take this type's objects. */
   readonly isLastHost: boolean;
   /** True if calls or `onStop` hooks have yet to finish in any object type that this node is giving up. */
@@ -186,7 +188,7 @@ export class ShardCloser {
     const waitFor = async (slow: readonly Slot[], finishMs: number): Promise<void> => {
       // If the store is slow repeatedly, it is slow for all objects, and serving them would only add to the wait.
       const helps = pauses <= 1 || slow.some((slot) => slot.isRunningHook);
-      const serves = closing.isVoluntary && helps && this.#nowMs < serveUntilMs;
+      const serves = closing.isVoluntary && helps && !this.#host.awaitsStore && this.#nowMs < serveUntilMs;
       if (serves) setGate("open");
       let left = slow.length;
       // Close the gate before calls queued on the last slow object can restart it here.

@@ -11,14 +11,22 @@ const MIN_FAILURES = 3;
 /** A failure is outdated after this long. A save that still fails is retried within 5 s. */
 const RECENT_MS = 10_000;
 
-/** Replies with a host's report, and with the result of a check of its store. Never rejects. */
+/**
+ * Replies with a host's report, and with the result of a check of its store. Never rejects.
+ *
+ * @param probeFailure why the store has never answered this host
+ */
 export async function reportWithStore(
   report: HostReport,
   { type, store: client }: { readonly type: string; readonly store: StoreClient | undefined },
   clock: Clock,
+  probeFailure: string | undefined,
 ): Promise<HostReply> {
   if (client === undefined) return [VALUE, report];
-  const storeFailure = (await checkReach(type, client, clock)) ?? checkStreaks(client, clock);
+  const storeFailure: StoreFailure | undefined =
+    probeFailure === undefined
+      ? ((await checkReach(type, client, clock)) ?? checkStreaks(client, clock))
+      : { request: "check", reason: probeFailure };
   return [VALUE, storeFailure === undefined ? report : { ...report, storeFailure }];
 }
 

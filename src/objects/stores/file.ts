@@ -28,7 +28,7 @@ import {
 import { KeyLister } from "./file/key-lister.ts";
 import { FIRST_MARK, markName, obsoleteStateFiles } from "./file/mark.ts";
 import { ObjectFolder } from "./file/object-folder.ts";
-import { checkType, decodeKey, encodeId } from "./id.ts";
+import { checkType, decodeKey, encodeId, TAKES_ANY_KEY } from "./id.ts";
 
 /** Limit on concurrent operations. Each has one file open, and most systems allow a process 1,024. Node.js works on 4 at a time. */
 const MAX_CONCURRENT = 64;
@@ -62,6 +62,7 @@ interface DueAlarm {
  * `<type>/alarms-<shard>/` has an empty file for each object that may have an alarm, so that a search need not scan the others.
  */
 class FileObjects implements ObjectStore {
+  readonly [TAKES_ANY_KEY] = true;
   readonly #folder: string;
   readonly #semaphore = new Semaphore(MAX_CONCURRENT);
   readonly #syncs = new SharedSyncs();

@@ -41,3 +41,6 @@ export function encodePrefixes(prefix: string): readonly [string, string] {
   const start = JSON.stringify(prefix).slice(0, -1);
   return [start, `[${start}`];
 }
+
+/** Marks Rollcall's own stores, in which a host may claim a key of its own to test them. Shared by all copies of this package. */
+export const TAKES_ANY_KEY: unique symbol = Symbol.for("rollcall.takesAnyKey");

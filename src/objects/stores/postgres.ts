@@ -9,7 +9,7 @@ import type {
   ObjectStore,
   StoreRequest,
 } from "../store.ts";
-import { checkType, decodeKey, encodeId, encodePrefixes } from "./id.ts";
+import { checkType, decodeKey, encodeId, encodePrefixes, TAKES_ANY_KEY } from "./id.ts";
 import type { PostgresPool } from "./postgres/connections.ts";
 import { Database } from "./postgres/database.ts";
 import { asLocked, LOCKED, retryWhileLocked } from "./postgres/locks.ts";
@@ -41,6 +41,7 @@ export function postgresObjects(pool: PostgresPool, options: PostgresObjectsOpti
 }
 
 class PostgresObjects implements ObjectStore {
+  readonly [TAKES_ANY_KEY] = true;
   readonly #database: Database;
   readonly #statements: Statements;
   readonly #saves = new SaveQueue((saves, request) => this.#sendSaves(saves, request));

@@ -10,7 +10,7 @@ import type {
   ObjectStore,
   StoreRequest,
 } from "../../store.ts";
-import { checkType, decodeKey, encodeId } from "../id.ts";
+import { checkType, decodeKey, encodeId, TAKES_ANY_KEY } from "../id.ts";
 import { withRequest } from "../request.ts";
 import type { RedisAccess } from "./access.ts";
 import { ServerChecks } from "./checks.ts";
@@ -26,6 +26,7 @@ import { CLAIM, type Commands, DUE_SHARDS, KEY_PREFIX, PEEK, runScript, SAVE } f
  * an alarm is set atomically with its state.
  */
 export class RedisObjectStore implements ObjectStore, AsyncDisposable {
+  readonly [TAKES_ANY_KEY] = true;
   readonly #access: RedisAccess;
   readonly #checks: ServerChecks;
   readonly #writes: ReplicatedWrites;

@@ -13,7 +13,7 @@ import type {
   StoreRequest,
 } from "../../store.ts";
 import { DamageCollector, DamagedError, damaged } from "../damage.ts";
-import { checkType, decodeKey, encodeId, hasPrefix } from "../id.ts";
+import { checkType, decodeKey, encodeId, hasPrefix, TAKES_ANY_KEY } from "../id.ts";
 import { withRequest } from "../request.ts";
 import { type AlarmEntry, entriesBefore, entryName, findDueShards, shardFolder } from "./alarm-index.ts";
 import { type Decoded, decodeBody, encodeBody, type FileHeader, recordOf } from "./body.ts";
@@ -49,6 +49,7 @@ interface CachedHeader {
  * cannot be written atomically, so an entry is valid only if the object's header refers to it.
  */
 export class S3ObjectStore implements ObjectStore {
+  readonly [TAKES_ANY_KEY] = true;
   readonly #bucket: BucketFiles;
   readonly #random: Random;
   /** The last ETag and header written for each file, oldest write first. */

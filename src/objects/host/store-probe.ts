@@ -1,0 +1,132 @@
+import { monotonicNow, pause } from "../../kernel/clock.ts";
+import { InvalidArgumentError } from "../../kernel/errors.ts";
+import type { Cluster } from "../cluster.ts";
+import { reasonOf, STORE_CHECK_MS } from "../host-report.ts";
+import { shardOf } from "../shards.ts";
+import type { StoreRequest } from "../store.ts";
+import { STORE_MS, type StoreResult, sendToStore } from "../stores/client/send-to-store.ts";
+import type { StoreClient } from "../stores/client/store-client.ts";
+import { isDamage } from "../stores/damage.ts";
+import { TAKES_ANY_KEY } from "../stores/id.ts";
+
+/** The key that a probe claims. It never gets a state, so no listing or export shows it. */
+const PROBE_KEY = "rollcall.store-probe";
+/** Hosts that start together get this long for their first answer, before those that have one take their shards. */
+const PATIENCE_MS = 1_000;
+const RETRY_MS = { first: 100, last: 2_000 } as const;
+const WARN_EVERY_MS = 30_000;
+
+const NO_ANSWER =
+  "The store of an object type has never answered this node, so it leaves the objects to hosts whose store works. Check the store's address, login and permissions.";
+
+interface StoreProbeOptions {
+  readonly cluster: Cluster;
+  readonly type: string;
+  readonly client: StoreClient;
+  /** Aborts when the host has left. */
+  readonly signal: AbortSignal;
+  /** True if another host, whose store has answered, can take the shards. */
+  hasWorkingPeer(): boolean;
+  onChanged(): void;
+}
+
+/**
+ * Finds out whether a new host's store works, by asking it until it answers.
+ *
+ * Only a claim shows that objects can be loaded: a search also succeeds without the right to write, and a user's `due` may be a
+ * stub. But a user's store may not expect a foreign key. So it is trusted after a search, and gets a claim only once a search has
+ * failed, or the first load has failed while another host could serve.
+ */
+export class StoreProbe {
+  /** `silent`: the store has failed, or has kept the host waiting. */
+  status: "asked" | "silent" | "answered" = "asked";
+  /** Why the last probe failed, until the store answers. */
+  failure: string | undefined;
+  readonly #options: StoreProbeOptions;
+  #needsClaim: boolean;
+  #hasClaimed = false;
+  /** Aborts when the store has answered. Undefined if no probe is running. */
+  #running: AbortController | undefined;
+  #warnedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(options: StoreProbeOptions) {
+    this.#options = options;
+    this.#needsClaim = TAKES_ANY_KEY in options.client.store;
+  }
+
+  start(): void {
+    if (this.#running !== undefined) return;
+    this.#running = new AbortController();
+    void this.#run(this.#running.signal);
+  }
+
+  onLoaded(): void {
+    if (this.#hasClaimed) return;
+    this.#hasClaimed = true;
+    this.#onAnswered();
+  }
+
+  onLoadFailed(error: unknown): void {
+    if (this.#hasClaimed || isDamage(error) || !this.#options.hasWorkingPeer()) return;
+    this.#needsClaim = true;
+    this.start();
+  }
+
+  /** Never rejects. */
+  async #run(answered: AbortSignal): Promise<void> {
+    const { client, cluster, signal, type } = this.#options;
+    const id = { type, key: PROBE_KEY, shard: shardOf(type, PROBE_KEY) };
+    const isOver = (): boolean => answered.aborted || signal.aborted;
+    const cancel = cluster.clock.after(PATIENCE_MS, () => this.#setStatus("silent"));
+    answered.addEventListener("abort", cancel);
+    for (let failures = 0; !isOver(); failures += 1) {
+      if (!this.#needsClaim) {
+        const search = (request: StoreRequest): unknown => client.store.due(type, 0, 0, 1, request);
+        const onAnswer = (): unknown => this.#needsClaim || this.#onAnswered();
+        await this.#ask(STORE_CHECK_MS, search, onAnswer);
+        if (isOver()) break;
+      }
+      const claim = (request: StoreRequest): unknown => client.store.claim(id, undefined, request);
+      const result = await this.#ask(STORE_MS, claim, () => this.onLoaded());
+      if (isOver()) break;
+      if ("failure" in result) this.#onFailed(result.failure);
+      await pause(cluster.clock, client.backoffMs(RETRY_MS, failures), signal);
+    }
+    cancel();
+  }
+
+  /** Sends a request past the queues. Any reply counts, also a late one, and so does a complaint about the key alone. */
+  async #ask(
+    timeoutMs: number,
+    send: (request: StoreRequest) => unknown,
+    onAnswer: () => unknown,
+  ): Promise<StoreResult<unknown>> {
+    const result = await sendToStore(this.#options.cluster.clock, timeoutMs, send, onAnswer, () => timeoutMs);
+    if ("failure" in result && (isDamage(result.failure) || result.failure instanceof InvalidArgumentError))
+      onAnswer();
+    return result;
+  }
+
+  #onAnswered(): void {
+    this.#running?.abort();
+    this.#running = undefined;
+    this.failure = undefined;
+    this.#setStatus("answered");
+  }
+
+  #onFailed(error: unknown): void {
+    const { cluster, type } = this.#options;
+    this.failure = reasonOf(error);
+    this.#setStatus("silent");
+    const nowMs = monotonicNow(cluster.clock);
+    if (nowMs - this.#warnedAtMs < WARN_EVERY_MS) return;
+    this.#warnedAtMs = nowMs;
+    cluster.logger.warn({ object: type, error: this.failure }, NO_ANSWER);
+  }
+
+  #setStatus(status: StoreProbe["status"]): void {
+    if (status === this.status) return;
+    this.status = status;
+    this.#options.onChanged();
+  }
+}

@@ -94,6 +94,8 @@ export class Lookup extends Command {
   }
 
   #found(holder: Vote | undefined): void {
+    // The remaining servers have yet to reply, and must not answer the command again.
+    this.#round = undefined;
     this.end();
     this.port.core.emit({ kind: "found", command: this.id, holder });
   }

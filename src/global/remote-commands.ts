@@ -66,10 +66,6 @@ export class RemoteCommands {
     this.#owner = owner;
   }
 
-  get size(): number {
-    return this.#outgoing.size;
-  }
-
   /**
    * Sends a command, and returns a function that abandons it. The abandonment is resent until confirmed: a caller often gives up
    * because the connection is lost, in which case the request has arrived but the abandonment would not.

@@ -99,10 +99,6 @@ export class ServerLink {
     this.#hooks = hooks;
   }
 
-  get isConnected(): boolean {
-    return this.#isConnected;
-  }
-
   /** The open session, which new votes are attached to. Votes of any other session are gone. */
   get session(): SessionId | undefined {
     return this.#deadlineMs === undefined ? undefined : this.#session;

@@ -1,0 +1,165 @@
+import { expect, test } from "vitest";
+import { RETRY_MS } from "../../../src/global/limits.ts";
+import { NameCluster } from "./name-cluster.ts";
+
+test.each(["a", "c"] as const)(
+  "a registration that node %s abandons during its claim is not written",
+  (caller) => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    const name = cluster.nameAt(b);
+    cluster.pause(b);
+    const abandoned = cluster[caller].register(name, a.spawn());
+    const pid = a.spawn();
+    const next = a.register(name, pid);
+    abandoned.abandon();
+    cluster.resume();
+    expect(next.outcome).toBe("registration");
+    expect(b.events).toMatchObject([{ registration: { pid } }]);
+  },
+);
+
+test("abandoning a queued command leaves the others in order", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  const name = cluster.nameAt(b);
+  const pids = [a.spawn(), a.spawn(), a.spawn()];
+  cluster.pause(b);
+  pids.map((pid) => a.register(name, pid, { takeover: true }))[1]?.abandon();
+  cluster.resume();
+  expect(b.events.filter(({ kind }) => kind === "registered")).toMatchObject([
+    { registration: { pid: pids[0] } },
+    { registration: { pid: pids[2] } },
+  ]);
+});
+
+test("abandoning an answered registration keeps it", () => {
+  using cluster = new NameCluster();
+  const pid = cluster.a.spawn();
+  cluster.b.register("x", pid).abandon();
+  expect(cluster.a.holder("x")).toBe(pid);
+});
+
+test("a registration whose answer was lost is undone, also if the withdrawal is lost once", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  cluster.loseNext("response");
+  const request = b.register("x", a.spawn());
+  cluster.loseNext("requestAbandoned");
+  request.abandon();
+  expect(a.holder("x")).toBeDefined();
+  cluster.run(RETRY_MS);
+  expect(a.holder("x")).toBeUndefined();
+});
+
+test("a registration stays while another caller relies on it, however often it is withdrawn", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const pid = a.spawn();
+  cluster.loses = ({ message }) => message.kind === "response" || message.kind === "requestWithdrawn";
+  const [first, second] = [b.register("x", pid), c.register("x", pid)];
+  first.abandon();
+  cluster.run(2 * RETRY_MS);
+  expect(a.holder("x")).toBe(pid);
+  second.abandon();
+  expect(a.holder("x")).toBeUndefined();
+});
+
+test("a withdrawal does not end a later registration of the name", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  const pid = a.spawn();
+  cluster.loseNext("response");
+  const request = b.register("x", pid);
+  a.unregister("x");
+  a.register("x", pid);
+  request.abandon();
+  expect(a.holder("x")).toBe(pid);
+});
+
+test("repeats of an earlier registration do not protect the next one", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  a.register("x", a.hold("x"));
+  cluster.loseNext("response");
+  b.register("x", a.spawn(), { takeover: true }).abandon();
+  expect(a.holder("x")).toBeUndefined();
+});
+
+test("a local takeover that is abandoned while it waits for the former holder is undone", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  const name = cluster.nameAt(b);
+  a.hold(name);
+  cluster.pause(a);
+  b.register(name, b.spawn(), { takeover: true }).abandon();
+  expect(b.holder(name)).toBeUndefined();
+});
+
+test("a completed transfer is final", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  a.hold("x");
+  const pid = b.spawn();
+  cluster.loseNext("response");
+  a.transfer("x", pid).abandon();
+  expect(cluster.holders("x")).toEqual([pid, pid, pid]);
+});
+
+test("a transfer that is abandoned during its claim leaves the holder", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const name = cluster.nameAt(c);
+  const holder = a.hold(name);
+  cluster.pause(c);
+  a.transfer(name, b.spawn()).abandon();
+  cluster.settle();
+  expect(b.holder(name)).toBe(holder);
+});
+
+test("a request that arrives after its withdrawal is not executed", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  cluster.loseNext("request");
+  b.register("x", a.spawn()).abandon();
+  for (const { message } of cluster.sent.filter((frame) => frame.message.kind === "request"))
+    a.receive(b.id, message);
+  cluster.settle();
+  expect(a.holder("x")).toBeUndefined();
+});
+
+test.each(["abandoned", "failed"])("a registration that %s across a split is undone when it heals", (how) => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  cluster.loseNext("response");
+  const request = b.register("x", a.spawn());
+  cluster.pause(b);
+  if (how === "abandoned") request.abandon();
+  cluster.isolate(b);
+  expect(request.outcome).toBe(how === "abandoned" ? "pending" : "NODE_DOWN");
+  expect(a.holder("x")).toBeDefined();
+  cluster.settle();
+  expect(a.holder("x")).toBeUndefined();
+});
+
+test("the running commands of a node that goes down are cancelled", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const name = cluster.nameAt(c);
+  cluster.pause(c);
+  b.register(name, a.spawn());
+  cluster.kill(b);
+  expect(a.budgets.served.used).toBe(0);
+  cluster.resume();
+  expect(a.holder(name)).toBeUndefined();
+});
+
+test("a node that goes down fails only the commands sent to it", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  cluster.pause(b);
+  const requests = [b.register("x", a.spawn()), b.register("y", c.spawn())];
+  cluster.kill(c);
+  cluster.resume();
+  expect(requests.map(({ outcome }) => outcome)).toEqual(["registration", "NODE_DOWN"]);
+});

@@ -1,0 +1,285 @@
+import { describe, expect, test } from "vitest";
+import type { ResolverOutcome } from "../../../src/global/clash-coordinator.ts";
+import { PROMISE_TIMEOUT_MS, RETRY_MS } from "../../../src/global/limits.ts";
+import type { Pid } from "../../../src/kernel/ids.ts";
+import { metaOf } from "./entries.ts";
+import { NameCluster } from "./name-cluster.ts";
+import { ARBITER_TIMEOUT_MS, type NameNode, RESOLVER_MS } from "./name-node.ts";
+
+/** Isolates all nodes, and registers "x" on the given ones, oldest first. */
+function contenders<T extends NameNode[]>(cluster: NameCluster, ...nodes: T) {
+  for (const node of cluster.nodes) cluster.isolate(node);
+  return nodes.map((node, index) => {
+    cluster.run(1);
+    return node.hold("x", { meta: index, resolver: 1 });
+  }) as { [K in keyof T]: Pid };
+}
+
+function keep(winner: Pid, losers: "exit" | "notify" = "exit", meta?: unknown): ResolverOutcome {
+  return { kind: "keep", winner, losers, meta: meta === undefined ? undefined : metaOf(meta) };
+}
+
+function clashEvents(node: NameNode) {
+  return node.events.filter(({ kind }) => kind === "clash");
+}
+
+describe("verdicts", () => {
+  test("the node of the oldest contender runs the resolver once, with the oldest first", () => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const [older, younger] = contenders(cluster, b, a);
+    cluster.heal();
+    cluster.run(RESOLVER_MS - 1);
+    expect([a.clashes, c.clashes]).toEqual([[], []]);
+    expect(b.clashes).toMatchObject([
+      {
+        details: {
+          name: "x",
+          scope: "default",
+          contenders: [
+            { pid: older, meta: 0 },
+            { pid: younger, meta: 1 },
+          ],
+        },
+      },
+    ]);
+    expect(cluster.holders("x")).toEqual([older, older, older]);
+  });
+
+  test.each([0, 1] as const)(
+    "contender %d wins, the loser exits, and every watcher hears of it once",
+    (index) => {
+      using cluster = new NameCluster();
+      const { a, b } = cluster;
+      const pids = contenders(cluster, b, a);
+      const [winner, loser] = index === 0 ? pids : [pids[1], pids[0]];
+      cluster.heal();
+      b.resolve(keep(winner));
+      expect([...a.exits, ...b.exits]).toEqual([
+        { pid: loser, reason: { kind: "nameClash", name: "x", winner } },
+      ]);
+      expect([...a.notices, ...b.notices]).toEqual([]);
+      for (const node of cluster.nodes) {
+        expect(node.table.whereis("x")).toMatchObject({ pid: winner, meta: index });
+        expect(clashEvents(node)).toMatchObject([
+          {
+            name: "x",
+            contenders: pids.map((pid, meta) => ({ pid, meta })),
+            verdict: { keep: winner, losers: "exit" },
+          },
+        ]);
+      }
+      expect(b.scope.names.counts).toMatchObject({
+        clashes: 1,
+        resolverRuns: 1,
+        resolverFailures: 0,
+        pins: 1,
+      });
+    },
+  );
+
+  test("a verdict can replace the metadata and only notify the loser", () => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const [loser, winner] = contenders(cluster, a, b);
+    cluster.heal();
+    a.resolve(keep(winner, "notify", "merged"));
+    expect(c.table.whereis("x")).toMatchObject({ pid: winner, meta: "merged" });
+    expect(a.notices).toEqual([{ kind: "nameClash", name: "x", scope: "default", pid: loser, winner }]);
+    expect([a.exits, [...a.resolvers], [...b.resolvers]]).toEqual([[], [], [1]]);
+    expect(clashEvents(c)).toMatchObject([{ verdict: { keep: winner, losers: "notify" } }]);
+  });
+
+  test.each([true, false])("a verdict for no contender frees the name (notify: %s)", (notify) => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const pids = contenders(cluster, a, b);
+    cluster.heal();
+    a.resolve({ kind: "none", notify });
+    expect(cluster.holders("x")).toEqual([undefined, undefined, undefined]);
+    const notices = pids.map((pid) => ({ kind: "nameClash", name: "x", scope: "default", pid }));
+    expect([...a.notices, ...b.notices]).toEqual(notify ? notices : []);
+    expect([...a.exits, ...b.exits, ...a.resolvers, ...b.resolvers]).toEqual([]);
+    expect(clashEvents(c)).toMatchObject([{ verdict: { keep: "none" } }]);
+    expect(c.events.at(-1)).toMatchObject({ kind: "unregistered", reason: { kind: "nameClash" } });
+  });
+
+  test.each(["fails", "names a stranger", "hangs"])("the oldest wins if the resolver %s", (how) => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const [older, younger] = contenders(cluster, b, a);
+    cluster.heal();
+    if (how === "hangs") cluster.run(RESOLVER_MS);
+    b.resolve(
+      how === "fails" ? { kind: "failed" } : keep(how === "hangs" ? younger : c.spawn(), "notify", "ignored"),
+    );
+    expect(c.table.whereis("x")).toMatchObject({ pid: older, meta: 0 });
+    expect(a.exits).toMatchObject([{ pid: younger }]);
+    expect(b.scope.names.counts).toMatchObject({
+      resolverFailures: 1,
+      resolverTimeouts: how === "hangs" ? 1 : 0,
+    });
+  });
+
+  test("a node that was away hears the verdict once, with the winner's snapshot", () => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const [winner] = contenders(cluster, a, b);
+    cluster.heal([a, b]);
+    a.resolve(keep(winner));
+    cluster.heal();
+    cluster.isolate(c);
+    cluster.heal();
+    expect(clashEvents(c)).toMatchObject([{ verdict: { keep: winner } }]);
+  });
+});
+
+describe("changes during a decision", () => {
+  test.each([0, 1] as const)("no process is ended for winner %d, which has exited", (index) => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    const pids = contenders(cluster, a, b);
+    cluster.heal();
+    (index === 0 ? a : b).exit(pids[index]);
+    a.resolve(keep(pids[index]));
+    expect([...a.exits, ...b.exits]).toEqual([]);
+    expect(cluster.c.holder("x")).toBe(pids[1 - index]);
+  });
+
+  test("a verdict for no contender is void if the coordinator's own has exited", () => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    const [older, younger] = contenders(cluster, a, b);
+    cluster.heal();
+    a.exit(older);
+    a.resolve({ kind: "none", notify: true });
+    expect([a.holder("x"), b.notices]).toEqual([younger, []]);
+  });
+
+  test("the others are judged again if the winner exits before the commit", () => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const [first, second, third] = contenders(cluster, a, b, c);
+    cluster.pause(b, a);
+    cluster.heal();
+    cluster.resume();
+    expect(a.clashes[0]?.details.contenders).toHaveLength(3);
+    cluster.pause(a, b);
+    a.resolve(keep(second));
+    b.exit(second);
+    cluster.resume();
+    expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: first }, { pid: third }] } }]);
+    expect([...a.exits, ...c.exits]).toEqual([]);
+  });
+
+  test("a contender that appears during the resolver clashes with the winner afterwards", () => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const [first, , third] = contenders(cluster, a, b, c);
+    cluster.heal([a, b]);
+    cluster.heal();
+    expect(a.clashes).toHaveLength(1);
+    a.resolve(keep(first));
+    expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: first }, { pid: third }] } }]);
+    expect(c.exits).toEqual([]);
+  });
+
+  test("a second coordinator waits until the first has decided", () => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const [oldest, , winner] = contenders(cluster, a, b, c);
+    cluster.heal([b, c]);
+    cluster.heal();
+    cluster.run(2 * PROMISE_TIMEOUT_MS);
+    expect([a.clashes.length, b.clashes.length]).toEqual([0, 1]);
+    b.resolve(keep(winner));
+    cluster.run(RETRY_MS);
+    expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: oldest }, { pid: winner }] } }]);
+  });
+
+  test("the next oldest decides if the coordinator dies", () => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const [, second, third] = contenders(cluster, a, b, c);
+    cluster.pause(b, c);
+    cluster.heal([a, b]);
+    cluster.heal();
+    cluster.kill(a);
+    cluster.resume();
+    cluster.run(RETRY_MS);
+    expect(b.clashes).toMatchObject([{ details: { contenders: [{ pid: second }, { pid: third }] } }]);
+  });
+
+  test("a winner's node refuses the verdict of a coordinator that it has declared down", () => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    const [, younger] = contenders(cluster, a, b);
+    cluster.heal();
+    cluster.isolate(a);
+    cluster.heal();
+    a.resolve(keep(younger));
+    expect(a.exits).toEqual([]);
+    cluster.run(RETRY_MS);
+    expect(a.clashes).toHaveLength(1);
+  });
+
+  test("a registration behind an older contender is answered after the verdict", () => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    const [, younger] = contenders(cluster, a, b);
+    cluster.heal();
+    const request = b.register("x", younger, { meta: 1 });
+    expect(request.outcome).toBe("pending");
+    a.resolve(keep(younger));
+    expect(request.answer).toMatchObject({ registration: { pid: younger } });
+  });
+
+  test.each(["meets the winner", "gives up"])(
+    "a node that knows only the loser does not register until it %s",
+    (how) => {
+      using cluster = new NameCluster();
+      const { a, b, c } = cluster;
+      const [winner] = contenders(cluster, a, b);
+      cluster.heal([b, c]);
+      cluster.heal([a, b]);
+      a.resolve(keep(winner));
+      const request = c.register("x", c.spawn());
+      cluster.run(ARBITER_TIMEOUT_MS - 1);
+      expect(request.outcome).toBe("pending");
+      if (how === "gives up") cluster.isolate(a);
+      else cluster.heal();
+      cluster.run(1);
+      expect(request.outcome).toBe(how === "gives up" ? "registration" : "NAME_TAKEN");
+    },
+  );
+});
+
+test.each(["promise", "promised", "pin", "pinned"] as const)(
+  "a lost %s delays the verdict by one retry",
+  (kind) => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    const [loser, winner] = contenders(cluster, a, b);
+    cluster.loseNext(kind);
+    cluster.heal();
+    cluster.run(RETRY_MS);
+    a.resolve(keep(winner));
+    cluster.run(RETRY_MS);
+    expect([a.exits, a.clashes]).toMatchObject([[{ pid: loser }], []]);
+    expect(a.scope.names.counts).toMatchObject({ resolverRuns: 1, pins: 1 });
+  },
+);
+
+test("a promise whose release was lost does not block the next coordinator", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const [oldest, second, third] = contenders(cluster, a, b, c);
+  cluster.heal([b, c]);
+  cluster.loses = ({ message }) => message.kind === "unpromise";
+  b.exit(second);
+  b.resolve(keep(second));
+  cluster.loses = () => false;
+  cluster.heal();
+  cluster.run(RETRY_MS);
+  expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: oldest }, { pid: third }] } }]);
+});

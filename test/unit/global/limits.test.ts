@@ -1,0 +1,101 @@
+import { expect, test } from "vitest";
+import { MAX_QUEUED_PER_NAME, REMOTE_COMMAND_BYTES } from "../../../src/global/limits.ts";
+import { memoryOfName } from "../../../src/global/name-entry.ts";
+import { SHARD_SCOPE } from "../../../src/global/table-limits.ts";
+import { metaOf } from "./entries.ts";
+import { NameCluster } from "./name-cluster.ts";
+
+const META = "m".repeat(100);
+const TWO_NAMES_BYTES = 2 * memoryOfName("x", metaOf(META));
+
+function exceeded(limit: string, allowed: number) {
+  return { error: { code: "LIMIT_EXCEEDED", limit, allowed } };
+}
+
+test("namesPerNode refuses only an additional name of that node", () => {
+  using cluster = new NameCluster({ namesPerNode: 2 });
+  const { a, b } = cluster;
+  const pid = a.hold("x");
+  a.hold("y");
+  b.hold("other");
+  for (const { answer } of [a.register("z", pid), b.register("z", pid), b.transfer("other", pid)])
+    expect(answer).toMatchObject(exceeded("namesPerNode", 2));
+  expect([a.register("x", pid, { meta: 1 }).outcome, a.update("x", 2).outcome]).toEqual([
+    "registration",
+    "registration",
+  ]);
+  a.hold("y", { takeover: true });
+  a.unregister("x");
+  a.hold("z");
+});
+
+test("concurrent registrations cannot exceed namesPerNode together", () => {
+  using cluster = new NameCluster({ namesPerNode: 1 });
+  const { a, b } = cluster;
+  cluster.pause(b);
+  const requests = ["x", "y"].map((prefix) => a.register(cluster.nameAt(b, prefix), a.spawn()));
+  cluster.resume();
+  expect(requests.map(({ outcome }) => outcome)).toEqual(["registration", "LIMIT_EXCEEDED"]);
+  b.hold(cluster.nameAt(b, "y"));
+});
+
+test("tableBytes counts the names of all nodes, and refuses only growth", () => {
+  using cluster = new NameCluster({ tableBytes: TWO_NAMES_BYTES });
+  const { a, b } = cluster;
+  const pid = a.hold("x", { meta: META });
+  b.hold("y", { meta: META });
+  const meta = META.repeat(2);
+  for (const { answer } of [a.register("z", pid), a.update("x", meta), a.register("x", pid, { meta })])
+    expect(answer).toMatchObject(exceeded("tableBytes", TWO_NAMES_BYTES));
+  expect(a.table.whereis("x")?.meta).toBe(META);
+  for (const fitting of [META.toUpperCase(), "short", META])
+    expect(a.update("x", fitting).outcome).toBe("registration");
+  a.hold("y", { takeover: true, meta: META });
+});
+
+test("a table that is over its limit still takes an update of the same size", () => {
+  using cluster = new NameCluster({ tableBytes: TWO_NAMES_BYTES });
+  const { a, b } = cluster;
+  cluster.isolate(a);
+  a.hold("x", { meta: META });
+  for (const name of ["y", "z"]) b.hold(name, { meta: META });
+  cluster.heal();
+  expect(a.update("x", META.toUpperCase()).outcome).toBe("registration");
+});
+
+test("shard names are exempt from tableBytes", () => {
+  using cluster = new NameCluster({ tableBytes: 1, scope: SHARD_SCOPE });
+  for (const name of ["x", "y"]) cluster.a.hold(name);
+});
+
+test("inboundBytes limits the commands of other nodes while they run", () => {
+  const inboundBytes = 2 * REMOTE_COMMAND_BYTES + 100;
+  using cluster = new NameCluster({ inboundBytes });
+  const { a, b, c } = cluster;
+  const register = (prefix: string, meta?: string) =>
+    b.register(cluster.nameAt(c, prefix), a.spawn(), { meta });
+  cluster.pause(c);
+  const requests = [register("w"), register("x", META), register("y"), register("z")];
+  expect(requests.map(({ outcome }) => outcome)).toEqual([
+    "pending",
+    "LIMIT_EXCEEDED",
+    "pending",
+    "LIMIT_EXCEEDED",
+  ]);
+  expect(requests[1]?.answer).toMatchObject(exceeded("inboundBytes", inboundBytes));
+  cluster.resume();
+  expect([a.budgets.served.used, register("z").outcome]).toEqual([0, "registration"]);
+});
+
+test("the queue of one name is limited, and drains without recursion", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  const [name, pid] = [cluster.nameAt(b), a.spawn()];
+  cluster.pause(b);
+  const queued = Array.from({ length: MAX_QUEUED_PER_NAME }, () => a.register(name, pid));
+  expect(a.register(name, pid, { resolver: 1 }).answer).toMatchObject(
+    exceeded("queuedPerName", MAX_QUEUED_PER_NAME),
+  );
+  cluster.resume();
+  expect(new Set(queued.map(({ outcome }) => outcome))).toEqual(new Set(["registration"]));
+});

@@ -1,0 +1,180 @@
+import { describe, expect, test } from "vitest";
+import { MAX_RESEND_BYTES, RETRY_MS } from "../../../src/global/limits.ts";
+import { NameCluster, TICK_MS } from "./name-cluster.ts";
+import { ARBITER_TIMEOUT_MS } from "./name-node.ts";
+
+describe("lost messages", () => {
+  test.each(["request", "claim", "granted", "response"] as const)(
+    "a lost %s is repeated, and registers once",
+    (kind) => {
+      using cluster = new NameCluster();
+      const { a, b, c } = cluster;
+      cluster.loseNext(kind);
+      const request = b.register(cluster.nameAt(c), a.spawn());
+      cluster.run(RETRY_MS - 1);
+      expect(request.outcome).toBe("pending");
+      cluster.run(1);
+      expect([request.outcome, a.scope.position]).toEqual(["registration", 1]);
+    },
+  );
+
+  test.each(["confirm", "confirmed", "refused"] as const)("a lost %s only delays a refusal", (kind) => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const name = cluster.nameAt(c);
+    const holder = a.hold(name);
+    cluster.loseNext(kind);
+    const request = b.register(name, b.spawn());
+    cluster.run(RETRY_MS);
+    expect(request.answer).toMatchObject({ error: { holder } });
+  });
+
+  test("a repeated command gets its first answer and does not run again", () => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    a.hold("x");
+    cluster.loseNext("response");
+    const request = b.unregister("x");
+    const next = a.hold("x");
+    cluster.run(RETRY_MS);
+    expect([request.outcome, a.holder("x")]).toEqual([true, next]);
+  });
+
+  test("a grant whose release was lost does not block the name", () => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const name = cluster.nameAt(c);
+    cluster.loses = ({ message }) => message.kind === "granted" || message.kind === "claimReleased";
+    a.register(name, a.spawn()).abandon();
+    cluster.loses = () => false;
+    const request = b.register(name, b.spawn());
+    expect(request.outcome).toBe("pending");
+    cluster.run(RETRY_MS);
+    expect(request.outcome).toBe("registration");
+  });
+
+  test("an unused grant ends even if no other claim comes", () => {
+    using cluster = new NameCluster();
+    const { a, c } = cluster;
+    cluster.loses = ({ message }) => message.kind === "granted" || message.kind === "claimReleased";
+    a.register(cluster.nameAt(c), a.spawn()).abandon();
+    expect(c.scope.names.sizes.dockets).toBe(1);
+    cluster.run(ARBITER_TIMEOUT_MS + RETRY_MS);
+    expect(c.scope.names.sizes.dockets).toBe(0);
+  });
+
+  test("a backlog is resent in limited portions, longest waiting first", () => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    const [pid, meta] = [a.spawn(), "m".repeat(8_000)];
+    cluster.loses = ({ message }) => message.kind === "request";
+    for (let index = 0; index < 40; index += 1) b.register(`name${index}`, pid, { meta });
+    const resent = () => {
+      cluster.sent.length = 0;
+      cluster.run(RETRY_MS, RETRY_MS);
+      return cluster.sent.flatMap(({ message }) => (message.kind === "request" ? [message.request] : []));
+    };
+    const portions = [resent(), resent(), resent()];
+    for (const { length } of portions)
+      expect(length).toBeLessThanOrEqual(Math.ceil(MAX_RESEND_BYTES / meta.length));
+    expect(new Set(portions.flat()).size).toBe(40);
+  });
+});
+
+describe("an arbiter that does not answer", () => {
+  test("is skipped after arbiterTimeoutMs, once for all queued commands", () => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    const name = cluster.nameAt(b);
+    cluster.pause(b);
+    const requests = [a.register(name, a.spawn()), a.register(name, a.spawn(), { takeover: true })];
+    cluster.run(ARBITER_TIMEOUT_MS - 1);
+    expect(requests.map(({ outcome }) => outcome)).toEqual(["pending", "pending"]);
+    expect(cluster.count("claim")).toBe(ARBITER_TIMEOUT_MS / RETRY_MS);
+    cluster.run(1);
+    expect(requests.map(({ outcome }) => outcome)).toEqual(["registration", "registration"]);
+    expect(a.register(name, a.spawn(), { takeover: true }).outcome).toBe("pending");
+  });
+
+  test("is replaced at once when it is down", () => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    cluster.pause(b);
+    const request = a.register(cluster.nameAt(b), a.spawn());
+    cluster.kill(b);
+    expect(request.outcome).toBe("registration");
+  });
+
+  test.each(["suspected", "unreachable"])("is skipped together with all %s nodes", (how) => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    cluster.pause(a);
+    if (how === "suspected") a.suspects.add(b.id).add(c.id);
+    else a.isBusConnected = false;
+    const requests = Array.from({ length: 12 }, (_, index) => a.register(`name${index}`, a.spawn()));
+    cluster.run(ARBITER_TIMEOUT_MS);
+    expect(new Set(requests.map(({ outcome }) => outcome))).toEqual(new Set(["registration"]));
+  });
+
+  test("does not delay the refusal twice if it also holds the name", () => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    const name = cluster.nameAt(b);
+    const holder = b.hold(name);
+    cluster.pause(b);
+    a.suspects.add(b.id);
+    const [refused, takeover] = [
+      a.register(name, a.spawn()),
+      a.register(name, a.spawn(), { takeover: true }),
+    ];
+    cluster.run(ARBITER_TIMEOUT_MS - 1);
+    expect(refused.outcome).toBe("pending");
+    cluster.run(1);
+    expect(refused.answer).toMatchObject({ error: { holder } });
+    cluster.run(ARBITER_TIMEOUT_MS);
+    expect(takeover.outcome).toBe("registration");
+  });
+});
+
+test("an arbiter that lags behind the claimer does not grant a held name", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const name = cluster.nameAt(c);
+  cluster.isolate(a, [c]);
+  const holder = a.hold(name);
+  cluster.pause(a, c);
+  cluster.heal();
+  const request = b.register(name, b.spawn());
+  cluster.run(TICK_MS);
+  expect(request.outcome).toBe("pending");
+  cluster.resume();
+  expect(request.answer).toMatchObject({ error: { holder } });
+});
+
+test("a name that was just released is granted, though the release reaches the arbiter late", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const name = cluster.nameAt(c);
+  a.hold(name);
+  cluster.pause(a, c);
+  a.unregister(name);
+  const request = b.register(name, b.spawn());
+  cluster.resume();
+  expect(request.outcome).toBe("registration");
+});
+
+test("a peer that had declared this node down is asked again, and loses its grants", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const [asked, granted] = [cluster.nameAt(b), cluster.nameAt(a)];
+  cluster.loses = () => true;
+  const request = a.register(asked, a.spawn());
+  cluster.loses = ({ message }) => message.kind === "granted" || message.kind === "claimReleased";
+  b.register(granted, b.spawn()).abandon();
+  cluster.loses = () => false;
+  b.act((nowMs) => b.scope.peerDown(a.id, { kind: "nodeDown", node: a.id, cause: "silent" }, nowMs));
+  a.step((nowMs) => a.scope.peerRejoined(b.id, nowMs));
+  cluster.heal();
+  expect(request.outcome).toBe("registration");
+  c.hold(granted);
+});

@@ -32,8 +32,8 @@ function host(legacy: HostHandover | undefined): HostService {
   return begin(legacy);
 }
 
-function ask(service: HostService, request: LeaseRequest): LeaseReply | undefined {
-  const configuration = `${JSON.stringify(SETTINGS)}shop`;
+function ask(service: HostService, request: LeaseRequest, cluster = "shop"): LeaseReply | undefined {
+  const configuration = `${JSON.stringify(SETTINGS)}${cluster}`;
   const entry = { author: "a", number: 1, id: 1, configuration, mark: LOG_START, request };
   const answer = service.answer(encodeEntry(entry));
   return answer && (unpack(answer.data) as [number, number, LeaseReply])[2];
@@ -98,3 +98,31 @@ test.each([Buffer.from("?"), pack([]), pack([1, [["shop", 1]]])])(
     expect(look(host({ estate, ageMs: 0 }))).toMatchObject({ kind: "guarded" });
   },
 );
+
+test("the host ignores data that is no lease request", () => {
+  const note = { kind: "endGuard", guard: "1.1" } as const;
+  const entry = { author: "a", number: 1, id: 1, configuration: "", mark: LOG_START, request: note };
+  expect([Buffer.from("?"), encodeEntry(entry)].map((data) => former.answer(data))).toEqual([
+    undefined,
+    undefined,
+  ]);
+});
+
+test("clusters have separate leases, and a full host serves only those it knows", () => {
+  const kinds = Array.from(
+    { length: 1_000 },
+    (_, index) => ask(former, { kind: "status" }, `other${index}`)?.kind,
+  );
+  expect(kinds).toEqual([...new Array(999).fill("guarded"), "failed"]);
+  expect(look(former)?.kind).toBe("read");
+});
+
+test("the host starts no guard after a long pause, because it shares the nodes' clock", () => {
+  nowMs += 10 * SETTINGS.ttlMs;
+  expect(look(former)).toEqual({ kind: "read", items: [{ kind: "none" }, { kind: "none" }] });
+});
+
+test("the next host counts the uptime of the former, so a new cluster need not wait", () => {
+  const next = host({ estate: former.end() ?? new Uint8Array(), ageMs: 0 });
+  expect(ask(next, { kind: "status" }, "new")).toMatchObject({ empty: true, upMs: 11_000 });
+});

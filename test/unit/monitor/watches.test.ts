@@ -120,6 +120,21 @@ describe("what is lost is found", () => {
     expect(there.monitors.counts.repairs).toBe(1);
   });
 
+  test("a check with the right count but a wrong digest is refused", () => {
+    const { wired, here, there } = setUp();
+    const [former, next] = [wired.spawn(there), wired.spawn(there)];
+    const monitor = wired.watch(here, former);
+    wired.flow();
+    wired.loses = (message) => message.kind === "watch" || message.kind === "unwatch";
+    wired.feed(here, { kind: "unwatch", monitor });
+    wired.watch(here, next);
+    wired.run(1_000);
+    expect(there.monitors.counts.repairs).toBe(1);
+    wired.exit(there, next);
+    wired.flow();
+    expect(here.fired.map(({ down }) => down.pid)).toEqual([next]);
+  });
+
   test("an end, of one process among many", () => {
     const { wired, here, there } = setUp();
     const pids = Array.from({ length: 20 }, () => wired.spawn(there));

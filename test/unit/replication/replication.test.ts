@@ -2,11 +2,13 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
 import {
   LOG_BYTES,
+  MAX_CONCURRENT_SNAPSHOTS,
   MESSAGES_PER_REPLY,
   OPERATIONS_PER_MESSAGE,
   REPLIES_PER_RETRY,
   RETAINED_OPERATIONS,
   RETRY_MS,
+  SNAPSHOT_IDLE_MS,
 } from "../../../src/replication/limits.ts";
 import { LogBudgets } from "../../../src/replication/log-budgets.ts";
 import type { ReplicationMessage } from "../../../src/replication/messages.ts";
@@ -281,6 +283,44 @@ describe("a replicated log", () => {
       expect(owner.sent.length).toBeGreaterThan(0);
     },
   );
+
+  test("two gaps are filled one after the other, and the buffer is released", () => {
+    owner.write(0);
+    exchange();
+    for (const value of [1, 2, 3, 4]) owner.write(value);
+    const [first, second, , fourth] = owner.sent.splice(0).map(([, message]) => message);
+    for (const message of [second, fourth, first])
+      if (message !== undefined) reader.replication.message(owner.id, message, nowMs);
+    expect(reader.replication.positionOf(owner.id)).toBe(3);
+    exchange();
+    same();
+    expect(reader.budgets.held.used).toBe(0);
+  });
+
+  test("a snapshot that is older than the applied log is ignored", () => {
+    owner.write(1, 2);
+    exchange();
+    const chunk = { id: 9, upTo: 1, index: 0, last: true, pause: false, entries: [] };
+    reader.replication.message(owner.id, { kind: "snapshot", scope: "default", ...chunk }, nowMs);
+    same();
+  });
+
+  test("only so many snapshots are served at once, and idle ones make room", () => {
+    for (let value = 0; value <= MESSAGES_PER_REPLY * OPERATIONS_PER_MESSAGE; value += 1)
+      owner.replication.write({ key: `k${value}`, value });
+    const isServed = (index: number) => {
+      const peer = makeNodeId(`peer${index}`, makeIncarnation(1, [0, 3]));
+      owner.replication.peerUp(peer, nowMs);
+      owner.replication.message(peer, { kind: "need", scope: "default", after: 0, snapshot: true }, nowMs);
+      return owner.sent.splice(0).some(([, { kind }]) => kind === "snapshot");
+    };
+    for (let index = 0; index < MAX_CONCURRENT_SNAPSHOTS; index += 1) expect(isServed(index)).toBe(true);
+    const served = [SNAPSHOT_IDLE_MS - 1, SNAPSHOT_IDLE_MS].map((atMs) => {
+      owner.replication.tick(atMs);
+      return isServed(MAX_CONCURRENT_SNAPSHOTS);
+    });
+    expect(served).toEqual([false, true]);
+  });
 
   test("a replicated log starts from nothing with a peer that was down", () => {
     owner.write(1, 2, 3);

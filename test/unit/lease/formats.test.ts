@@ -1,0 +1,187 @@
+import { NatsError } from "nats";
+import { describe, expect, test } from "vitest";
+import { MalformedError } from "../../../src/kernel/malformed.ts";
+import { pack } from "../../../src/kernel/msgpack.ts";
+import { decodeEntry, encodeEntry, type LogEntry } from "../../../src/lease/jetstream/entry.ts";
+import { isFull, readAcknowledgement, refusalOf, remedyFor } from "../../../src/lease/jetstream/errors.ts";
+import {
+  MAX_PARTIAL_SNAPSHOTS,
+  MAX_SNAPSHOT_PARTS,
+  SNAPSHOT_PART_BYTES,
+} from "../../../src/lease/jetstream/limits.ts";
+import { LeaseReplica } from "../../../src/lease/jetstream/replica.ts";
+import { encodeSnapshot, type Snapshot, SnapshotAssembler } from "../../../src/lease/jetstream/snapshot.ts";
+import { planOf } from "../../../src/lease/jetstream/stream.ts";
+import { decodeReply } from "../../../src/lease/redis/wire.ts";
+import { type LeaseReply, type LeaseRequest, makeSessionId } from "../../../src/lease/requests.ts";
+
+const session = makeSessionId("a", 1);
+const value = new Uint8Array([1, 2]);
+const mark = { epoch: 11, count: 12, digest: 13 };
+const inSession = { session, connection: 2 };
+const item = { name: "x", claim: 3, value };
+
+describe("entries of the lease log", () => {
+  // Logs outlive an upgrade, so the order of the fields is fixed.
+  test.each<[LogEntry["request"], unknown[]]>([
+    [{ kind: "status" }, [null, null, null]],
+    [{ kind: "recover", guard: "g", floor: 4, first: true }, ["g", 4, true]],
+    [{ kind: "read", names: ["x", "y"] }, [["x", "y"], null, null]],
+    [{ kind: "renew", ...inSession }, [session, 2, null]],
+    [
+      { kind: "acquire", ...inSession, items: [{ ...item, proposal: 4, ticket: 0 }] },
+      [session, 2, [["x", 3, 4, value, 0]]],
+    ],
+    [{ kind: "attach", ...inSession, items: [{ ...item, token: 4 }] }, [session, 2, [["x", 3, 4, value]]]],
+    [
+      { kind: "release", ...inSession, items: [{ name: "x", claim: 3, leave: true }] },
+      [session, 2, [["x", 3, true]]],
+    ],
+    [{ kind: "expire", session, keptAt: 4 }, [session, 4, null]],
+    [{ kind: "lost", maxToken: 4, epoch: 5 }, [4, 5, null]],
+    [{ kind: "endGuard", guard: "g" }, ["g", null, null]],
+  ])("%j keeps its layout", (request, fields) => {
+    const entry = { author: "author", number: 7, id: 8, configuration: "c", mark, request };
+    const bytes = Buffer.from(pack(["author", 7, 8, "c", request.kind, ...fields, 11, 12, 13]));
+    expect(Buffer.from(encodeEntry(entry))).toEqual(bytes);
+    expect(decodeEntry(bytes)).toEqual(entry);
+  });
+
+  test.each([
+    [["unknown", session, 2, null]],
+    [["renew", session, 1.5, null]],
+    [["recover", "g", 4, "yes"]],
+    [["attach", session, 2, [["x", 3, 4, "text"]]]],
+  ])("%j is malformed", (fields) => {
+    expect(() => decodeEntry(pack(["author", 7, 8, "c", ...fields]))).toThrow(MalformedError);
+  });
+});
+
+describe("snapshots of the lease log", () => {
+  function snapshotOf(voteValue: Uint8Array): Snapshot {
+    const queue = { waiters: [{ session, claim: 4, ticket: 5 }], reservation: { index: 0, untilMs: 6 } };
+    const data = {
+      ...{ configuration: "c", floor: 20, maxToken: 21, seenMs: 22, sweepAt: 23 },
+      sessions: [[session, 2, Number.POSITIVE_INFINITY]],
+      votes: [["x", { session, claim: 3, token: 19, value: voteValue }]],
+      queues: [["y", queue]],
+    } as const;
+    return {
+      at: 30,
+      mark,
+      dump: { data, guard: "g", uses: [{ session, author: "author", keptAt: 7, number: 8 }] },
+    };
+  }
+
+  const partsBy = (author: string) =>
+    encodeSnapshot(snapshotOf(new Uint8Array(2 * SNAPSHOT_PART_BYTES)), author) ?? [];
+
+  test("a replica continues from a snapshot with every field, also during a guard", () => {
+    const snapshot = snapshotOf(value);
+    const [part = value] = encodeSnapshot(snapshot, "author") ?? [];
+    const { bytes, ...read } = new SnapshotAssembler().take(part) ?? { ...snapshot, bytes: 0 };
+    expect([bytes > 0, read]).toEqual([true, snapshot]);
+    const replica = new LeaseReplica({ ttlMs: 1_000, clockRateBound: 0, serverStepMs: 0 }, () => 0);
+    replica.load(read.dump);
+    expect(replica.dump()).toEqual(snapshot.dump);
+  });
+
+  test("parts of several authors may interleave, up to a limit", () => {
+    const assembler = new SnapshotAssembler();
+    const [oldest = [], ...others] = Array.from({ length: MAX_PARTIAL_SNAPSHOTS + 1 }, (_, index) =>
+      partsBy(`${index}`),
+    );
+    for (const [first = value] of [oldest, ...others]) assembler.take(first);
+    expect(() => assembler.take(oldest[1] ?? value)).toThrow(MalformedError);
+    const complete = [1, 2].map(
+      (index) => others.filter((parts) => assembler.take(parts[index] ?? value)).length,
+    );
+    expect(complete).toEqual([0, MAX_PARTIAL_SNAPSHOTS]);
+  });
+
+  test("a missing part or an absurd number of parts is malformed", () => {
+    const assembler = new SnapshotAssembler();
+    const [first = value, , third = value] = partsBy("author");
+    assembler.take(first);
+    expect(() => assembler.take(third)).toThrow(MalformedError);
+    expect(() => assembler.take(pack(["id", 1, 0, MAX_SNAPSHOT_PARTS + 1, value]))).toThrow(MalformedError);
+  });
+});
+
+describe("errors of JetStream", () => {
+  test.each([
+    [10_002, true, "account"],
+    [10_023, true, "max_file_store"],
+    [10_077, true, "max_bytes"],
+    [10_005, false, "too few servers for 3"],
+    [10_026, false, "one consumer"],
+    [10_065, false, "another bucket"],
+    [10_120, false, "3 replicas"],
+    [10_122, false, "smaller maxBytes"],
+    [1, false, "docs/jetstream.md"],
+  ])("code %d (full: %s) has a remedy that names %s", (code, full, remedy) => {
+    const failure = readAcknowledgement(JSON.stringify({ error: { description: "words", err_code: code } }));
+    expect(failure).toEqual({ description: "words", code });
+    expect(isFull({ description: "", code })).toBe(full);
+    expect(remedyFor({ description: "", code }, planOf("bucket"))).toContain(remedy);
+  });
+
+  test("an error without the usual fields keeps its text", () => {
+    for (const answer of ['{"error":{}}', '{"error"'])
+      expect(readAcknowledgement(answer)).toEqual({ description: answer, code: undefined });
+    expect(readAcknowledgement('{"seq":1}')).toBeUndefined();
+    expect(refusalOf(new Error("plain"))).toEqual({ description: "plain", code: undefined });
+    const error = Object.assign(new NatsError("outer", "500"), {
+      api_error: { description: "inner", code: 500 },
+    });
+    expect(refusalOf(error)).toEqual({ description: "inner", code: 500 });
+  });
+});
+
+describe("replies of the Redis script", () => {
+  const request: LeaseRequest = {
+    kind: "acquire",
+    ...inSession,
+    items: [{ ...item, proposal: 4, ticket: 0 }],
+  };
+  const vote = { session, claim: 3, token: Number.MAX_SAFE_INTEGER, value };
+
+  test.each<[unknown[], LeaseReply]>([
+    [
+      ["guarded", "g", 5, 1, 0, 6, 7],
+      { kind: "guarded", guard: "g", waitMs: 5, needsFloor: true, empty: false, upMs: 6, ageMs: 7 },
+    ],
+    [["kept", 5, "6"], { kind: "kept", serverMs: 5, maxToken: 6 }],
+    [["acquired", 1], { kind: "acquired", items: [{ kind: "granted", token: 4 }] }],
+    [
+      ["acquired", [["held", session, 3, `${vote.token}`, value, 5, 6, 7]]],
+      { kind: "acquired", items: [{ kind: "held", vote, leftMs: 5, ticket: 6, ahead: 7 }] },
+    ],
+    [
+      ["acquired", [["reserved", 5, 0, 7, session]]],
+      {
+        kind: "acquired",
+        items: [{ kind: "reserved", next: session, leftMs: 5, ticket: undefined, ahead: 7 }],
+      },
+    ],
+    [["confirmed", [1, 0]], { kind: "confirmed", items: [{ kind: "stored" }, { kind: "lost" }] }],
+    [
+      ["released", [0, Buffer.from(session)]],
+      { kind: "released", items: [{ next: undefined }, { next: session }] },
+    ],
+  ])("%j is decoded", (reply, expected) => {
+    expect(decodeReply(reply, request)).toEqual(expected);
+  });
+
+  test.each([
+    ["OK"],
+    [["unknown"]],
+    [[7]],
+    [["ready", "1.5"]],
+    [["acquired", 2]],
+    [["acquired", [["unknown"]]]],
+    [["read", [["vote", session, 3, 4, "text", 5]]]],
+  ])("%j is malformed", (reply) => {
+    expect(() => decodeReply(reply, request)).toThrow(MalformedError);
+  });
+});

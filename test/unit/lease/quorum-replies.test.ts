@@ -1,0 +1,292 @@
+import { describe, expect, test } from "vitest";
+import { MAX_TOKEN, POLL_MS } from "../../../src/lease/limits.ts";
+import { tallyOf } from "../../../src/lease/quorum/tally.ts";
+import type { LeaseInput } from "../../../src/lease/quorum/types.ts";
+import { type AcquireResult, makeSessionId, type SessionId, type Vote } from "../../../src/lease/requests.ts";
+import { DEFAULT_LEASE_SETTINGS, leaseTimes } from "../../../src/lease/settings.ts";
+import { Script } from "./script.ts";
+
+const { lifeMs, renewEveryMs, requestMs } = leaseTimes(DEFAULT_LEASE_SETTINGS);
+const SERVERS = [0, 1, 2];
+const RIVAL: Vote = { session: makeSessionId("rival", 1), claim: 1, token: 9, value: new Uint8Array() };
+/** Longer than any backoff, and shorter than any polling interval. */
+const SOON_MS = 100;
+
+function held(
+  vote: Vote,
+  position: { ticket?: number; ahead?: number; leftMs?: number } = {},
+): AcquireResult {
+  return { kind: "held", vote, leftMs: 9_000, ticket: undefined, ahead: 0, ...position };
+}
+
+function acquire(command: number, name: string, wait = false, timeoutMs = 60_000): LeaseInput {
+  return { kind: "acquire", command, name, value: new Uint8Array(), wait, timeoutMs };
+}
+
+/** A node that holds "x" with the votes of all servers. */
+function holding() {
+  const script = new Script();
+  script.acquire("x");
+  for (const server of SERVERS) script.grant(server, 50);
+  return { script, claim: script.told("granted")[0]?.claim ?? 0 };
+}
+
+function now({ nowMs }: Script) {
+  return { monotonicMs: nowMs, wallMs: nowMs };
+}
+
+function read(script: Script, server: number, vote?: Vote): void {
+  const item =
+    vote === undefined ? ({ kind: "none" } as const) : ({ kind: "vote", vote, leftMs: 1 } as const);
+  script.reply(server, "read", { kind: "read", items: [item] });
+}
+
+function refusals(script: Script) {
+  return script.told("refused").map(({ refusal }) => refusal);
+}
+
+describe("a held name", () => {
+  test("is held only by its own claim and token, and only until its sessions end", () => {
+    const { script, claim } = holding();
+    const holds = (query: object) =>
+      script.machine.holds({ name: "x", claim, token: 50, ...query }, now(script));
+    expect([{}, { claim: claim + 1 }, { token: 49 }, { name: "y" }].map(holds)).toEqual([
+      true,
+      false,
+      false,
+      false,
+    ]);
+    expect([script.machine.allHeldForMs, script.machine.size]).toEqual([lifeMs, 1]);
+    script.nowMs += lifeMs - 1;
+    expect(holds({})).toBe(true);
+    script.nowMs += 1;
+    expect(holds({})).toBe(false);
+    script.advance(0);
+    expect(script.told("lost")).toEqual([{ kind: "lost", name: "x", claim, token: 50 }]);
+    expect(script.machine.allHeldForMs).toBe(Number.POSITIVE_INFINITY);
+  });
+
+  test("is released once a majority has confirmed it", () => {
+    const { script, claim } = holding();
+    script.step({ kind: "release", command: 2, name: "x", claim });
+    const answers = SERVERS.map((server) => {
+      script.reply(server, "release", { kind: "released", items: [{ next: undefined }] });
+      return script.told("released").length;
+    });
+    script.advance(requestMs);
+    expect(answers).toEqual([0, 1, 1]);
+    expect(script.told("released")).toEqual([{ kind: "released", command: 2, confirmed: true }]);
+  });
+
+  test("is released unconfirmed if the servers are late, and stays if another claim is released", () => {
+    const { script, claim } = holding();
+    script.step({ kind: "release", command: 2, name: "x", claim: claim + 1 });
+    expect(script.machine.size).toBe(1);
+    script.step({ kind: "release", command: 3, name: "x", claim });
+    expect(script.machine.size).toBe(0);
+    script.advance(requestMs);
+    for (const server of SERVERS)
+      script.reply(server, "release", { kind: "released", items: [{ next: undefined }] });
+    expect(script.told("released")).toMatchObject([
+      { command: 2, confirmed: false },
+      { command: 3, confirmed: false },
+    ]);
+  });
+
+  test.each([
+    { next: ["p", "p", "p"], notified: [[], ["p"], ["p"]] },
+    { next: ["p", "q", "p"], notified: [[], [], ["p", "q"]] },
+  ])("passes to the next waiters $next when a majority or all servers have replied", ({ next, notified }) => {
+    const { script, claim } = holding();
+    script.step({ kind: "release", command: 2, name: "x", claim });
+    const seen = next.map((owner, server) => {
+      script.reply(server, "release", { kind: "released", items: [{ next: makeSessionId(owner, server) }] });
+      return script.told("passOn").map((effect) => effect.owner);
+    });
+    expect(seen).toEqual(notified);
+  });
+});
+
+describe("inconclusive votes", () => {
+  /** One server reports the vote, one has none, and one is silent. */
+  function lookUp(script: Script, vote: Vote): void {
+    script.step({ kind: "lookup", command: 2, name: "x", timeoutMs: 60_000 });
+    read(script, 0, vote);
+    read(script, 1);
+    script.advance(requestMs);
+  }
+
+  test.each([
+    [{}, 1],
+    [{ token: 49 }, 0],
+    [{ claim: 999 }, 0],
+  ])("a node answers for its own vote %j without a message", (difference, found) => {
+    const { script, claim } = holding();
+    lookUp(script, { ...RIVAL, session: makeSessionId("n1", 1), claim, token: 50, ...difference });
+    expect([script.told("ask").length, script.told("found").length]).toEqual([0, found]);
+  });
+
+  test("an answer counts only for a command that still waits for it", () => {
+    const script = new Script();
+    lookUp(script, RIVAL);
+    const question = script.told("ask")[0]?.question ?? 0;
+    expect(script.told("ask")).toMatchObject([{ owner: "rival", name: "x", claim: 1, token: 9 }]);
+    script.step({ kind: "cancel", command: 2 });
+    for (let copy = 0; copy < 2; copy += 1) script.step({ kind: "answer", question, holds: true });
+    expect(script.told("found")).toEqual([]);
+  });
+
+  test.each([
+    [true, "taken"],
+    [false, "timeout"],
+    [undefined, "indeterminate"],
+  ])("a registration whose rival answers %s ends as %s", (holds, kind) => {
+    const script = new Script();
+    script.step(acquire(1, "x", false, 1));
+    script.vote(0, held(RIVAL));
+    script.vote(1, { kind: "reserved", next: RIVAL.session, leftMs: 1, ticket: undefined, ahead: 0 });
+    const question = script.told("ask")[0]?.question ?? 0;
+    if (holds !== undefined) script.step({ kind: "answer", question, holds });
+    script.grant(2, 10);
+    script.advance(1);
+    expect(refusals(script)).toMatchObject([{ kind }]);
+  });
+
+  test("a name is free only if two reads in quick succession say so", () => {
+    const script = new Script();
+    script.step({ kind: "lookup", command: 2, name: "x", timeoutMs: 60_000 });
+    const found = [0, 1].map(() => {
+      for (const server of [0, 1]) read(script, server);
+      return script.told("found").length;
+    });
+    expect(found).toEqual([0, 1]);
+  });
+
+  test("votes count together only with the same owner, claim and token", () => {
+    const votesWith = (other: Partial<Vote>) => tallyOf([RIVAL, { ...RIVAL, ...other }]).votes;
+    const sessions: SessionId[] = [makeSessionId("rival", 2), makeSessionId("other", 1)];
+    expect([...sessions.map((session) => ({ session })), { claim: 2 }, { token: 10 }].map(votesWith)).toEqual(
+      [2, 1, 1, 1],
+    );
+  });
+});
+
+describe("a waiter", () => {
+  function waiting(...results: AcquireResult[]): Script {
+    const script = new Script(results.length);
+    script.acquire("x", true);
+    for (const [server, result] of results.entries()) script.vote(server, result);
+    return script;
+  }
+
+  test.each([
+    [{ ahead: 0 }, POLL_MS.next],
+    [{ ahead: 2 }, POLL_MS.next + 2 * POLL_MS.perPlace],
+    [{ ahead: 100 }, Math.ceil(renewEveryMs)],
+    [{ leftMs: 200 }, 201],
+  ])("at %j asks again after %d ms, with its ticket", (position, afterMs) => {
+    const script = waiting(held(RIVAL, { ticket: 4, ...position }));
+    script.advance(afterMs - 1);
+    expect(script.open(0, "acquire")).toEqual([]);
+    script.advance(1);
+    expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ ticket: 4 }] } }]);
+  });
+
+  test("soon tells all servers the highest of its tickets", () => {
+    const script = waiting(
+      held(RIVAL, { ticket: 7 }),
+      held(RIVAL, { ticket: 2 }),
+      held(RIVAL, { ticket: 2 }),
+    );
+    script.advance(SOON_MS);
+    expect(script.open(1, "acquire")).toMatchObject([{ request: { items: [{ ticket: 7 }] } }]);
+  });
+
+  test("notifies the node that the name is reserved for", () => {
+    const script = waiting({ kind: "reserved", next: RIVAL.session, leftMs: 250, ticket: 2, ahead: 1 });
+    expect(script.told("passOn")).toEqual([{ kind: "passOn", owner: "rival", name: "x" }]);
+  });
+
+  test("does not miss a turn that comes during its request", () => {
+    const script = waiting(held(RIVAL, { ticket: 1 }));
+    for (let turn = 0; turn < 2; turn += 1) script.step({ kind: "yourTurn", name: "x" });
+    script.vote(0, held(RIVAL, { ticket: 1 }));
+    script.advance(SOON_MS);
+    script.vote(0, held(RIVAL, { ticket: 1 }));
+    script.advance(SOON_MS);
+    expect(script.open(0, "acquire")).toEqual([]);
+  });
+
+  test("does not poll more slowly because of waiters that have ended", () => {
+    const script = new Script(1);
+    for (let command = 2; command < 2 * POLL_MS.next; command += 1)
+      script.step({ kind: "together", inputs: [acquire(command, "y", true), { kind: "cancel", command }] });
+    script.acquire("x", true);
+    script.vote(0, held(RIVAL, { ticket: 1 }));
+    script.advance(POLL_MS.next);
+    expect(script.open(0, "acquire")).toHaveLength(1);
+  });
+});
+
+test("exhausted tokens refuse the registration, and its other votes are returned", () => {
+  const script = new Script();
+  script.acquire("x");
+  script.grant(0, 50);
+  for (const server of [1, 2]) script.vote(server, { kind: "exhausted" });
+  expect(refusals(script)).toEqual([{ kind: "exhausted" }]);
+  expect(SERVERS.map((server) => script.open(server, "release").length)).toEqual([1, 0, 0]);
+});
+
+test("proposals exceed every token seen, but never the highest possible", () => {
+  const script = new Script(1);
+  const proposalAfter = (token: number) => {
+    script.acquire("x");
+    script.vote(0, held({ ...RIVAL, token }));
+    script.acquire("y");
+    const request = script.open(0, "acquire")[0]?.request;
+    script.vote(0, held(RIVAL));
+    return request?.kind === "acquire" ? request.items[0]?.proposal : undefined;
+  };
+  expect([2 ** 50, MAX_TOKEN + 1, MAX_TOKEN].map(proposalAfter)).toEqual([
+    2 ** 50 + 1,
+    2 ** 50 + 1,
+    MAX_TOKEN,
+  ]);
+});
+
+test("a server with other settings is reported once, and named in the refusal", () => {
+  const script = new Script(1);
+  script.step(acquire(1, "x", false, 2 * SOON_MS));
+  for (let attempt = 0; attempt < 2; attempt += 1) {
+    script.reply(0, "acquire", { kind: "misconfigured", theirs: "ttl 5" });
+    script.advance(SOON_MS);
+  }
+  expect(script.told("warning")).toMatchObject([{ server: 0, message: expect.stringContaining("ttl 5") }]);
+  expect(refusals(script)).toMatchObject([
+    { kind: "noQuorum", refusing: { servers: 1, reason: expect.stringContaining("different settings") } },
+  ]);
+});
+
+test("inputs of one step share a request", () => {
+  const script = new Script(1);
+  script.step({ kind: "together", inputs: [acquire(1, "x"), acquire(2, "y")] });
+  expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ name: "x" }, { name: "y" }] } }]);
+});
+
+test("a reply from before a disconnect is ignored", () => {
+  const script = new Script(1);
+  script.acquire("x");
+  script.step({ kind: "disconnected", server: 0 });
+  script.grant(0, 50);
+  expect(script.told("granted")).toEqual([]);
+});
+
+test("a closed machine ends its sessions and does nothing more", () => {
+  const { script } = holding();
+  script.effects.length = 0;
+  script.step({ kind: "close" });
+  script.acquire("y");
+  script.advance(2 * lifeMs);
+  expect(script.effects).toMatchObject(SERVERS.map((server) => ({ server, request: { kind: "close" } })));
+  expect(script.machine.deadlineMs).toBeUndefined();
+});

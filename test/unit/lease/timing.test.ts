@@ -1,0 +1,38 @@
+import { expect, test } from "vitest";
+import { SeededRandom } from "../../../src/kernel/random.ts";
+import { ReconnectBackoff } from "../../../src/lease/link.ts";
+import { leaseTimes, majorityOf } from "../../../src/lease/settings.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
+
+test("a holder gives up before the clock errors can matter, and a guard outlasts them", () => {
+  expect(leaseTimes({ ttlMs: 6_000, clockRateBound: 0.125, serverStepMs: 100 })).toEqual({
+    lifeMs: 6_000 - 750 - 100 - 5,
+    guardMs: 6_000 + 750 + 100,
+    renewEveryMs: 2_000,
+    requestMs: 1_000,
+  });
+});
+
+test("a majority is more than half", () => {
+  expect([1, 2, 3, 4, 5, 7].map(majorityOf)).toEqual([1, 2, 2, 3, 3, 4]);
+});
+
+test("reconnect delays grow to their cap, start over after a success, and end with stop", () => {
+  const clock = new VirtualClock();
+  const needs = { clientName: "a", clock, random: new SeededRandom("redial") };
+  const backoff = new ReconnectBackoff(needs, { first: 10, last: 1_000 });
+  const nextDelayMs = () => {
+    const sinceMs = clock.now().monotonicMs;
+    backoff.schedule(() => {});
+    clock.runNext();
+    return clock.now().monotonicMs - sinceMs;
+  };
+  const longestMs = Math.max(...Array.from({ length: 30 }, nextDelayMs));
+  expect(longestMs).toBeGreaterThan(500);
+  expect(longestMs).toBeLessThanOrEqual(1_000);
+  backoff.reset();
+  expect(nextDelayMs()).toBeLessThanOrEqual(10);
+  backoff.schedule(() => {});
+  backoff.stop();
+  expect(clock.pending).toBe(0);
+});

@@ -1,0 +1,92 @@
+import { expect, test } from "vitest";
+import { makePid } from "../../../src/kernel/ids.ts";
+import { addToDigest } from "../../../src/monitor/digest.ts";
+import { MAX_EXITS_IN_FLIGHT, WATCHER_SILENCE_MS } from "../../../src/monitor/limits.ts";
+import { WatcherRecord } from "../../../src/monitor/watches/watcher-record.ts";
+import { retainedBy } from "../retained.ts";
+import { Wired } from "./wired.ts";
+
+function setUp() {
+  const wired = new Wired(2);
+  return { wired, here: wired.side(0), there: wired.side(1) };
+}
+
+test("cancelled monitors of processes and nodes never fire and leave nothing", () => {
+  const { wired, here, there } = setUp();
+  const monitors = [here, there].flatMap((side, index) => {
+    wired.feed(here, { kind: "watchNode", monitor: 100 + index, node: side.id });
+    return [100 + index, wired.watch(here, wired.spawn(side))];
+  });
+  for (const monitor of [...monitors, ...monitors]) wired.feed(here, { kind: "unwatch", monitor });
+  wired.run(10_000);
+  for (const side of [here, there]) {
+    expect(side.monitors.deadlineMs).toBeUndefined();
+    expect(retainedBy(side.monitors, ["LocalProcesses", "Monitors.#up"])).toEqual(
+      side === here ? [] : ["IncomingWatches.#watchers"],
+    );
+  }
+  wired.down(here, there);
+  expect(here.fired).toEqual([]);
+});
+
+test("watches of a watcher that has lost all its last messages end after a silence", () => {
+  const { wired, here, there } = setUp();
+  const monitor = wired.watch(here, wired.spawn(there));
+  wired.flow();
+  wired.loses = ({ kind }) => kind === "unwatch" || kind === "watchCheck";
+  wired.feed(here, { kind: "unwatch", monitor });
+  wired.run(WATCHER_SILENCE_MS - 1);
+  expect(there.monitors.gauges().watchesHeld).toBe(1);
+  wired.run(1);
+  expect(there.monitors.gauges().watchesHeld).toBe(0);
+});
+
+test("watches of a peer that had declared this node down end when it rejoins", () => {
+  const { wired, here, there } = setUp();
+  wired.watch(here, wired.spawn(there));
+  wired.flow();
+  wired.down(here, there);
+  wired.up(here, there);
+  wired.feed(there, { kind: "peerRejoined", node: here.id });
+  wired.flow();
+  expect(there.monitors.gauges().watchesHeld).toBe(0);
+});
+
+test("a check must match in count, in digest and in the exits that it has seen", () => {
+  const record = new WatcherRecord();
+  record.add(1);
+  const digest = addToDigest(0, 1);
+  const checks = [
+    [1, digest, 0],
+    [2, digest, 0],
+    [1, addToDigest(0, 2), 0],
+    [1, digest, 1],
+  ] as const;
+  expect(checks.map(([count, hash, seen]) => record.check(count, hash, seen).kind)).toEqual([
+    "same",
+    "different",
+    "different",
+    "different",
+  ]);
+});
+
+test("a watcher that lags behind the remembered exits must send its full list", () => {
+  const record = new WatcherRecord();
+  const serials = Array.from({ length: 2 * MAX_EXITS_IN_FLIGHT + 1 }, (_, index) => index + 1);
+  record.recordExits(serials);
+  const checkMissing = (count: number) =>
+    record.check(count, serials.slice(-count).reduce(addToDigest, 0), serials.length - count).kind;
+  expect([MAX_EXITS_IN_FLIGHT, MAX_EXITS_IN_FLIGHT + 1].map(checkMissing)).toEqual(["behind", "different"]);
+});
+
+test("only live processes of this node are alive, also right after a lookup", () => {
+  const { wired, here, there } = setUp();
+  const pid = wired.spawn(here);
+  expect([pid, makePid(there.id, 1), pid].map((each) => here.local.isAlive(each))).toEqual([
+    true,
+    false,
+    true,
+  ]);
+  wired.exit(here, pid);
+  expect(here.local.isAlive(pid)).toBe(false);
+});

@@ -73,12 +73,18 @@ export class PresenceTexts {
 
   #encode(key: string, meta: PresenceMeta): EncodedMeta {
     try {
-      return { ref: meta.phx_ref, json: JSON.stringify(meta) };
+      return { ref: meta.phx_ref, json: JSON.stringify(meta, withoutBufferJson) };
     } catch (error) {
       this.#onInvalid(key, error);
       return { ref: meta.phx_ref, json: undefined };
     }
   }
+}
+
+/** Clients get a Buffer in the same form as a Uint8Array, whichever release it came from. */
+function withoutBufferJson(this: Readonly<Record<string, unknown>>, key: string, json: unknown): unknown {
+  const value = this[key];
+  return value instanceof Buffer ? new Uint8Array(value) : json;
 }
 
 function isEmpty(table: Table): boolean {

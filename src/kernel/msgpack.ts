@@ -27,6 +27,7 @@ export function unpack(bytes: Uint8Array): unknown {
   const end = scan(bytes, 0);
   if (Math.abs(end) !== bytes.length) throw new MalformedError("bytes after the end of a value");
   try {
+    // Without a view, msgpackr would add a property to the caller's array, and would return Buffers if given a Buffer.
     return end < 0 ? unpackKeepingBom(plainView(bytes)) : unpackr.unpack(plainView(bytes));
   } catch (error) {
     // After the scan, the only remaining failure is a stack overflow from deep nesting.
@@ -70,8 +71,8 @@ function asKey(key: unknown): string {
   return key === "__proto__" ? "__proto_" : String(key);
 }
 
-/** Returns a new view. msgpackr would add a property to the caller's array, and would return Buffers if given a Buffer. */
-function plainView(bytes: Uint8Array): Uint8Array {
+/** Returns a new view as a plain Uint8Array, which is also faster to send within a value than a Buffer. */
+export function plainView(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
@@ -84,11 +85,18 @@ export function skipValue(bytes: Uint8Array, start: number): number {
   return Math.abs(scan(bytes, start));
 }
 
+/** Returns the offsets at which the contents of a packed value's byte arrays begin. */
+export function findByteArrays(bytes: Uint8Array): readonly number[] {
+  const starts: number[] = [];
+  scan(bytes, 0, starts);
+  return starts;
+}
+
 /**
  * Like `skipValue`, but the result is negated if a string of 32 bytes or more starts with U+FEFF. msgpackr keeps it in shorter
  * strings.
  */
-function scan(bytes: Uint8Array, start: number): number {
+function scan(bytes: Uint8Array, start: number, byteArrays?: number[]): number {
   let sign = 1;
   const end = bytes.length;
   let position = start;
@@ -111,6 +119,7 @@ function scan(bytes: Uint8Array, start: number): number {
       if (token === UNDEFINED && bytes[head] !== 0) throw unsupportedType(token);
       if (token < 0xc4 || (token > 0xc6 && token < 0xd9)) continue;
       const length = readLength(bytes, head, size);
+      if (token <= 0xc6) byteArrays?.push(position);
       if (bytes[position] === 0xef && isTextWithBom(bytes, token, position)) sign = -1;
       if (token < 0xdc) position += length;
       else pending += token < 0xde ? length : length * 2;

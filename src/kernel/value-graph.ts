@@ -1,13 +1,13 @@
 import { types } from "node:util";
 import { ERRORS, nameOfBuiltIn, VIEWS } from "./value-builtins.ts";
-import { isBytes } from "./value-tree.ts";
+import { isBytes } from "./value-bytes.ts";
 import { MAX_HOLES, type PathSegment, type ValueWalk } from "./value-walk.ts";
 
 /**
  * The type tag that starts each graph node, and determines the rest of the node:
  * `OBJECT` and `DICTIONARY` (no prototype) key, part, ...; `ARRAY` part, ...; `SPARSE` length, index, part, ...; `MAP` key,
- * part, ...; `SET` part, ...; `DATE` milliseconds; `REGEXP` source, flags; `BUFFER` bytes; `VIEW` type, bytes; `BIGINT` hex;
- * `MINUS_ZERO`; `ERROR` type, then key, part, enumerable, ...; `BOXED` primitive.
+ * part, ...; `SET` part, ...; `DATE` milliseconds; `REGEXP` source, flags; `BUFFER` (an ArrayBuffer) bytes; `VIEW` type, bytes, and `true`
+ * for a Buffer; `BIGINT` hex; `MINUS_ZERO`; `ERROR` type, then key, part, enumerable, ...; `BOXED` primitive.
  */
 export const NODE = {
   OBJECT: 0,
@@ -26,6 +26,12 @@ export const NODE = {
   BOXED: 13,
 } as const;
 
+export type GraphNode = readonly unknown[];
+
+export function isBufferNode(node: GraphNode): boolean {
+  return node[0] === NODE.VIEW && node[3] === true;
+}
+
 const NOT_A_VALUE = "plain data: no functions, symbols or instances of classes";
 const BOXES = ["Boolean", "Number", "String", "BigInt"];
 const MIN_INT64 = -(2n ** 63n);
@@ -37,14 +43,14 @@ const MAX_UINT64 = 2n ** 64n - 1n;
  *
  * @throws InvalidArgumentError with the path of any part that cannot be serialized
  */
-export function flatten(input: unknown, walk: ValueWalk): readonly unknown[] {
+export function flatten(input: unknown, walk: ValueWalk): readonly GraphNode[] {
   const encoder = new GraphEncoder(walk);
   encoder.add(input);
   return encoder.nodes;
 }
 
 class GraphEncoder {
-  readonly nodes: (readonly unknown[])[] = [];
+  readonly nodes: GraphNode[] = [];
   readonly #walk: ValueWalk;
   readonly #indexes = new Map<object, number>();
   #holes = 0;
@@ -190,7 +196,8 @@ class GraphEncoder {
     const name = isBytes(view) ? "Uint8Array" : nameOfBuiltIn(Object.getPrototypeOf(view));
     const which = VIEWS.findIndex((type) => type.name === name);
     if (which < 0) throw this.#walk.invalid(view, NOT_A_VALUE);
-    return [NODE.VIEW, which, this.#bytes(view, view.buffer, view.byteOffset, view.byteLength)];
+    const bytes = this.#bytes(view, view.buffer, view.byteOffset, view.byteLength);
+    return view instanceof Buffer ? [NODE.VIEW, which, bytes, true] : [NODE.VIEW, which, bytes];
   }
 
   #bytes(value: unknown, buffer: ArrayBufferLike, start: number, length: number): Uint8Array {

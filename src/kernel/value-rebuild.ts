@@ -1,6 +1,7 @@
 import { MalformedError } from "./malformed.ts";
 import { ERRORS, VIEWS } from "./value-builtins.ts";
-import { NODE } from "./value-graph.ts";
+import { copyBytes } from "./value-bytes.ts";
+import { isBufferNode, NODE } from "./value-graph.ts";
 import { MAX_DEPTH, MAX_HOLES } from "./value-walk.ts";
 
 /** Average memory of a decoded graph node, in bytes. An empty Map takes three times as much, and a number takes none. */
@@ -208,6 +209,7 @@ function decodeLeaf(node: readonly unknown[]): unknown {
       if (first instanceof Uint8Array) return copyOf(first);
       break;
     case NODE.VIEW: {
+      if (isBufferNode(node) && second instanceof Uint8Array) return copyBytes(second, true);
       const type = VIEWS[first as number];
       if (type !== undefined && second instanceof Uint8Array)
         return new (type as new (buffer: ArrayBuffer) => ArrayBufferView)(copyOf(second));

@@ -1,8 +1,8 @@
 import { MalformedError } from "./malformed.ts";
+import { copyBytes, isBytes, isMarked } from "./value-bytes.ts";
 import { MAX_DEPTH, type ValueWalk } from "./value-walk.ts";
 
-/** Returned by `copyTree` if the value is not a plain tree. It may still be encodable as a graph. */
-export const NOT_A_TREE: unique symbol = Symbol("not a tree");
+const NOT_A_TREE: unique symbol = Symbol("not a tree");
 
 /** Approximate sizes in V8. A part (property or item) is a pointer, often plus a string header or a boxed number. */
 const MEMORY_BYTES = { object: 48, part: 16, byteArray: 192 } as const;
@@ -13,13 +13,23 @@ const MAX_UINT64 = 2n ** 64n - 1n;
 /**
  * Copies a plain tree: primitives, strings, byte arrays, arrays and plain objects, without shared references. The copy has no
  * getters or proxies, so the encoder later sees exactly the data that was validated here.
+ *
+ * @returns undefined if the value is not a plain tree. It may still be encodable as a graph
  */
-export function copyTree(input: unknown, walk: ValueWalk): unknown {
-  return copy(input, walk, { objects: 0, first: undefined, all: undefined });
+export function copyTree(input: unknown, walk: ValueWalk): CopiedTree | undefined {
+  const seen: Seen = { tree: undefined, longestBuffer: -1, objects: 0, first: undefined, all: undefined };
+  seen.tree = copy(input, walk, seen);
+  return seen.tree === NOT_A_TREE ? undefined : seen;
+}
+
+export interface CopiedTree {
+  tree: unknown;
+  /** The length of its longest Buffer, or -1 if it has none. */
+  longestBuffer: number;
 }
 
 /** The objects visited so far. Most values contain only one object, so the set is created lazily. */
-interface Seen {
+interface Seen extends CopiedTree {
   objects: number;
   first: object | undefined;
   all: Set<object> | undefined;
@@ -54,16 +64,10 @@ function copy(value: unknown, walk: ValueWalk, seen: Seen): unknown {
   }
   if (isBytes(value)) {
     walk.countBytes(value.length);
+    if (value instanceof Buffer) seen.longestBuffer = Math.max(seen.longestBuffer, value.length);
     return isNew(value, seen) ? value : NOT_A_TREE;
   }
   return NOT_A_TREE;
-}
-
-/** True for a Uint8Array or a Buffer. Both are received as a Uint8Array. */
-export function isBytes(value: unknown): value is Uint8Array {
-  if (!(value instanceof Uint8Array)) return false;
-  const prototype: unknown = Object.getPrototypeOf(value);
-  return prototype === Uint8Array.prototype || prototype === Buffer.prototype;
 }
 
 function isNew(object: object, seen: Seen): boolean {
@@ -113,9 +117,12 @@ function copyArray(array: readonly unknown[], walk: ValueWalk, seen: Seen): unkn
 /**
  * Freezes a decoded tree, and copies its byte arrays so that it no longer references the received frame. Adds the memory used to
  * `found`, and clears `found.frozen` if there are byte arrays, which cannot be frozen. Without `found`, the tree stays mutable.
+ *
+ * @param packed the bytes that the tree was unpacked from
  */
 export function freezeTree(
   tree: unknown,
+  packed: Uint8Array,
   found: { frozen: boolean; objectBytes: number } | undefined,
   depth = 0,
 ): unknown {
@@ -125,7 +132,7 @@ export function freezeTree(
       found.frozen = false;
       found.objectBytes += MEMORY_BYTES.byteArray;
     }
-    return new Uint8Array(tree);
+    return copyBytes(tree, isMarked(packed, tree.byteOffset - packed.byteOffset, tree.length));
   }
   if (depth === MAX_DEPTH) throw new MalformedError(`a value nested more than ${MAX_DEPTH} deep`);
   let parts: number;
@@ -133,7 +140,7 @@ export function freezeTree(
     parts = tree.length;
     for (let index = 0; index < tree.length; index += 1) {
       const item: unknown = tree[index];
-      if (typeof item === "object" && item !== null) tree[index] = freezeTree(item, found, depth + 1);
+      if (typeof item === "object" && item !== null) tree[index] = freezeTree(item, packed, found, depth + 1);
     }
   } else {
     const object = tree as Record<string, unknown>;
@@ -141,7 +148,7 @@ export function freezeTree(
     parts = keys.length;
     for (const key of keys) {
       const part = object[key];
-      if (typeof part === "object" && part !== null) object[key] = freezeTree(part, found, depth + 1);
+      if (typeof part === "object" && part !== null) object[key] = freezeTree(part, packed, found, depth + 1);
     }
   }
   if (found === undefined) return tree;

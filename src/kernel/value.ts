@@ -1,10 +1,11 @@
 import { inspect, isDeepStrictEqual } from "node:util";
 import { MalformedError } from "./malformed.ts";
 import { pack, unpack } from "./msgpack.ts";
-import { packBytes, packText, readText, viewBytes } from "./value-flat.ts";
-import { flatten } from "./value-graph.ts";
+import { copyBytes, isBytes, MAX_TREE_BUFFER, markBuffers, packBytes, viewBytes } from "./value-bytes.ts";
+import { flatten, type GraphNode, isBufferNode } from "./value-graph.ts";
 import { type DecodedValue, rebuild } from "./value-rebuild.ts";
-import { copyTree, freezeTree, isBytes, NOT_A_TREE } from "./value-tree.ts";
+import { packText, readText } from "./value-text.ts";
+import { type CopiedTree, copyTree, freezeTree } from "./value-tree.ts";
 import { type ByteLimit, tooLargeError, ValueWalk } from "./value-walk.ts";
 
 /**
@@ -12,6 +13,8 @@ import { type ByteLimit, tooLargeError, ValueWalk } from "./value-walk.ts";
  * prefix.
  */
 const GRAPH_PREFIX = 0xc1;
+
+const NO_LIMIT = { name: "", bytes: Number.POSITIVE_INFINITY };
 
 const UNDEFINED_BYTES = pack(undefined);
 
@@ -38,9 +41,9 @@ export class Envelope<T> {
  * arrays, Map, Set, Date, RegExp, ArrayBuffer, typed arrays and DataView, boxed primitives, and errors, with shared and cyclic
  * references.
  *
- * Differences from structured clone: an object without a prototype arrives without one; a view carries only its own bytes; a
- * subclass of Error or Date arrives as the built-in class; extra properties of an array are dropped; lone surrogates are
- * rejected.
+ * Differences from structured clone: an object without a prototype arrives without one; a Buffer arrives as a Buffer; a view
+ * carries only its own bytes; a subclass of Error or Date arrives as the built-in class; extra properties of an array are
+ * dropped; lone surrogates are rejected.
  */
 export class Value {
   /** The encoding of `undefined`, used when no metadata is given. */
@@ -72,10 +75,13 @@ export class Value {
   }
 
   static #encodeNested(input: unknown, limit: ByteLimit, path: string, freeBytes: number): Value {
-    const tree = copyTree(input, new ValueWalk(path, limit, freeBytes));
-    const bytes =
-      tree === NOT_A_TREE ? encodeGraph(input, new ValueWalk(path, limit, freeBytes)) : pack(tree);
-    if (bytes.length - freeBytes > limit.bytes) throw tooLargeError(path, limit, bytes.length - freeBytes);
+    const copied = copyTree(input, new ValueWalk(path, limit, freeBytes));
+    const nodes = copied ? [] : flatten(input, new ValueWalk(path, limit, freeBytes));
+    const bytes = copied ? packTree(copied) : packGraph(nodes);
+    if (bytes.length - freeBytes <= limit.bytes) return new Value(bytes);
+    // The marks of Buffers do not count, so that a Buffer fits wherever a Uint8Array does.
+    const unmarked = copied ? pack(copied.tree).length : bytes.length - nodes.filter(isBufferNode).length;
+    if (unmarked - freeBytes > limit.bytes) throw tooLargeError(path, limit, unmarked - freeBytes);
     return new Value(bytes);
   }
 
@@ -89,6 +95,7 @@ export class Value {
       decoded = { value: input, frozen: true, comparable: true, objectBytes: 0 };
     } else {
       if (!isBytes(input) || input.length > limit.bytes) return undefined;
+      if (input.length > MAX_TREE_BUFFER && input instanceof Buffer) return undefined;
       bytes = packBytes(input);
     }
     return bytes.length > limit.bytes ? undefined : new Value(bytes, decoded);
@@ -152,9 +159,8 @@ export class Value {
    */
   mutableCopy(): unknown {
     const { bytes } = this;
-    return bytes[0] === GRAPH_PREFIX
-      ? rebuild(unpack(bytes.subarray(1)), false).value
-      : freezeTree(unpack(bytes), undefined);
+    if (bytes[0] === GRAPH_PREFIX) return rebuild(unpack(bytes.subarray(1)), false).value;
+    return decodeFlat(bytes) ?? freezeTree(unpack(bytes), bytes, undefined);
   }
 
   /** For delivery to many readers: returns the decoded value if it can be shared, else this `Value`, on which each calls `get`. */
@@ -182,23 +188,31 @@ export class Value {
   }
 }
 
-function encodeGraph(input: unknown, walk: ValueWalk): Uint8Array {
-  const nodes = pack(flatten(input, walk));
-  const bytes = new Uint8Array(1 + nodes.length);
+function packTree({ longestBuffer, tree }: CopiedTree): Uint8Array {
+  if (longestBuffer > MAX_TREE_BUFFER) return packGraph(flatten(tree, new ValueWalk("", NO_LIMIT)));
+  return longestBuffer < 0 ? pack(tree) : markBuffers(pack(tree), tree);
+}
+
+function packGraph(nodes: readonly GraphNode[]): Uint8Array {
+  // The prefix replaces the one-byte header of the outer array, which saves a copy.
+  const bytes = pack([nodes]);
   bytes[0] = GRAPH_PREFIX;
-  bytes.set(nodes, 1);
   return bytes;
+}
+
+/** Fast path for a string or a byte array. Returns undefined for any other value. */
+function decodeFlat(bytes: Uint8Array): string | Uint8Array | undefined {
+  const flat = readText(bytes, 0, bytes.length) ?? viewBytes(bytes, 0, bytes.length);
+  return typeof flat === "object" ? copyBytes(flat, flat instanceof Buffer) : flat;
 }
 
 function decode(bytes: Uint8Array): DecodedValue {
   if (bytes[0] === GRAPH_PREFIX) return rebuild(unpack(bytes.subarray(1)));
-  const text = readText(bytes, 0, bytes.length);
-  if (text !== undefined) return { value: text, frozen: true, comparable: true, objectBytes: 0 };
-  const view = viewBytes(bytes, 0, bytes.length);
-  if (view !== undefined)
-    return { value: new Uint8Array(view), frozen: false, comparable: true, objectBytes: 0 };
+  const flat = decodeFlat(bytes);
+  if (flat !== undefined)
+    return { value: flat, frozen: typeof flat === "string", comparable: true, objectBytes: 0 };
   const decoded: DecodedValue = { value: undefined, frozen: true, comparable: true, objectBytes: 0 };
-  decoded.value = freezeTree(unpack(bytes), decoded);
+  decoded.value = freezeTree(unpack(bytes), bytes, decoded);
   return decoded;
 }
 

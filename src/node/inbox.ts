@@ -3,6 +3,7 @@ import { monotonicNow } from "../kernel/clock.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { isPidOnNode, type NodeId, type Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
+import { Value } from "../kernel/value.ts";
 import type { ClusterMessage } from "../machine/protocol.ts";
 import { Deadline, type Deadlines } from "../runtime/deadlines.ts";
 import { Delivery } from "../runtime/delivery.ts";
@@ -18,7 +19,7 @@ import {
 } from "../wire/frame.ts";
 import type { AdmittedFrame } from "../wire/frame-gate.ts";
 import { type Prelude, preludes, type UserMessage, userMessages } from "../wire/message-wire.ts";
-import { ownMessage, type Payload, readPayload, withTrace } from "../wire/payload.ts";
+import { type Payload, readPayload, withTrace } from "../wire/payload.ts";
 import type { Messages } from "../wire/schema.ts";
 import { attachTrace } from "../wire/trace-wire.ts";
 import type { NodeCore } from "./core.ts";
@@ -242,7 +243,7 @@ export class Inbox {
     if (call === undefined) {
       counts.messages.lateReplies += 1;
     } else if (message.kind === "reply") {
-      call.resolve(ownMessage(readPayload(message.payload, 0, message.payload.length)));
+      call.resolve(Value.fromBytes(message.payload).mutableCopy());
     } else {
       const { cause, circle, limit, mailbox, reason, trace } = message;
       const error = reason?.kind === "error" ? attachTrace(reason.error, trace) : undefined;

@@ -189,7 +189,7 @@ export interface ClusterNode extends AsyncDisposable {
   send(to: Address | ObjectAddress, message: unknown, options?: SendOptions): void;
 
   /**
-   * Sends a message and resolves with a copy of the handler's return value. Like `GenServer.call`.
+   * Sends a message and resolves with a mutable copy of the handler's return value. Like `GenServer.call`.
    *
    * @throws CallFailedError if the handler threw: `cause` has the name, message, code, stack and causes of the thrown error.
    *   Also if the reply cannot be sent: `cause` says why

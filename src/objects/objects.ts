@@ -1,6 +1,7 @@
 import { InvalidArgumentError, NoLeasesError } from "../kernel/errors.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { isInternal } from "../kernel/internal.ts";
+import { plainView } from "../kernel/msgpack.ts";
 import { checkText } from "../kernel/text.ts";
 import type { Value } from "../kernel/value.ts";
 import { checkMethodOptions, checkSignal, keysOf, toWaitOptions } from "../runtime/option-checks.ts";
@@ -189,7 +190,7 @@ export class Objects {
     chain: readonly CallLink[] = [],
   ): Promise<unknown> {
     const { id, key, method, type } = settings;
-    const question = [CALL, key, method, args.bytes, id, chain] as const;
+    const question = [CALL, key, method, plainView(args.bytes), id, chain] as const;
     const routes = this.#routerFor(type);
     const span = settings.isInternal === true ? undefined : this.#spans?.start(settings, routes.hasHosts);
     return new ObjectCall(this.#cluster, routes, shard, settings, question, span).promise;

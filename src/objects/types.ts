@@ -91,7 +91,8 @@ export interface ObjectType<S, C extends Calls<S>, R extends Reads<S>> {
 export interface ObjectCallOptions extends WaitingOptions {
   /**
    * An idempotency key. A call with an `id` is retried until its timeout, and changes the state only once. The object saves the
-   * results of such calls with its state: those of the last 15 s, at least 64 and at most 1,024.
+   * results of such calls with its state: those of the last 15 s, at least 64 and at most 1,024. A repeat with other arguments
+   * does not run either, and the host logs a warning.
    */
   readonly id?: string | undefined;
   /**

@@ -42,7 +42,7 @@ export interface ReplyTo extends BlockedCall {
   fail(failure: Failure): void;
 }
 
-/** Replies to a caller on this node. The caller gets a copy, as a remote caller would. */
+/** Replies to a caller on this node. The caller gets its own mutable copy, as a remote caller would. */
 export class LocalReply implements ReplyTo {
   readonly #call: PendingCall;
   readonly #limit: ByteLimit;
@@ -74,7 +74,7 @@ export class LocalReply implements ReplyTo {
 
   answer(value: unknown): void {
     try {
-      this.#call.resolve(encodeAnswer(value, this.#limit).get());
+      this.#call.resolve(encodeAnswer(value, this.#limit).mutableCopy());
     } catch (error) {
       this.fail({ cause: "threw", error });
     }

@@ -1,6 +1,6 @@
 import { Value } from "../kernel/value.ts";
-import { readText, viewBytes } from "../kernel/value-flat.ts";
-import { isBytes } from "../kernel/value-tree.ts";
+import { copyBytes, isBytes, viewBytes } from "../kernel/value-bytes.ts";
+import { readText } from "../kernel/value-text.ts";
 
 /** A message, decoded as far as all its receivers can share it. */
 export interface Payload {
@@ -66,5 +66,7 @@ export function isShared(message: unknown): boolean {
 
 /** Returns one receiver's own copy of a message that is not shared. */
 export function copyOf(message: unknown): unknown {
-  return message instanceof Value ? message.get() : new Uint8Array(message as Uint8Array);
+  return message instanceof Value
+    ? message.get()
+    : copyBytes(message as Uint8Array, message instanceof Buffer);
 }

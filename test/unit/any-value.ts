@@ -31,6 +31,7 @@ export const anyValue = fc.anything({
     fc.constantFrom(null, undefined, -0, Number.NaN, 2 ** 53, -(2 ** 31), 2 ** 32, "__proto__"),
     fc.date({ noInvalidDate: true }),
     fc.uint8Array(),
+    fc.uint8Array().map((bytes) => Buffer.from(bytes)),
     fc.constantFrom(/a(b)*/giu, /^$/),
   ],
 });

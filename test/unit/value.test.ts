@@ -142,17 +142,6 @@ describe("a value", () => {
     expect(Buffer.from(bytes).includes("shown")).toBe(true);
     expect(Buffer.from(bytes).includes("secret")).toBe(false);
   });
-
-  test("a value gives a Buffer back as a Uint8Array with memory of its own", () => {
-    for (const arrived of [
-      received(Buffer.from([1, 2])),
-      (received([Buffer.from([1, 2])]) as Uint8Array[])[0],
-    ]) {
-      expect(Object.getPrototypeOf(arrived)).toBe(Uint8Array.prototype);
-      expect(arrived).toEqual(Uint8Array.of(1, 2));
-      expect((arrived as Uint8Array).buffer.byteLength).toBe(2);
-    }
-  });
 });
 
 describe("a value is taken by copy and given read-only", () => {

@@ -14,7 +14,6 @@ import {
 import type { Pid } from "../../kernel/ids.ts";
 import { quote } from "../../kernel/quote.ts";
 import { Value } from "../../kernel/value.ts";
-import { mutableCopy } from "../../pubsub/mutable-copy.ts";
 import { isUnsentAnswer } from "../../runtime/reply.ts";
 import type { Cluster } from "../cluster.ts";
 import { TOGETHER_DIFFERS } from "../host-meta.ts";
@@ -157,8 +156,7 @@ export class ObjectCall implements RoutedCall {
     switch (answer[0]) {
       case VALUE:
         this.#end();
-        // The caller gets its own mutable copy, as the types promise.
-        this.#resolve(mutableCopy(answer[1]));
+        this.#resolve(answer[1]);
         break;
       case RETURNED:
         if (answer[2] !== undefined) this.#routes.onSaved(key, answer[2]);

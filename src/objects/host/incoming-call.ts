@@ -1,11 +1,12 @@
 import { monotonicNow } from "../../kernel/clock.ts";
+import { plainView } from "../../kernel/msgpack.ts";
 import { Envelope, Value } from "../../kernel/value.ts";
 import type { BlockedCall } from "../../runtime/callbacks.ts";
 import { callerOf, discardMessage } from "../../runtime/handler-context.ts";
 import type { Span } from "../../runtime/tracer.ts";
 import type { HandlerContext } from "../../runtime/types.ts";
 import { isTraceContext } from "../../wire/trace-context.ts";
-import { readArguments } from "../arguments.ts";
+import { digestArguments, readArguments } from "../arguments.ts";
 import type { Cluster } from "../cluster.ts";
 import {
   type CallLink,
@@ -136,11 +137,14 @@ export class IncomingCall implements PendingRequest, Turn {
 
   #invoke(self: Self<unknown>): unknown {
     const args = readArguments(this.#args);
+    if (this.id !== undefined && this.#activation !== undefined)
+      this.#activation.state.argumentsDigest = digestArguments(args);
     return this.#definition.calls[this.name]?.(self, ...(args as never[]));
   }
 
   awaitSave(): void {
     // A repeat of a call with an `id` gets here without having run.
+    this.#checkRepeat();
     this.#leaveMailbox("running");
     // Release everything that still references the arguments.
     this.#args = NO_ARGUMENTS;
@@ -148,7 +152,8 @@ export class IncomingCall implements PendingRequest, Turn {
     discardMessage(this.#context);
   }
 
-  answer({ bytes }: Value): void {
+  answer(value: Value): void {
+    const bytes = plainView(value.bytes);
     const turn = this.id === undefined ? undefined : this.#activation?.saver.turn;
     this.#succeed(new Envelope<HostReply>(turn === undefined ? [RETURNED, bytes] : [RETURNED, bytes, turn]));
   }
@@ -190,6 +195,22 @@ export class IncomingCall implements PendingRequest, Turn {
     this.#reject(error);
   }
 
+  /**
+   * Warns if the call ends without running because its `id` is remembered with other arguments. Running or refusing it would
+   * break retries whose arguments contain a time.
+   */
+  #checkRepeat(): void {
+    if (this.id === undefined || this.#phase !== "waiting" || this.#activation === undefined) return;
+    const { id, state } = this.#activation;
+    const remembered = state.answerTo(this.id, undefined)?.[5];
+    if (typeof remembered !== "number" || !hasOtherDigest(this.#args, remembered)) return;
+    // The method is in the message, so that each method is throttled on its own.
+    this.#cluster.logger.warn(
+      { object: this.#type, key: id.key, method: this.name },
+      `A call of ${this.#type}.${this.name} repeats the id of an earlier call, but its arguments differ. It was not run. Give each call its own id.`,
+    );
+  }
+
   #leaveMailbox(phase: "running" | "replied"): void {
     if (this.#phase === "waiting" && this.#watch === undefined)
       this.#metrics.mailboxBytes -= this.#args.length;
@@ -199,6 +220,7 @@ export class IncomingCall implements PendingRequest, Turn {
   /** Counts the call and its latency. Returns false if it has been counted before. */
   #recordReply(): boolean {
     if (this.#phase === "replied") return false;
+    this.#checkRepeat();
     this.#leaveMailbox("replied");
     const { calls, latency } = this.#metrics.method(this.name);
     calls.increment();
@@ -281,5 +303,14 @@ export class IncomingCall implements PendingRequest, Turn {
     } catch (error) {
       this.#failRead(error);
     }
+  }
+}
+
+function hasOtherDigest(args: Uint8Array, digest: number): boolean {
+  try {
+    return digestArguments(readArguments(args)) !== digest;
+  } catch {
+    // They are malformed, and the remembered ones were not.
+    return true;
   }
 }

@@ -2,7 +2,7 @@ import { messageOf } from "../../kernel/errors.ts";
 import { quote } from "../../kernel/quote.ts";
 import { isRecord, looseFields } from "../../kernel/unknown-fields.ts";
 import { ERRORS, VIEWS } from "../../kernel/value-builtins.ts";
-import { flatten, NODE } from "../../kernel/value-graph.ts";
+import { flatten, type GraphNode, isBufferNode, NODE } from "../../kernel/value-graph.ts";
 import { rebuild } from "../../kernel/value-rebuild.ts";
 import { MAX_DEPTH, ValueWalk } from "../../kernel/value-walk.ts";
 
@@ -35,13 +35,9 @@ const UINT8 = VIEWS.indexOf(Uint8Array);
 const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
 const ISO_TIME = /^(?:\d{4}|[+-]\d{6})-\d\d-(\d\d)(?=[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)$)/;
 
-type GraphNode = readonly unknown[];
-
 export function toTaggedJson(value: unknown): unknown {
   if (!isRecord(value)) return primitiveToJson(value);
-  return new JsonWriter(flatten(value, new ValueWalk("state", NO_LIMIT, 0)) as readonly GraphNode[]).part([
-    0,
-  ]);
+  return new JsonWriter(flatten(value, new ValueWalk("state", NO_LIMIT, 0))).part([0]);
 }
 
 /** @throws Error that names the invalid tag */
@@ -127,6 +123,7 @@ class JsonWriter {
       case NODE.BUFFER:
         return { $buffer: base64Of(first) };
       case NODE.VIEW:
+        if (isBufferNode(node)) return { $view: ["Buffer", base64Of(second)] };
         return first === UINT8
           ? { $bytes: base64Of(second) }
           : { $view: [VIEWS[first as number]?.name, base64Of(second)] };
@@ -232,6 +229,8 @@ function nodeOf(
     case "$buffer":
       return isBase64(content) ? [NODE.BUFFER, Buffer.from(content, "base64")] : undefined;
     case "$view": {
+      if (first === "Buffer" && isBase64(second))
+        return [NODE.VIEW, UINT8, Buffer.from(second, "base64"), true];
       const which = VIEWS.findIndex(({ name }) => name === first);
       return which >= 0 && isBase64(second) ? [NODE.VIEW, which, Buffer.from(second, "base64")] : undefined;
     }

@@ -32,6 +32,11 @@ describe("presences in JSON", () => {
     expect(read(texts.state)).toEqual({});
   });
 
+  test("a Buffer in a presence has the JSON form of a Uint8Array", () => {
+    texts.reset(of(["ann", meta("1", { keys: [Buffer.of(7), Uint8Array.of(7)] })]));
+    expect(texts.state).toContain('"keys":[{"0":7},{"0":7}]');
+  });
+
   test("presences in JSON keep the other metas of a key when one leaves", () => {
     texts.reset(of(["ann", meta("1"), meta("2")]));
     expect(read(texts.change({}, of(["ann", meta("1")])))).toEqual({

@@ -21,6 +21,7 @@ test("tagged JSON keeps every value type", () => {
       new Map([[[], undefined]]),
     ],
     ...[Uint8Array.of(1), Float64Array.of(0.5), new DataView(new ArrayBuffer(2)), new ArrayBuffer(3)],
+    ...[Buffer.from("hi"), Buffer.alloc(0)],
     ...[Object(1n), Object("s"), Object.assign([], { 3: "x" }), Object.assign(Object.create(null), { a: 1 })],
     ...[
       Object.assign(new TypeError("no", { cause: shared }), { code: 7 }),
@@ -40,6 +41,7 @@ test("tagged JSON keeps every value type", () => {
     expect(Buffer.from(encodeState(back).bytes)).toStrictEqual(Buffer.from(encodeState(value).bytes));
   }
   expect(fromTaggedJson({ $date: "1970-01-01 01:00:00.005+0100" })).toStrictEqual(new Date(5));
+  expect(fromTaggedJson({ $bytes: "AQ==" })).toStrictEqual(Uint8Array.of(1));
   expect(toTaggedJson({ a: [1, "b"], at: new Date(0) })).toStrictEqual({
     a: [1, "b"],
     at: { $date: "1970-01-01T00:00:00.000Z" },

@@ -22,13 +22,15 @@ export const STARTED_MARKER = new Uint8Array(0);
 /**
  * A dropped answer is stored as `STARTED_MARKER` plus a flag. Releases that do not know the flag also refuse to run the call again.
  * `atMs` is the wall clock when it was answered. The oldest call also has that time of the newest forgotten one, or 0.
+ * Calls that earlier releases remembered have no `argumentsDigest`.
  */
 export type RememberedCall = readonly [
   id: string,
   answer: Uint8Array,
   isDropped?: boolean | undefined,
   atMs?: number | undefined,
-  forgottenMs?: number,
+  forgottenMs?: number | null,
+  argumentsDigest?: number | undefined,
 ];
 
 /** The latest calls with an `id`, oldest first, or undefined if none. Kept as MessagePack, because 64 decoded entries take 10 KB. */
@@ -67,11 +69,19 @@ function newestForgottenMs(calls: readonly RememberedCall[], nowMs: number): num
 export function withAnswer(
   answers: Answers,
   added: RememberedCall | undefined,
+  argumentsDigest: number | undefined,
   maxBytes: number,
   nowMs: number,
 ): Uint8Array | undefined {
   if (added === undefined && (answers === undefined || answers.length <= maxBytes)) return answers;
-  const newest: RememberedCall | undefined = added && [added[0], added[1], false, nowMs];
+  const newest: RememberedCall | undefined = added && [
+    added[0],
+    added[1],
+    false,
+    nowMs,
+    null,
+    argumentsDigest,
+  ];
   const appended = answers && newest && append(answers, newest, maxBytes);
   if (appended !== undefined) return appended;
   const known = answers === undefined ? [] : decode(answers);
@@ -85,10 +95,10 @@ export function withAnswer(
       break;
     forgottenMs = Math.max(forgottenMs, atMs ?? nowMs);
   }
-  const [[id, answer, isDropped, atMs], ...rest] = withinBytes(calls.slice(first), maxBytes) as [
+  const [[id, answer, isDropped, atMs, , digest], ...rest] = withinBytes(calls.slice(first), maxBytes) as [
     RememberedCall,
   ];
-  return pack([[id, answer, isDropped, atMs, forgottenMs], ...rest]);
+  return pack([[id, answer, isDropped, atMs, forgottenMs, digest], ...rest]);
 }
 
 /** Adds a call without decoding the others. Returns undefined if they have to be trimmed. */
@@ -104,9 +114,10 @@ function append(answers: Buffer, call: RememberedCall, maxBytes: number): Buffer
 function withinBytes(calls: RememberedCall[], maxBytes: number): RememberedCall[] {
   let bytes = 0;
   const newestFirst = calls.reverse().map((call, age): RememberedCall => {
-    const [id, { length }, , atMs] = call;
+    const [id, { length }, , atMs, , digest] = call;
     const limit = age < MIN_CALLS ? maxBytes : Math.min(maxBytes, OLD_ANSWER_BYTES);
-    if (age > 0 && length > 0 && bytes + length > limit) return [id, STARTED_MARKER, true, atMs];
+    if (age > 0 && length > 0 && bytes + length > limit)
+      return [id, STARTED_MARKER, true, atMs, null, digest];
     bytes += length;
     return call;
   });

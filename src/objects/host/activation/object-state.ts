@@ -35,12 +35,14 @@ interface ReadView {
 
 /**
  * The state of one activation. Between calls it exists only in encoded form, and each call that uses it decodes its own copy. So a
- * call sees exactly what it would see after a reload: nothing frozen, no `Buffer`, no reference to anything outside. The encoded
+ * call sees exactly what it would see after a reload: nothing frozen, no reference to anything outside. The encoded
  * state and the remembered answers are views of the latest record.
  */
 export class ObjectState {
   /** True if the store had no state when the activation started. */
   readonly isNew: boolean;
+  /** The digest of the running call's arguments, if it has an `id`. It is saved with the answer. */
+  argumentsDigest: number | undefined;
   readonly #host: StateHost;
   readonly #saver: Saver;
   readonly #account: MemoryAccount;
@@ -110,6 +112,7 @@ export class ObjectState {
   /** Discards the decoded copy at the end of a call, along with any uncommitted changes. */
   release(): void {
     this.#value = NOT_DECODED;
+    this.argumentsDigest = undefined;
   }
 
   /** Returns what the object remembers of a call. A repeat that it may have forgotten counts as started. */
@@ -214,7 +217,13 @@ export class ObjectState {
     const { cluster, definition } = this.#host;
     const hasAnswers = answer !== undefined || this.#answers !== undefined;
     const answers = hasAnswers
-      ? withAnswer(this.#answers, answer, cluster.answerBytes, cluster.clock.now().wallMs)
+      ? withAnswer(
+          this.#answers,
+          answer,
+          this.argumentsDigest,
+          cluster.answerBytes,
+          cluster.clock.now().wallMs,
+        )
       : undefined;
     const isSame = changed === undefined && answers === this.#answers && this.#extraBytes === 0;
     // If only the alarm has changed, the bytes are saved again without a copy.

@@ -121,6 +121,7 @@ export { memoryObjects } from "./objects/stores/memory.ts";
 export type {
   AnyObjectType,
   Args,
+  CallableDefinition,
   Calls,
   EndOptions,
   HostOptions,

@@ -82,10 +82,24 @@ export interface ObjectDefinition<S, C extends Calls<S>, R extends Reads<S>> {
 /** An object definition without its specific types, as hosts use it. */
 export type AnyDefinition = ObjectDefinition<unknown, Calls<unknown>, Reads<unknown>>;
 
+/**
+ * A definition as its object type shows it, for tests that call its functions. The results of `state`, `upgrade` and `merge` have
+ * the type of the state. If you made one of them async, `await` its result.
+ */
+export interface CallableDefinition<S, C extends Calls<S>, R extends Reads<S>>
+  extends ObjectDefinition<S, C, R> {
+  readonly state: (key: Key) => S;
+  readonly upgrade?: ((state: unknown, from: number) => S) | undefined;
+  readonly merge?: ((mine: S, theirs: S) => S) | undefined;
+  readonly onStart?: ((self: Self<S>) => void | Promise<void>) | undefined;
+  readonly onAlarm?: ((self: Self<S>) => void | Promise<void>) | undefined;
+  readonly onStop?: ((self: Self<S>, why: StopReason) => void | Promise<void>) | undefined;
+}
+
 /** An object type, as returned by `defineObject`. */
 export interface ObjectType<S, C extends Calls<S>, R extends Reads<S>> {
   readonly name: string;
-  readonly definition: ObjectDefinition<S, C, R>;
+  readonly definition: CallableDefinition<S, C, R>;
 }
 
 export interface ObjectCallOptions extends WaitingOptions {

@@ -10,6 +10,9 @@ import type { NatsClient } from "./client.ts";
 import { credentialsFromFile, credentialsOf } from "./credentials.ts";
 import type { TlsSetting } from "./tls.ts";
 
+/** `false`, typed so that a program can still read `options.tls?.caFile`. */
+type NoTls = false & { readonly [K in keyof TlsOptions]?: undefined };
+
 export interface NatsBusOptions {
   /**
    * One or more servers, as `host`, `host:port` or `nats://host:port`, in an array or separated by commas. A user and password
@@ -35,7 +38,7 @@ export interface NatsBusOptions {
    * The TLS options of package `nats`. `{}` requires TLS with the system's certificate authorities. `false` or `null` declines
    * TLS that a server only offers. Default: TLS is required for `tls://`, and otherwise used if the server offers it.
    */
-  readonly tls?: TlsOptions | false | null | undefined;
+  readonly tls?: TlsOptions | NoTls | null | undefined;
   /**
    * An existing connection of package `nats` 2.x or `@nats-io/transport-node` 3.x, instead of the options above. Rollcall never
    * closes it. Create it with `maxReconnectAttempts: -1` and `ignoreAuthErrorAbort: true`. Otherwise ten failed reconnects, or

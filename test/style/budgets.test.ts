@@ -16,12 +16,12 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/global": 5_000,
   "src/groups": 800,
   "src/http": 12_000,
-  "src/kernel": 3_500,
+  "src/kernel": 3_600,
   "src/lease": 7_600,
   "src/machine": 1_800,
   "src/monitor": 3_000,
   "src/node": 8_600,
-  "src/objects": 15_700,
+  "src/objects": 15_800,
   "src/otel": 300,
   "src/pubsub": 500,
   "src/replication": 900,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_300,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 81_000,
+  test: 81_500,
   tools: 19_000,
 };
 

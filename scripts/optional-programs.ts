@@ -1,29 +1,38 @@
 import { spawnSync } from "node:child_process";
-import { rmSync } from "node:fs";
-import { resolve } from "node:path";
+import { mkdirSync, readdirSync, rmSync } from "node:fs";
+import { join, resolve } from "node:path";
 
-/** Programs that some tests need, and that are not taken from Debian: the package of conda-forge, and the oldest version that will do. */
+/** Programs that some tests need, and that are not installed on the machine: their package, and the oldest version that will do. */
 const PROGRAMS = {
   // Before 4.18, several writers that had all seen the same file could each replace it.
-  weed: { condaPackage: "seaweedfs", major: 4, minor: 18, versionArgument: "version" },
-  bun: { condaPackage: "bun", major: 1, minor: 3, versionArgument: "--version" },
-  deno: { condaPackage: "deno", major: 2, minor: 8, versionArgument: "--version" },
-  "docker-compose": { condaPackage: "docker-compose", major: 2, minor: 20, versionArgument: "version" },
+  weed: { from: "conda-forge", name: "seaweedfs", major: 4, minor: 18, versionArgument: "version" },
+  bun: { from: "conda-forge", name: "bun", major: 1, minor: 3, versionArgument: "--version" },
+  deno: { from: "conda-forge", name: "deno", major: 2, minor: 8, versionArgument: "--version" },
+  "docker-compose": {
+    from: "conda-forge",
+    name: "docker-compose",
+    major: 2,
+    minor: 20,
+    versionArgument: "version",
+  },
+  // The package of conda-forge has only the server.
+  promtool: { from: "Debian", name: "prometheus", major: 2, minor: 42, versionArgument: "--version" },
 } as const;
 
 export type OptionalProgram = keyof typeof PROGRAMS;
 
 /** An unreachable package server must not hold the tests up. */
-const INSTALL_MS = 120_000;
+const QUIETLY = { stdio: "ignore", timeout: 120_000 } as const;
 
-export function isOptional(name: string): name is OptionalProgram {
-  return Object.hasOwn(PROGRAMS, name);
+export function isOptional(program: string): program is OptionalProgram {
+  return Object.hasOwn(PROGRAMS, program);
 }
 
 /** The command that starts the program. Undefined: it is missing or too old. */
-export function findProgram(name: OptionalProgram): string | undefined {
-  const least = PROGRAMS[name];
-  return [resolve(folderOf(name), "bin", name), name].find((command) => {
+export function findProgram(program: OptionalProgram): string | undefined {
+  const least = PROGRAMS[program];
+  const installed = join(folderOf(program), least.from === "Debian" ? "usr/bin" : "bin", program);
+  return [installed, program].find((command) => {
     const { stdout } = spawnSync(command, [least.versionArgument], { encoding: "utf8" });
     // conda-forge builds docker-compose without its version number.
     if (stdout?.trim() === "Docker Compose version dev") return true;
@@ -34,21 +43,31 @@ export function findProgram(name: OptionalProgram): string | undefined {
 }
 
 /** Why the tests that need the program are skipped when it is not found. */
-export function whyMissing(name: OptionalProgram): string {
-  const { condaPackage, major, minor } = PROGRAMS[name];
-  return `${name} ${major}.${minor} or later is not installed. Put it on the PATH, or install micromamba so that npm test can fetch ${condaPackage} from conda-forge`;
+export function whyMissing(program: OptionalProgram): string {
+  const { from, name, major, minor } = PROGRAMS[program];
+  const remedy = from === "Debian" ? "run apt-get update" : "install micromamba";
+  return `${program} ${major}.${minor} or later is not installed. Put it on the PATH, or ${remedy} so that npm test can fetch ${name} from ${from}`;
 }
 
-/** micromamba needs no rights to install a package into a folder. */
-export function installProgram(name: OptionalProgram): void {
-  const { condaPackage, major, minor } = PROGRAMS[name];
-  const folder = folderOf(name);
+/** Puts the program into a folder, which needs no rights and starts no service. Does nothing without the package manager. */
+export function installProgram(program: OptionalProgram): void {
+  const { from, name, major, minor } = PROGRAMS[program];
+  const folder = folderOf(program);
   rmSync(folder, { recursive: true, force: true });
-  const options = ["--yes", "--quiet", "--override-channels", "-c", "conda-forge", "-p", folder];
-  const wanted = `${condaPackage}>=${major}.${minor}`;
-  spawnSync("micromamba", ["create", ...options, wanted], { stdio: "ignore", timeout: INSTALL_MS });
+  if (from === "conda-forge") {
+    const options = ["--yes", "--quiet", "--override-channels", "-c", from, "-p", folder];
+    spawnSync("micromamba", ["create", ...options, `${name}>=${major}.${minor}`], QUIETLY);
+    return;
+  }
+  mkdirSync(folder, { recursive: true });
+  // Newer releases have moved the program into a package of its own name.
+  [program, name].some(
+    (one) => spawnSync("apt-get", ["download", one], { ...QUIETLY, cwd: folder }).status === 0,
+  );
+  for (const archive of readdirSync(folder))
+    spawnSync("dpkg-deb", ["--extract", archive, "."], { ...QUIETLY, cwd: folder });
 }
 
-function folderOf(name: OptionalProgram): string {
-  return resolve(".tmp", PROGRAMS[name].condaPackage);
+function folderOf(program: OptionalProgram): string {
+  return resolve(".tmp", PROGRAMS[program].name);
 }

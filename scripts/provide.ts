@@ -40,7 +40,7 @@ if (missing.length > 0 && !(canInstall() && install(missing))) {
 }
 // The tests that need one of these are skipped without it, and the last lines of the run say so.
 for (const program of wanted.filter(isOptional))
-  if (findProgram(program) === undefined && isInstalled("micromamba")) installProgram(program);
+  if (findProgram(program) === undefined) installProgram(program);
 
 function isInstalled(program: string): boolean {
   if (program === "chromium" && isInstalled("chromium-headless-shell")) return true;

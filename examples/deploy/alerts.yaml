@@ -1,10 +1,46 @@
+# The rules work with scrape and evaluation intervals of up to 1m, Prometheus's default: each window holds at least three samples.
 # Some counters have no series until their first event, which increase() misses. The `unless … offset` halves catch that event.
 groups:
   - name: rollcall
     rules:
+      # All other rules need a node that reports. This one also fires for pods that have vanished from service discovery, or that
+      # never started. With several clusters, add `or absent(rollcall_nodes{job="…"})` for each, or it forgets one after a day.
+      - alert: RollcallAllNodesDown
+        expr: |
+          group by (job) (last_over_time(rollcall_nodes[1d])) unless on (job) rollcall_nodes
+            or on () absent(rollcall_nodes)
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: No node reports metrics.
+          description: Check that pods are running and scraped. A pod that exits at its start logs why.
+
+      - alert: RollcallNodeUnreachable
+        expr: up == 0 and on (job) last_over_time(rollcall_nodes[1d])
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped."
+          description: Look for a pod that keeps crashing, or whose event loop is blocked.
+
+      # Only callers see a call that times out or finds no host.
+      - alert: RollcallCallersFailing
+        expr: |
+          sum by (job, target) (rate(rollcall_call_failures_total{code!="ABORTED"}[5m]))
+            / sum by (job, target) (rate(rollcall_calls_total[5m])) > 0.05
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the {{ $labels.target }} calls fail for their callers."
+          description: The label code of rollcall_call_failures_total says why. The log level debug shows each failed call.
+
+      # Calls to unknown methods always fail, so one stray client would be enough.
       - alert: RollcallCallsFailing
         expr: |
-          sum by (job, type, method) (rate(rollcall_object_call_failures_total[5m]))
+          sum by (job, type, method) (rate(rollcall_object_call_failures_total{method!="_OTHER"}[5m]))
             / sum by (job, type, method) (rate(rollcall_object_calls_total[5m])) > 0.05
         for: 5m
         labels:
@@ -34,7 +70,7 @@ groups:
           description: Add nodes, make the calls or the store faster, or raise the limit.
 
       - alert: RollcallSavesFailing
-        expr: sum by (job) (rate(rollcall_object_saves_total{outcome="failed"}[1m])) > 0
+        expr: sum by (job) (rate(rollcall_object_saves_total{outcome="failed"}[3m])) > 0
         for: 3m
         labels:
           severity: critical

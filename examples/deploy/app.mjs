@@ -1,6 +1,7 @@
 // Counters by name: POST /apples adds one, and GET /apples reads it.
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { Server as TcpServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { defineObject, optionsFromEnvironment, startNode } from "rollcall";
 import { startProbes } from "rollcall/http";
@@ -29,16 +30,25 @@ const pool = env.DATABASE_URL
   : undefined;
 node.host(Counter, { store: pool && postgresObjects(pool), deployment: Number(env.DEPLOYMENT || 0) });
 
-const server = createServer(async (request, response) => {
-  const key = /^\/([\w-]{1,64})$/.exec(request.url)?.[1];
-  if (key === undefined) return void response.writeHead(404).end("Try /apples.\n");
+async function answer({ method, url }) {
+  const key = /^\/([\w-]{1,64})$/.exec(url)?.[1];
+  if (key === undefined) return [404, "Try /apples."];
   try {
     const counter = node.object(Counter, key);
-    response.end(`${await (request.method === "POST" ? counter.add() : counter.count())}\n`);
+    return [200, await (method === "POST" ? counter.add() : counter.count())];
   } catch (error) {
     console.error(error);
-    response.writeHead(503).end(`${error.code}\n`);
+    return [503, error.code];
   }
+}
+
+let isStopping = false;
+const server = createServer(async (request, response) => {
+  const [status, body] = await answer(request);
+  // Load balancers move only new connections. A kept-alive one would bring requests until it is cut in the middle of one.
+  if (isStopping) response.setHeader("connection", "close");
+  response.statusCode = status;
+  response.end(`${body}\n`);
 });
 await once(server.listen(Number(env.PORT || 3000), host), "listening");
 
@@ -55,11 +65,14 @@ void node.closed.then(({ kind, error }) => {
 
 await signalled;
 // 1. Report "not ready", and keep serving until the load balancers have noticed.
+isStopping = true;
 probes.leave();
 await sleep(lingerMs);
 // 2. Finish the open requests, because a drain does not wait for calls that are made outside its handlers.
 const cutOff = setTimeout(() => server.closeAllConnections(), closeMs);
-await once(server.close(), "close");
+// Only stop listening. server.close() would also cut idle connections, on which a caller may be sending right now. They end with
+// their next response, or with the keep-alive timeout that callers were told (5 s, and Node.js may wait 1 s longer).
+await once(TcpServer.prototype.close.call(server), "close");
 clearTimeout(cutOff);
 // 3. Hand the objects over. The probe port closes when the node has stopped.
 await node.drain({ deadlineMs: drainMs });

@@ -13,7 +13,8 @@ services:
       DATABASE_URL: postgres://postgres:for-development-only@postgres/postgres
       # No load balancer has to notice anything here.
       LINGER_MS: "0"
-      CLOSE_MS: "5000"
+      # With LINGER_MS, longer than the keep-alive timeout.
+      CLOSE_MS: "7000"
       DRAIN_MS: "25000"
     # Longer than LINGER_MS + CLOSE_MS + DRAIN_MS. The default is only 10 s.
     stop_grace_period: 40s

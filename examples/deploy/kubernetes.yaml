@@ -90,6 +90,14 @@ spec:
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
+          volumeMounts:
+            - name: tmp
+              mountPath: /tmp
+      volumes:
+        # `rollcall states import` keeps its input here. Allow more than your largest backup: a pod that exceeds the limit is evicted.
+        - name: tmp
+          emptyDir:
+            sizeLimit: 1Gi
 ---
 # The probe port is not in the Service. Pods can still reach it at the pod's address, unless a NetworkPolicy forbids that.
 apiVersion: v1

@@ -1,11 +1,12 @@
 import { execFile, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { Agent, request } from "node:http";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse, parseAllDocuments, stringify } from "yaml";
 import { eventually } from "../support/eventually.ts";
 import { NatsServer } from "../support/nats-server.ts";
-import { describeUnless, describeWith } from "../support/optional.ts";
+import { describeWith } from "../support/optional.ts";
 import { OsProcess } from "../support/os-process.ts";
 import { Programs } from "../support/program.ts";
 
@@ -20,9 +21,11 @@ type Variables = Readonly<Record<string, string>>;
 
 interface Pod {
   readonly terminationGracePeriodSeconds: number;
+  readonly volumes: readonly { name: string; emptyDir?: { sizeLimit?: string } }[];
   readonly containers: readonly [
     Record<`${"startup" | "liveness" | "readiness"}Probe`, { httpGet: { path: string; port: string } }> & {
       readonly env: readonly { name: string; value: string }[];
+      readonly volumeMounts: readonly { name: string; mountPath: string }[];
       readonly ports: readonly { name: string; containerPort: number }[];
     },
   ];
@@ -65,6 +68,22 @@ test("all files agree on the probe port", () => {
     if (!/^(ROLLCALL|NATS)_/.test(name)) expect(read("app.mjs")).toContain(`env.${name} `);
 });
 
+test("the pod has a limited /tmp for imports", () => {
+  const mount = container.volumeMounts.find(({ mountPath }) => mountPath === "/tmp");
+  expect(pod.volumes.find(({ name }) => name === mount?.name)?.emptyDir?.sizeLimit).toBeDefined();
+});
+
+/** Sends a POST on the agent's kept-alive connection. Resolves with the status and the `Connection` header. */
+function post(port: string | undefined, agent: Agent): Promise<string> {
+  return new Promise((resolve, reject) => {
+    request({ host: "127.0.0.1", port, path: "/kept", method: "POST", agent }, (response) =>
+      response.resume().on("end", () => resolve(`${response.statusCode} ${response.headers.connection}`)),
+    )
+      .on("error", reject)
+      .end();
+  });
+}
+
 describe("the example program", () => {
   let nats: NatsServer;
   const running: OsProcess[] = [];
@@ -80,6 +99,7 @@ describe("the example program", () => {
     const [, port, probeUrl] = /port (\d+), with probes at (\S+)/.exec(app.stdout) ?? [];
     return {
       app,
+      port,
       probe: (path: string) => fetch(probeUrl + path),
       add: async (key: string) => (await fetch(`http://127.0.0.1:${port}/${key}`, { method: "POST" })).text(),
     };
@@ -113,15 +133,35 @@ describe("the example program", () => {
     for (const [, name, label] of selected) expect(metrics).toContain(`\n${name}{${label}} `);
   });
 
-  test("answers the pod's probes, and drains on SIGTERM", async () => {
+  describeWith("promtool", "its metrics", (promtool) => {
+    test("pass promtool's checks", async () => {
+      await second.add("linted");
+      const input = await (await second.probe("/metrics")).text();
+      const { status, stderr } = spawnSync(promtool, ["check", "metrics"], { input, encoding: "utf8" });
+      expect([status, stderr]).toEqual([0, ""]);
+    });
+  });
+
+  test("answers the pod's probes, and drains on SIGTERM without cutting a connection", async () => {
     for (const { path } of probes) expect((await first.probe(path)).status).toBe(200);
     const keys = Array.from({ length: 20 }, (_, index) => `key-${index}`);
     const addAll = async (to: typeof first) => new Set(await Promise.all(keys.map(to.add)));
     expect(await addAll(first)).toEqual(new Set(["1\n"]));
+    const [busy, idle] = [new Agent({ keepAlive: true }), new Agent({ keepAlive: true })];
+    for (const agent of [busy, idle]) expect(await post(first.port, agent)).toBe("200 keep-alive");
     first.app.signal("SIGTERM");
     await eventually(async () => (await first.probe(container.readinessProbe.httpGet.path)).status === 503);
     expect((await first.probe(container.livenessProbe.httpGet.path)).status).toBe(200);
     expect(await addAll(first)).toEqual(new Set(["2\n"]));
+    expect(await post(first.port, busy)).toBe("200 close");
+    // The port closes after the linger time, but a connection that was idle until then still gets its answer.
+    const isRefused = (): Promise<boolean> =>
+      post(first.port, new Agent()).then(
+        () => false,
+        () => true,
+      );
+    await eventually(isRefused);
+    expect(await post(first.port, idle)).toBe("200 close");
     expect(await first.app.ended()).toBe(0);
     // There is no store, so the counts survive only if they were handed over.
     expect(await addAll(second)).toEqual(new Set(["3\n"]));
@@ -143,14 +183,9 @@ describeWith("docker-compose", "the Compose file", (command) => {
   });
 });
 
-const withoutPromtool =
-  spawnSync("promtool", ["--version"]).status === 0
-    ? undefined
-    : "promtool is not on the PATH. It is in Debian's package prometheus";
-
-describeUnless(withoutPromtool, "the files for Prometheus", () => {
+describeWith("promtool", "the files for Prometheus", (promtool) => {
   test("the configuration, the rules and the dashboard's queries are valid", async ({ onTestFinished }) => {
-    const { stdout } = await run("promtool", ["check", "config", `${FOLDER}/prometheus.yaml`]);
+    const { stdout } = await run(promtool, ["check", "config", `${FOLDER}/prometheus.yaml`]);
     expect(stdout).toContain(`${alertQueries.length} rules found`);
     const programs = new Programs("deploy");
     onTestFinished(() => programs.end());
@@ -159,6 +194,6 @@ describeUnless(withoutPromtool, "the files for Prometheus", () => {
       expr: query.replaceAll("$__rate_interval", "1m").replaceAll(/\$\w+/g, ".*"),
     }));
     const file = programs.write("panels.yaml", stringify({ groups: [{ name: "panels", rules }] }));
-    expect((await run("promtool", ["check", "rules", file])).stdout).toContain(`${rules.length} rules found`);
+    expect((await run(promtool, ["check", "rules", file])).stdout).toContain(`${rules.length} rules found`);
   });
 });

@@ -9,7 +9,8 @@ spec:
     matchLabels:
       app: counters
   strategy:
-    # A new node is ready before an old one drains, so the objects always have somewhere to go.
+    # A new node is ready before an old one drains, so the objects always have somewhere to go. A pod that has never reached its
+    # database is not ready, so a release with a wrong DATABASE_URL stops at its first pod.
     rollingUpdate:
       maxSurge: 1
       maxUnavailable: 0

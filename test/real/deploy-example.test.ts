@@ -5,6 +5,7 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse, parseAllDocuments, stringify } from "yaml";
 import { eventually } from "../support/eventually.ts";
+import { freePort } from "../support/free-port.ts";
 import { NatsServer } from "../support/nats-server.ts";
 import { describeWith } from "../support/optional.ts";
 import { OsProcess } from "../support/os-process.ts";
@@ -91,9 +92,9 @@ describe("the example program", () => {
   let second: typeof first;
 
   /** Starts it with the pod's variables, but on loopback. */
-  async function start() {
+  async function start(changes: Variables = {}) {
     const local = { NATS_URL: nats.url, HOST: "127.0.0.1", PORT: "0", PROBE_PORT: "0", LINGER_MS: "2000" };
-    const app = new OsProcess([`${FOLDER}/app.mjs`], { env: { ...podVariables, ...local } });
+    const app = new OsProcess([`${FOLDER}/app.mjs`], { env: { ...podVariables, ...local, ...changes } });
     running.push(app);
     await app.says(/probes at \S+\n/);
     const [, port, probeUrl] = /port (\d+), with probes at (\S+)/.exec(app.stdout) ?? [];
@@ -131,6 +132,16 @@ describe("the example program", () => {
     const selected = queries.flatMap((query) => [...query.matchAll(/(rollcall_\w+)\{[^}]*?(\w+="\w+")/g)]);
     expect(selected.length).toBeGreaterThan(3);
     for (const [, name, label] of selected) expect(metrics).toContain(`\n${name}{${label}} `);
+  });
+
+  test("is alive but not ready with a wrong DATABASE_URL, so a rollout stops", async () => {
+    const DATABASE_URL = `postgres://nobody@127.0.0.1:${await freePort()}/counters`;
+    const { app, probe } = await start({ ROLLCALL_CLUSTER: "broken", DATABASE_URL, LINGER_MS: "0" });
+    const readiness = await probe(container.readinessProbe.httpGet.path);
+    expect([readiness.status, await readiness.text()]).toEqual([503, expect.stringContaining("store")]);
+    expect((await probe(container.livenessProbe.httpGet.path)).status).toBe(200);
+    app.signal("SIGTERM");
+    expect(await app.ended()).toBe(0);
   });
 
   describeWith("promtool", "its metrics", (promtool) => {

@@ -1,3 +1,4 @@
+import { splitServers } from "../clients/nats/address.ts";
 import { type EnvVariables, readVariable } from "../kernel/variables.ts";
 import { embeddedBus } from "./embedded/bus.ts";
 import { natsBus } from "./nats.ts";
@@ -14,7 +15,7 @@ const defaultBuses = new WeakSet<Bus>();
  * @throws InvalidArgumentError for an invalid address or port, or an unreadable file
  */
 export function busFromEnvironment(environment: EnvVariables = process.env): Bus {
-  const servers = listOf(readVariable(environment, "NATS_URL"));
+  const servers = splitServers(readVariable(environment, "NATS_URL") ?? "");
   const port = readVariable(environment, "ROLLCALL_BUS_PORT");
   if (servers.length === 0) return port === undefined ? defaultBus() : embeddedBus({ port: Number(port) });
   const credentialsFile = readVariable(environment, "NATS_CREDS");
@@ -31,8 +32,4 @@ export function defaultBus(): Bus {
 /** True if this bus is the default, not one that the user chose. */
 export function isDefaultBus(bus: Bus): boolean {
   return defaultBuses.has(bus);
-}
-
-function listOf(text: string | undefined): readonly string[] {
-  return (text ?? "").split(",").flatMap((part) => (part.trim() === "" ? [] : [part.trim()]));
 }

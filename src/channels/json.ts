@@ -15,7 +15,7 @@ export function toJson(value: unknown, path: string): string {
   const found = findNonJson(value, MAX_DEPTH);
   if (found === undefined) return JSON.stringify(value);
   if (found.keys.length >= MAX_DEPTH)
-    throw new InvalidArgumentError(path, "an object", `nested at most ${MAX_DEPTH} levels deep`);
+    throw new InvalidArgumentError(path, value, `nested at most ${MAX_DEPTH} levels deep`);
   const keys = found.keys.reverse().map((key) => (typeof key === "number" ? `[${key}]` : `.${key}`));
   const where = path + keys.join("");
   // As JSON, a date would look like a valid string, and a promise like an empty object.

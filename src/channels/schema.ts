@@ -1,8 +1,9 @@
 import type { SchemaIssue, SchemaResult, StandardSchema } from "../index.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { isThenable } from "../kernel/user-code.ts";
+import { formatPath, readIssue } from "../pubsub/schema.ts";
 
-/** An issue can quote the input, and goes back to the client. */
+/** The path has keys of the input, and goes back to the client. */
 const MAX_ISSUE_CHARS = 500;
 
 export function isSchema(value: unknown): value is StandardSchema {
@@ -32,9 +33,8 @@ export function validate(
 }
 
 function errorOf(issue: SchemaIssue | undefined, value: unknown, root: string): InvalidArgumentError {
-  const keys = Array.from(issue?.path ?? [], (step) => (typeof step === "object" ? step.key : step));
-  const path = root + keys.map((key) => (typeof key === "number" ? `[${key}]` : `.${String(key)}`)).join("");
-  const expected = issue?.message ?? "no reason given";
+  const { expected, keys } = readIssue(issue, value);
+  const path = root + formatPath(keys);
   const message = `${path} is invalid: ${expected}`.slice(0, MAX_ISSUE_CHARS);
   return new InvalidArgumentError(path, value, expected, message);
 }

@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { readRedisAddress } from "../clients/redis/address.ts";
-import { InvalidArgumentError } from "../kernel/errors.ts";
+import { InvalidArgumentError, invalidSetting } from "../kernel/errors.ts";
 import { checkNodeName } from "../kernel/ids.ts";
 import { type EnvVariables, readVariable } from "../kernel/variables.ts";
 import { MIN_STREAM_BYTES } from "../lease/jetstream/limits.ts";
@@ -8,7 +8,6 @@ import { MAX_SERVERS } from "../lease/limits.ts";
 import {
   type ClusterVariables,
   commaList,
-  invalidVariable,
   parseVariables,
   readClusterVariables,
   wholeNumber,
@@ -117,7 +116,7 @@ function parseEnvironment(read: (name: string) => string | undefined): Environme
   const parsed = parseVariables(schema, EXPECTED, read);
   const fault = parsed.REDIS_URLS === undefined ? undefined : validateRedisUrls(parsed.REDIS_URLS);
   if (fault !== undefined)
-    throw invalidVariable(
+    throw invalidSetting(
       "REDIS_URLS",
       read("REDIS_URLS"),
       `${EXPECTED.REDIS_URLS}. ${fault.replace(/\.$/, "")}`,
@@ -126,7 +125,7 @@ function parseEnvironment(read: (name: string) => string | undefined): Environme
     (parsed.ROLLCALL_LEASES === "redis" && parsed.REDIS_URLS === undefined) ||
     (parsed.ROLLCALL_LEASES === "jetstream" && cluster.nats === undefined)
   )
-    throw invalidVariable("ROLLCALL_LEASES", parsed.ROLLCALL_LEASES, EXPECTED.ROLLCALL_LEASES);
+    throw invalidSetting("ROLLCALL_LEASES", parsed.ROLLCALL_LEASES, EXPECTED.ROLLCALL_LEASES);
   return {
     ...cluster,
     node: parsed.ROLLCALL_NODE,

@@ -1,6 +1,6 @@
 import { InvalidArgumentError, type LeaseStore } from "../index.ts";
+import { invalidSetting } from "../kernel/errors.ts";
 import { EMBEDDED_TTL_MS } from "../lease/embedded.ts";
-import { invalidVariable } from "../node/environment.ts";
 import type { Environment, LeaseKind } from "./environment.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 
@@ -69,7 +69,7 @@ function toCommandError(error: unknown, environment: Environment, kind: LeaseKin
   const variable = VARIABLE_BY_OPTION.find(([path]) => path.test(error.path))?.[1];
   if (variable === undefined) return error;
   const value = variable === "ROLLCALL_LEASE_TTL_MS" ? environment.leaseTtlMs : error.value;
-  return invalidVariable(variable, value, error.expected);
+  return invalidSetting(variable, value, error.expected);
 }
 
 /** The stores' default TTLs, used if the environment sets none. */

@@ -1,6 +1,5 @@
 import { decodeText } from "../kernel/decode-text.ts";
 import { JsonLossError, readJson } from "../kernel/json.ts";
-import { quote } from "../kernel/quote.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import { escapeText } from "./format-values.ts";
 
@@ -82,7 +81,7 @@ export function parseMeta(text: string | undefined): unknown {
     if (error instanceof JsonLossError) throw new CommandError(EXIT.usage, error.message);
     throw new CommandError(
       EXIT.usage,
-      `--meta must be valid JSON, such as '{"shard":3}'. You gave ${quote(text)}.`,
+      `--meta must be valid JSON, such as '{"shard":3}'. ${(error as Error).message}.`,
     );
   }
 }

@@ -1,6 +1,7 @@
 import { readFileSync } from "node:fs";
 import { inspect } from "node:util";
 import { Command, CommanderError } from "commander";
+import { describeValue } from "../kernel/describe.ts";
 import { messageOf } from "../kernel/errors.ts";
 import { readVariable } from "../kernel/variables.ts";
 import { type AddCommand, withClusterFlags } from "./command.ts";
@@ -53,7 +54,8 @@ Environment: ROLLCALL_CLUSTER, ROLLCALL_SECRET, NATS_URL, NATS_CREDS, REDIS_URLS
 more: docs/cli.md. Exit codes: 0 success, 1 failure, 2 wrong arguments, 3 no holder or no members, 4 no answer,
 5 the name is taken or was lost, 128 + signal.`;
 
-export function makeProgram(done: (exitCode: number) => void): Command {
+/** @param args the words of the command line, which errors must not repeat */
+export function makeProgram(done: (exitCode: number) => void, args: readonly string[] = []): Command {
   const program = new Command("rollcall")
     .description("Names, groups and live nodes of a cluster of Node.js processes")
     .version(readVersion(), "-V, --version")
@@ -61,6 +63,7 @@ export function makeProgram(done: (exitCode: number) => void): Command {
     .enablePositionalOptions()
     .addHelpText("after", HELP_FOOTER)
     .exitOverride()
+    .configureOutput({ outputError: (text, write) => write(withoutValues(text, args)) })
     .showSuggestionAfterError();
   withClusterFlags(program).option("--json", "machine-readable output");
   for (const add of COMMANDS) add(program, done);
@@ -74,7 +77,7 @@ export async function run(args: readonly string[]): Promise<number> {
     checkArgsEncoding(args);
     await makeProgram((result) => {
       code = result;
-    }).parseAsync(args, { from: "user" });
+    }, args).parseAsync(args, { from: "user" });
     return code;
   } catch (error) {
     // Commander has already printed its message.
@@ -88,14 +91,33 @@ export async function run(args: readonly string[]): Promise<number> {
   }
 }
 
+/** Shorter arguments could also match a part of the message's own words. */
+const MIN_SECRET_CHARS = 4;
+/** A command or flag, perhaps misspelled, at the start of an argument. */
+const COMMAND_OR_FLAG = /^(?:[a-z]{1,12}$|-[a-z]|--[a-z-]{1,24}(?==|$))/i;
+
+/** Commander repeats the arguments that it refuses, such as `--password=…`, or a URL whose flag was forgotten. */
+function withoutValues(message: string, args: readonly string[]): string {
+  let text = message;
+  for (const word of args.toSorted((one, other) => other.length - one.length)) {
+    const shown = COMMAND_OR_FLAG.exec(word)?.[0];
+    const value = /^--[^=]*=(.+)/s.exec(word)?.[1] ?? word;
+    const description = (part: string): string => `(${describeValue(part)})`;
+    if (word.length < MIN_SECRET_CHARS || shown === word) continue;
+    text = text.replaceAll(word, () => (shown === undefined ? description(word) : `${shown}…`));
+    if (!COMMAND_OR_FLAG.test(value)) text = text.replaceAll(`'${value}'`, () => description(value));
+  }
+  return text;
+}
+
 /** Rejects arguments that are not valid UTF-8, which Node.js marks with U+FFFD. Arguments after `--` are for another program. */
 function checkArgsEncoding(args: readonly string[]): void {
   const end = args.indexOf("--");
-  const garbled = args.slice(0, end === -1 ? undefined : end).find((word) => word.includes("\ufffd"));
-  if (garbled !== undefined)
+  const garbled = args.slice(0, end === -1 ? undefined : end).findIndex((word) => word.includes("\ufffd"));
+  if (garbled >= 0)
     throw new CommandError(
       EXIT.usage,
-      `An argument is not valid UTF-8: ${garbled}. Check LANG and the terminal.`,
+      `Argument ${garbled + 1} is not valid UTF-8. Check LANG and the terminal.`,
     );
 }
 

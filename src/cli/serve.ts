@@ -1,7 +1,7 @@
 import { type ProbeAddress, parseTokens, type Service, startService } from "../http.ts";
 import { type ClusterNode, InvalidArgumentError } from "../index.ts";
 import { pause } from "../kernel/clock.ts";
-import { invalidVariable } from "../node/environment.ts";
+import { invalidSetting } from "../kernel/errors.ts";
 import { realClock } from "../runtime/real-clock.ts";
 import { type CommonFlags, untilAborted } from "./command.ts";
 import { type Environment, readEnvironment } from "./environment.ts";
@@ -112,7 +112,7 @@ function tokensOf({ token }: Environment) {
   try {
     return parseTokens(token);
   } catch (error) {
-    if (error instanceof InvalidArgumentError) throw invalidVariable("ROLLCALL_TOKEN", token, error.expected);
+    if (error instanceof InvalidArgumentError) throw invalidSetting("ROLLCALL_TOKEN", token, error.expected);
     throw error;
   }
 }

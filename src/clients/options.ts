@@ -1,5 +1,6 @@
 import type { z } from "zod";
-import { InvalidArgumentError } from "../kernel/errors.ts";
+import { describeValue, HIDDEN } from "../kernel/describe.ts";
+import { InvalidArgumentError, messageOf } from "../kernel/errors.ts";
 import { invalidOption } from "../kernel/options.ts";
 import { withoutPollution } from "../kernel/strict-object.ts";
 
@@ -7,14 +8,12 @@ import { withoutPollution } from "../kernel/strict-object.ts";
  * Validates the options of a bus or store. Throws the first problem as an `InvalidArgumentError` whose path starts with `owner`.
  *
  * @param expectations describes the valid values of each option, for error messages
- * @param secret options whose values must not be shown, not even in an error
  */
 export function checkBusOptions<T>(
   owner: string,
   schema: z.ZodType<T>,
   options: unknown,
   expectations: Readonly<Record<string, string>>,
-  secret: ReadonlySet<string> = new Set(),
 ): T {
   const result = schema.safeParse(withoutPollution(options, Object.keys(expectations)));
   if (result.success) return withoutPollution(result.data);
@@ -22,28 +21,23 @@ export function checkBusOptions<T>(
   const [issue] = result.error.issues;
   if (issue?.code !== "unrecognized_keys" && issue?.path[0] === undefined) {
     const expected = `an object with the options ${known.join(", ")}`;
-    const kind = kindOf(options);
-    const message = `The options of ${owner}() are ${kind}. They must be ${expected}.`;
-    throw new InvalidArgumentError(owner, `(${kind})`, expected, message);
+    const message = `The options of ${owner}() are ${describeValue(options)}. They must be ${expected}.`;
+    throw new InvalidArgumentError(owner, HIDDEN, expected, message);
   }
   throw invalidOption(options, issue, {
     owner: `${owner}()`,
     known: () => known,
     expected: ([option = ""]) => expectations[option],
-    isSecret: ([option = ""], value) => secret.has(option) || mayHoldPassword(value),
     pathText: ([option, ...keys]) => `${owner}.${option}${keys.map((key) => `[${key}]`).join("")}`,
   });
 }
 
-/** True if the value may be a URL with a password, which errors must not show. */
-function mayHoldPassword(value: unknown): boolean {
-  return Array.isArray(value)
-    ? value.some(mayHoldPassword)
-    : typeof value === "string" && value.includes("@");
+/** True for a host such as `secret10.0.0.1`. No such name resolves, and the error of the lookup would repeat it. */
+export function hasLostAtSign(host: string): boolean {
+  return /[^\d.]\d*(?:\.\d{1,3}){3}$/.test(host) && !host.includes(":");
 }
 
-/** Describes only the type of a value, because the value may be a URL with a password. */
-function kindOf(value: unknown): string {
-  if (Array.isArray(value)) return "an array";
-  return value === null ? "null" : `a ${typeof value}`;
+/** Returns an error's message without the value that Node.js appends for an option of the wrong type, such as a TLS passphrase. */
+export function messageWithoutValue(error: unknown): string {
+  return messageOf(error).replace(/\. Received .*/s, "");
 }

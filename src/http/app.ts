@@ -21,7 +21,7 @@ import { addStreamRoutes } from "./routes/streams.ts";
 import { describeIssue } from "./schemas.ts";
 import { forwardRequest } from "./sessions/forwarding.ts";
 import { isForwarded } from "./sessions/relay.ts";
-import { RemoteSessionError } from "./sessions/session-id.ts";
+import { RemoteSessionError, withoutSessionId } from "./sessions/session-id.ts";
 
 /** How long a browser may cache the result of a CORS preflight request. */
 const CORS_MAX_AGE_SECONDS = 600;
@@ -211,7 +211,12 @@ function logUnexpected(c: Context<ServiceEnv>, { logger, node }: ServiceParts, e
   const trace = tracerOf(node)?.at(traceContextOf(c));
   // The client has disconnected, so this is not a server error.
   if (c.req.raw.signal.aborted) logger.debug({ error }, "A client of the HTTP service disconnected.", trace);
-  else logger.error({ error, method: c.req.method, path: c.req.path }, "A request failed.", trace);
+  else
+    logger.error(
+      { error, method: c.req.method, path: withoutSessionId(c.req.path) },
+      "A request failed.",
+      trace,
+    );
   return INTERNAL_PROBLEM;
 }
 

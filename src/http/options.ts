@@ -1,3 +1,4 @@
+import { isIP } from "node:net";
 import { z } from "zod";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { invalidOption, type OptionRules } from "../kernel/options.ts";
@@ -83,7 +84,8 @@ const EXPECTED: Readonly<Record<string, string>> = {
   limits: "an object with limits",
 };
 
-const host = z.string().min(1);
+/** A URL would fail at the name lookup, whose error repeats it, login and all. */
+const host = z.string().refine((text) => isIP(text) !== 0 || /^[^\s:@/=?,]+$/.test(text));
 const port = z.int().min(0).max(65_535);
 
 const schema = strictObject({
@@ -141,7 +143,6 @@ const PROBE_RULES: OptionRules = {
   owner: "startProbes()",
   known: () => ["host", "port", "processMetrics", "logger"],
   expected: ([option = ""]) => EXPECTED[option],
-  isSecret: () => false,
 };
 
 const OPTION_RULES: OptionRules = {
@@ -154,7 +155,6 @@ const OPTION_RULES: OptionRules = {
     if (option === "probes") return EXPECTED[key ?? option];
     return option === "limits" && key !== undefined ? EXPECTED_LIMIT : EXPECTED[option];
   },
-  isSecret: ([option]) => option === "tokens",
   pathText: (path) =>
     path[0] === "limits" && !Object.hasOwn(DEFAULT_LIMITS, path[1] ?? "")
       ? "limits"

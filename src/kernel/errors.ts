@@ -1,3 +1,4 @@
+import { HIDDEN, isHarmless, showValue } from "./describe.ts";
 import type { NodeId, Pid } from "./ids.ts";
 import { quote } from "./quote.ts";
 
@@ -297,22 +298,35 @@ export class LimitExceededError extends RollcallError {
 }
 
 /**
- * An argument or option is invalid. `path` identifies it, and `expected` describes the valid values. If the value is secret,
- * `value` is `"(hidden)"`.
+ * An argument or option is invalid. `path` identifies it, and `expected` describes the valid values. The message quotes the value
+ * only where it cannot be a secret.
  */
 export class InvalidArgumentError extends RollcallError {
   readonly code = "INVALID_ARGUMENT";
+  readonly #value: unknown;
 
   constructor(
     readonly path: string,
-    readonly value: unknown,
+    value: unknown,
     readonly expected: string,
-    message = value === "(hidden)"
+    message = value === HIDDEN
       ? `${path} must be ${expected}.`
-      : `${path} is ${quote(value)}. It must be ${expected}.`,
+      : `${path} is ${showValue(path, value)}. It must be ${expected}.`,
   ) {
     super(message);
+    this.#value = value;
   }
+
+  /** The refused value, or `"(hidden)"` for a setting that may be secret. It is a getter, so that loggers do not print it. */
+  get value(): unknown {
+    return this.#value;
+  }
+}
+
+/** Creates the error for an invalid option or environment variable. It does not even hold a value that may be a secret. */
+export function invalidSetting(path: string, value: unknown, expected: string): InvalidArgumentError {
+  const { message } = new InvalidArgumentError(path, value, expected);
+  return new InvalidArgumentError(path, isHarmless(path, value) ? value : HIDDEN, expected, message);
 }
 
 /**

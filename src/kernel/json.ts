@@ -16,7 +16,6 @@ export class JsonLossError extends Error {}
 const NUMBER = /-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 /** Shorter numbers without an exponent are always exact. */
 const MIN_INEXACT_CHARS = 16;
-const MAX_SHOWN_CHARS = 40;
 /** Scanning stops at this depth. Deeper JSON exceeds `MAX_DEPTH` in any envelope, so it is rejected as a value anyway. */
 const MAX_SCAN_DEPTH = 2 * MAX_DEPTH;
 
@@ -28,9 +27,19 @@ const MAX_SCAN_DEPTH = 2 * MAX_DEPTH;
  * @throws SyntaxError if the text is not JSON; JsonLossError if data would be lost
  */
 export function readJson(text: string, root = ""): unknown {
-  const value: unknown = JSON.parse(text);
+  const value = parseJson(text);
   for (const loss of findJsonLosses(text)) throw new JsonLossError(describeLoss(loss, root));
   return value;
+}
+
+/** Like `JSON.parse`, whose error repeats the text around an unexpected token. @throws SyntaxError */
+export function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+    throw new SyntaxError(error.message.replace(/, (?:\.\.\.)?".*/s, ""));
+  }
 }
 
 export function describeLoss({ steps, why }: JsonLoss, root = ""): string {
@@ -108,12 +117,11 @@ function whyInexact(literal: string): string | undefined {
   const [digits = "", exponent] = literal.split(/e/i);
   if (literal.length < MIN_INEXACT_CHARS && exponent === undefined) return undefined;
   const value = Number(literal);
-  const excerpt = literal.length > MAX_SHOWN_CHARS ? `${literal.slice(0, MAX_SHOWN_CHARS)}…` : literal;
   // The number overflows to infinity or underflows to zero.
   if (!Number.isFinite(value) || (value === 0 && /[1-9]/.test(digits)))
-    return `is ${excerpt}, which does not fit into a 64-bit float. Send it as a string.`;
+    return "is a number that does not fit into a 64-bit float. Send it as a string.";
   // Integers are often ids, so they must round-trip exactly. Large integers that do are accepted, because JavaScript sends them.
   if (/^-?\d+$/.test(literal) && String(value) !== literal)
-    return `is ${excerpt}, which loses digits as a 64-bit float. Send it as a string.`;
+    return "is a number that loses digits as a 64-bit float. Send it as a string.";
   return undefined;
 }

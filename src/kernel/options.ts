@@ -1,10 +1,7 @@
 import type { z } from "zod";
-import { InvalidArgumentError, unknownOption } from "./errors.ts";
-import { hasUrlLogin } from "./quote.ts";
+import { HIDDEN } from "./describe.ts";
+import { InvalidArgumentError, invalidSetting, unknownOption } from "./errors.ts";
 import { valueAt } from "./unknown-fields.ts";
-
-/** Replaces a possibly secret value in an error. */
-const HIDDEN = "(hidden)";
 
 /**
  * Rejects unknown keys, which are usually typos: `timeout` in place of `timeoutMs` would leave a call without its limit.
@@ -31,7 +28,6 @@ export interface OptionRules {
   known(path: readonly string[]): Iterable<string> | undefined;
   /** Completes "It must be …" for the value at this path. Return undefined to use zod's message. */
   expected(path: readonly string[]): string | undefined;
-  isSecret(path: readonly string[], value: unknown): boolean;
   /** The `path` of the error. Default: joined with dots. */
   pathText?(path: readonly string[]): string;
 }
@@ -44,10 +40,6 @@ export function invalidOption(
 ): InvalidArgumentError {
   const { owner, pathText = (keys) => keys.join(".") || "options" } = rules;
   const path = issue?.path.map(String) ?? [];
-  const displayValue = (keys: readonly string[]): unknown => {
-    const value = valueAt(options, keys);
-    return rules.isSecret(keys, value) || hasUrlLogin(value) ? HIDDEN : value;
-  };
   const known = issue?.code === "unrecognized_keys" ? rules.known(path) : undefined;
   if (issue?.code === "unrecognized_keys" && known !== undefined) {
     const keys = [...path, issue.keys[0] ?? ""];
@@ -60,5 +52,5 @@ export function invalidOption(
   }
   const isNoObject = issue === undefined || (issue.code === "invalid_type" && issue.expected === "object");
   const expected = rules.expected(path) ?? (isNoObject ? "an object" : issue.message);
-  return new InvalidArgumentError(pathText(path), displayValue(path), expected);
+  return invalidSetting(pathText(path), valueAt(options, path), expected);
 }

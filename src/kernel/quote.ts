@@ -2,7 +2,10 @@ const MAX_QUOTE_CHARS = 80;
 /** The login of a URL. Bounded, so that the search stays linear. */
 const URL_LOGIN = /:\/\/[^\s"]{1,512}@/g;
 
-/** Formats a value for an error message: on one line, truncated, without the login of a URL, and safe to print to a terminal. */
+/**
+ * Formats a name or key for an error message: on one line, truncated, without the login of a URL, and safe to print to a terminal.
+ * Any other value may be a secret: use `describe.ts` for it.
+ */
 export function quote(value: unknown): string {
   if (typeof value === "bigint") return `${value}n`;
   // JSON has no NaN and no infinities.
@@ -11,11 +14,6 @@ export function quote(value: unknown): string {
   if (typeof value === "symbol") return "a symbol";
   const text = textOf(value).slice(0, 1_024).replaceAll(URL_LOGIN, "://(hidden)@");
   return text.length <= MAX_QUOTE_CHARS ? text : `${text.slice(0, MAX_QUOTE_CHARS - 1)}…`;
-}
-
-/** True if the value is or contains a URL with a login. */
-export function hasUrlLogin(value: unknown): boolean {
-  return textOf(value).search(URL_LOGIN) >= 0;
 }
 
 function textOf(value: unknown): string {

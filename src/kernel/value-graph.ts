@@ -143,7 +143,7 @@ class GraphEncoder {
       if (!Object.hasOwn(array, index)) {
         this.#holes += 1;
         if (this.#holes > MAX_HOLES)
-          throw this.#walk.invalid("an array", `an array with at most ${MAX_HOLES} holes`);
+          throw this.#walk.invalid(array, `an array with at most ${MAX_HOLES} holes`);
         continue;
       }
       const part = this.#part(index, array[index]);

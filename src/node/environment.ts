@@ -3,9 +3,8 @@ import { embeddedBus } from "../bus/embedded/bus.ts";
 import { defaultBus } from "../bus/from-environment.ts";
 import { natsBus } from "../bus/nats.ts";
 import type { Bus } from "../bus/port.ts";
-import { parseAddress } from "../clients/nats/address.ts";
-import { InvalidArgumentError } from "../kernel/errors.ts";
-import { quote } from "../kernel/quote.ts";
+import { parseAddress, splitServers } from "../clients/nats/address.ts";
+import { InvalidArgumentError, invalidSetting } from "../kernel/errors.ts";
 import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
 import { type EnvVariables, readVariable } from "../kernel/variables.ts";
 import { MIN_SECRET_CHARS } from "./options.ts";
@@ -69,9 +68,9 @@ const schema = z.object({
     .refine((secrets) => secrets.every((text) => text.length >= MIN_SECRET_CHARS && text.isWellFormed()))
     .default([]),
   ROLLCALL_BUS_PORT: wholeNumber(1, 65_535).optional(),
-  // NATS's own clients skip empty entries too.
-  NATS_URL: commaList
-    .transform((parts) => parts.filter((part) => part !== ""))
+  NATS_URL: z
+    .string()
+    .transform(splitServers)
     .refine((parts) => parts.length > 0 && parts.every((part) => parseAddress(part) !== undefined))
     .optional(),
   NATS_CREDS: z.string().optional(),
@@ -106,21 +105,7 @@ export function parseVariables<T>(
   );
   if (result.success) return result.data;
   const name = String(result.error.issues[0]?.path[0]);
-  throw invalidVariable(name, read(name), expectation[name] ?? "");
-}
-
-/** Creates the error for an invalid variable. The value is hidden if it may be secret. */
-export function invalidVariable(name: string, value: unknown, expectation: string): InvalidArgumentError {
-  // Some clients accept a password as a query parameter of the URL.
-  const isHidden = /_(?:SECRET|TOKEN)$/.test(name) || (/_URLS?$/.test(name) && /[@?]/.test(String(value)));
-  if (isHidden)
-    return new InvalidArgumentError(name, "(hidden)", expectation, `${name} must be ${expectation}.`);
-  return new InvalidArgumentError(
-    name,
-    value,
-    expectation,
-    `${name} is ${quote(value)}. It must be ${expectation}.`,
-  );
+  throw invalidSetting(name, read(name), expectation[name] ?? "");
 }
 
 /**
@@ -134,6 +119,6 @@ export function busOf(variables: ClusterVariables, fallback: () => Bus = embedde
     return natsBus({ servers: nats, credentialsFile: natsCredentials });
   } catch (error) {
     if (!(error instanceof InvalidArgumentError) || !error.path.endsWith("credentialsFile")) throw error;
-    throw invalidVariable("NATS_CREDS", natsCredentials, error.expected);
+    throw invalidSetting("NATS_CREDS", natsCredentials, error.expected);
   }
 }

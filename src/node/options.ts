@@ -2,10 +2,14 @@ import { getHeapStatistics } from "node:v8";
 import { z } from "zod";
 import type { Bus } from "../bus/port.ts";
 import { MAX_TIMER_MS } from "../kernel/clock.ts";
-import { type BusClosedError, InvalidArgumentError, type LimitExceededError } from "../kernel/errors.ts";
+import {
+  type BusClosedError,
+  InvalidArgumentError,
+  invalidSetting,
+  type LimitExceededError,
+} from "../kernel/errors.ts";
 import { checkNodeName } from "../kernel/ids.ts";
 import { invalidOption, type OptionRules } from "../kernel/options.ts";
-import { hasUrlLogin } from "../kernel/quote.ts";
 import { strictObject, withoutPollution } from "../kernel/strict-object.ts";
 import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
 import { isRecord } from "../kernel/unknown-fields.ts";
@@ -178,11 +182,7 @@ const options = strictObject({
 /** @throws InvalidArgumentError with the option's path, its value, and the values that are valid */
 export function parseOptions(input: unknown): NodeSettings {
   if (!isRecord(input))
-    throw new InvalidArgumentError(
-      "options",
-      hasUrlLogin(input) ? "(hidden)" : input,
-      'an object with at least a cluster, such as { cluster: "shop" }',
-    );
+    throw invalidSetting("options", input, 'an object with at least a cluster, such as { cluster: "shop" }');
   const result = options.safeParse(input);
   if (!result.success) {
     const { issues } = result.error;
@@ -250,7 +250,6 @@ const OPTION_RULES: OptionRules = {
   owner: "startNode()",
   known: (path) => Object.keys(schemaAt(path).out.shape),
   expected: ([option]) => (option === "secret" ? EXPECTED_SECRET : undefined),
-  isSecret: ([option]) => option === "secret",
   pathText: (path) => (path[0] === "secret" ? "secret" : path.join(".")),
 };
 

@@ -1,7 +1,8 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { MAX_TIMER_MS } from "../kernel/clock.ts";
+import { describeValue } from "../kernel/describe.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
-import { checkNodeId, type NodeId, nameOfNode } from "../kernel/ids.ts";
+import { checkNodeId, isPid, type NodeId, nameOfNode } from "../kernel/ids.ts";
 import { isInternal } from "../kernel/internal.ts";
 import { printAs } from "../kernel/print.ts";
 import { quote } from "../kernel/quote.ts";
@@ -324,7 +325,7 @@ export class RunningNode implements ClusterNode {
 }
 
 function nameOfCallee(to: Address | ObjectAddress, message: unknown): string {
-  if (typeof to !== "object" || to === null) return String(to);
+  if (typeof to !== "object" || to === null) return isPid(to) ? to : describeValue(to);
   if (isObjectAddress(to))
     return nameOfCall({
       type: to.object,

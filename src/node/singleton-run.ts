@@ -1,3 +1,4 @@
+import { describeValue } from "../kernel/describe.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { quote } from "../kernel/quote.ts";
 import { Value } from "../kernel/value.ts";
@@ -86,7 +87,7 @@ export class SingletonRun<T> {
       Object.getPrototypeOf(result) === Object.prototype &&
       Object.values(result).every((part) => part === undefined);
     if (parts.length === 0 ? !isEmpty : parts.some((part) => typeof part !== "function"))
-      this.#core.logger.warn({ singleton: this.#name, returned: quote(result) }, BAD_RESULT);
+      this.#core.logger.warn({ singleton: this.#name, returned: describeValue(result) }, BAD_RESULT);
     return {
       ...(typeof handle === "function" && { handle: handle.bind(result) as Handler }),
       ...(typeof stop === "function" && { stop: stop.bind(result) as () => T }),

@@ -1,3 +1,4 @@
+import { isPid } from "../kernel/ids.ts";
 import { isInternal } from "../kernel/internal.ts";
 import type { Delivery } from "../runtime/delivery.ts";
 import { codeOf } from "../runtime/metrics.ts";
@@ -15,7 +16,7 @@ export function startOutgoing(
 ): Span | undefined {
   if (isInternal(options)) return undefined;
   const { group, name, pid = to, strictName } = Object(to) as Readonly<Record<string, unknown>>;
-  return tracer.start({ kind, name: textOf(name ?? strictName ?? group), pid: textOf(pid) });
+  return tracer.start({ kind, name: textOf(name ?? strictName ?? group), pid: isPid(pid) ? pid : undefined });
 }
 
 function textOf(value: unknown): string | undefined {

@@ -1,6 +1,6 @@
 import { CHECKED } from "../kernel/checked.ts";
+import { describeValue } from "../kernel/describe.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
-import { quote } from "../kernel/quote.ts";
 import { checkText } from "../kernel/text.ts";
 import { createValidator, formatPath, type StandardSchema, valueAtPath } from "../pubsub/schema.ts";
 import type {
@@ -100,7 +100,7 @@ export function checked<S, In, Value, Out, Rest extends unknown[] = []>(
     const { expected, keys } = judgement;
     const part = valueAtPath(input, keys);
     const path = `input${formatPath(keys)}`;
-    const message = `${path} is ${quote(part)}. The call's schema does not accept it: ${expected}`;
+    const message = `${path} is ${describeValue(part)}. The call's schema does not accept it: ${expected}`;
     throw new InvalidArgumentError(path, part, expected, message);
   };
   return validator === undefined ? call : Object.defineProperty(call, CHECKED, { value: true });

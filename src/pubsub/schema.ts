@@ -1,4 +1,5 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
+import { redact } from "../kernel/redact.ts";
 import { syncResult } from "../kernel/user-code.ts";
 
 /** A schema that implements Standard Schema version 1, as zod, valibot, arktype and others do. It must validate synchronously. */
@@ -159,8 +160,17 @@ function validate(schema: StandardSchema, message: unknown, path: string): Valid
   if (issues === undefined) return { fits: true, value: "value" in result ? result.value : undefined };
   if (!Array.isArray(issues)) throw new InvalidArgumentError(path, result, EXPECTED_RESULT);
   const [issue] = issues as readonly (Partial<SchemaIssue> | null | undefined)[];
-  const expected = typeof issue?.message === "string" ? issue.message : "no reason given";
-  return { fits: false, keys: keysIn(issue?.path), expected };
+  return { fits: false, ...readIssue(issue, message) };
+}
+
+/** Returns where and why a schema refuses its input. The reason does not repeat the input, which may be secret. */
+export function readIssue(
+  issue: Partial<SchemaIssue> | null | undefined,
+  input: unknown,
+): { readonly keys: readonly PropertyKey[]; readonly expected: string } {
+  const keys = keysIn(issue?.path);
+  if (typeof issue?.message !== "string") return { keys, expected: "no reason given" };
+  return { keys, expected: redact(issue.message, valueAtPath(input, keys), input) };
 }
 
 const EXPECTED_RESULT = "a result with a value or a list of issues";

@@ -205,7 +205,13 @@ test.each<[string, readonly string[], Record<string, string>, number, RegExp]>([
     4,
     /Cannot connect to NATS at 127\.0\.0\.1:1/,
   ],
-  ["a wrong variable", ["nodes"], { ROLLCALL_SECRET: "short" }, 2, /^rollcall: ROLLCALL_SECRET must be/],
+  [
+    "a wrong variable",
+    ["nodes"],
+    { ROLLCALL_SECRET: "short" },
+    2,
+    /^rollcall: ROLLCALL_SECRET is a string of \d+ characters\. It must be/,
+  ],
   [
     "lease servers that are not there",
     ["whereis", "x", "--strict"],

@@ -45,16 +45,16 @@ test.each<[string, string | Buffer, string]>([
 test.each<[string, string | Buffer, RegExp]>([
   ["that is empty", "", /Standard input is empty/],
   ["in another encoding", Buffer.from('"café"', "latin1"), /must be UTF-8 or UTF-16/],
-  ["that would arrive changed", '{"id":1234567890123456789}', /message\.id is 1234567890123456789/],
+  ["that would arrive changed", '{"id":1234567890123456789}', /message\.id is a number that loses digits/],
 ])("standard input %s is refused", async (_what, input, why) => {
   expect(await piped(input)).toEqual({ code: 2, said: expect.stringMatching(why) });
 });
 
 test.each([
-  [["publish", "room", "[12345678901234567890]"], /^rollcall: message\[0\] is 12345678901234567890/],
+  [["publish", "room", "[12345678901234567890]"], /^rollcall: message\[0\] is a number that loses digits/],
   [
     ["join", "room", "--meta", '{"id":12345678901234567890}'],
-    /^rollcall: --meta\.id is 12345678901234567890/,
+    /^rollcall: --meta\.id is a number that loses digits/,
   ],
 ])("an argument that would arrive changed is refused: %j", async (words, why) => {
   expect(await rollcallHere(words, shop.variables)).toEqual({
@@ -84,5 +84,5 @@ test("an argument that is not UTF-8 is refused", async () => {
     said += text;
   });
   const [code] = await once(shell, "close");
-  expect([code, said]).toEqual([2, expect.stringMatching(/^rollcall: An argument is not valid UTF-8: caf/)]);
+  expect([code, said]).toEqual([2, expect.stringMatching(/^rollcall: Argument 2 is not valid UTF-8/)]);
 });

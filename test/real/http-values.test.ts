@@ -63,8 +63,8 @@ async function say(text: string): Promise<string> {
 
 describe("a value in a body", () => {
   test.each([
-    [`{"id":${ID}}`, `message.id is ${ID}`],
-    ['{"a":[1e400]}', "message.a[0] is 1e400"],
+    [`{"id":${ID}}`, "message.id is a number that loses digits"],
+    ['{"a":[1e400]}', "message.a[0] is a number that does not fit"],
     ['{"a":1,"a":2}', "message.a appears twice"],
     ['"\\ud800"', "lone surrogate"],
   ])("a value in a body that would arrive changed is refused by its place: %s", async (message, why) => {
@@ -198,7 +198,7 @@ describe("a request of a WebSocket", () => {
     await eventually(() => texts.length === 3);
     expect(texts.toSorted()).toEqual([
       expect.stringMatching(`^{"id":"marked","ok":{"result":"é"}}$`),
-      expect.stringMatching(`^{"id":${ID},"error":.*message.id is ${ID}1`),
+      expect.stringMatching(`^{"id":${ID},"error":.*message.id is a number that loses digits`),
       expect.stringMatching(`^{"id":${ID},"ok":{"session":`),
     ]);
     client.close();

@@ -111,5 +111,7 @@ test("what an older copy has made, which brings nothing along, is refused with t
   const old = { spawn: () => undefined, groups: {} };
   expect(() => one.createPubSub(old as never)).toThrow(/an older copy of the package rollcall/);
   expect(() => one.createPresence({ broadcast: () => undefined } as never)).toThrow(/an older copy/);
-  expect(() => one.createPubSub({} as never)).toThrow(/node is \{\}\. It must be what startNode returns\.$/);
+  expect(() => one.createPubSub({} as never)).toThrow(
+    /node is an object\. It must be what startNode returns\.$/,
+  );
 });

@@ -12,11 +12,11 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/bus": 3_500,
   "src/channels": 5_800,
   "src/cli": 4_500,
-  "src/clients": 1_300,
+  "src/clients": 1_400,
   "src/global": 5_000,
   "src/groups": 800,
   "src/http": 12_000,
-  "src/kernel": 3_600,
+  "src/kernel": 3_800,
   "src/lease": 7_600,
   "src/machine": 1_800,
   "src/monitor": 3_000,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_300,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 81_700,
+  test: 82_100,
   tools: 19_000,
 };
 

@@ -24,7 +24,7 @@ describe("JSON from outside", () => {
         try {
           read = readJson(`[${whole}]`);
         } catch (error) {
-          expect(String(error)).toContain(`[0] is ${whole}, which loses digits`);
+          expect(String(error)).toContain("[0] is a number that loses digits");
           return;
         }
         expect(String(read)).toBe(String(whole));
@@ -34,12 +34,12 @@ describe("JSON from outside", () => {
   });
 
   test.each([
-    ['{"id":9007199254740993}', "id is 9007199254740993"],
-    ['{"a":[1,{"b c":-1234567890123456789}]}', 'a[1]["b c"] is -1234567890123456789'],
-    ["1e400", "The value is 1e400, which does not fit into a 64-bit float"],
-    ["[-1e400]", "[0] is -1e400"],
-    ["[0,1e-400]", "[1] is 1e-400"],
-    [`{"x":${"9".repeat(1_000)}}`, `x is ${"9".repeat(40)}…`],
+    ['{"id":9007199254740993}', "id is a number that loses digits"],
+    ['{"a":[1,{"b c":-1234567890123456789}]}', 'a[1]["b c"] is a number that loses digits'],
+    ["1e400", "The value is a number that does not fit into a 64-bit float"],
+    ["[-1e400]", "[0] is a number that does not fit"],
+    ["[0,1e-400]", "[1] is a number that does not fit"],
+    [`{"x":${"9".repeat(1_000)}}`, "x is a number that does not fit"],
     ['{"a":{"b":1,"c":2,"b":3}}', "a.b appears twice"],
     ['{"a":1,"\\u0061":1}', "a appears twice"],
     ['{"__proto__":1,"__proto__":2}', "__proto__ appears twice"],

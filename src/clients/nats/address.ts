@@ -1,5 +1,6 @@
 import { isIPv6 } from "node:net";
 import { domainToASCII } from "node:url";
+import { hasLostAtSign } from "../options.ts";
 
 /** A NATS server as users write it: `host`, `host:port`, `nats://user:pass@host:port`, `tls://…`, IPv6 with or without brackets. */
 export interface ServerAddress {
@@ -45,6 +46,13 @@ export function readAddresses(text: string): readonly ServerAddress[] {
   return parts.map(readAddress);
 }
 
+/** Splits the value of `NATS_URL` at its commas. Skips empty entries, as the official NATS clients do. */
+export function splitServers(text: string): readonly string[] {
+  // Otherwise the first half of a token with a comma would become a host name, and appear in errors and name lookups.
+  if (/^[a-z]+:\/\/[^\s:@/.,]*,[^\s:@/]*@[^,]*$/i.test(text)) return [text];
+  return text.split(",").flatMap((part) => (part.trim() === "" ? [] : [part.trim()]));
+}
+
 /** The name to look for in the server's certificate: certificates omit the dot at the end of a fully qualified name. */
 export function certificateNameOf({ host }: Pick<ServerAddress, "host">): string {
   return host.endsWith(".") ? host.slice(0, -1) : host;
@@ -84,7 +92,8 @@ function readHostPort(hostPort: string): { readonly host: string; readonly port:
     return { host, port };
   }
   const host = NAME.test(name) ? name : domainToASCII(decoded(name, "the host"));
-  if (!NAME.test(host)) throw new InvalidAddressError("a server with a valid host name or IP address");
+  if (!NAME.test(host) || hasLostAtSign(host))
+    throw new InvalidAddressError("a server with a valid host name or IP address");
   return { host, port };
 }
 

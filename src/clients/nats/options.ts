@@ -2,7 +2,7 @@ import type { Authenticator, TlsOptions } from "nats";
 import { nkeyAuthenticator } from "nats/lib/nats-base-client/authenticator.js";
 import { z } from "zod";
 import { stripBomAndNewline } from "../../kernel/bom-and-newline.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { InvalidArgumentError, invalidSetting } from "../../kernel/errors.ts";
 import { isRecord, looseFields } from "../../kernel/unknown-fields.ts";
 import { checkBusOptions } from "../options.ts";
 import { InvalidAddressError, readAddresses, type ServerAddress } from "./address.ts";
@@ -96,7 +96,6 @@ export const EXPECTED = {
 };
 const MALFORMED_FILE =
   "the path of a .creds file with a user JWT and an NKey seed, each between a BEGIN and an END line";
-export const SECRET_OPTIONS: ReadonlySet<string> = new Set(["credentials", "nkeySeed", "token", "pass"]);
 /** The authentication options. They are mutually exclusive. */
 const AUTH_OPTIONS = [
   "credentials",
@@ -142,7 +141,7 @@ const schema: z.ZodType<NatsBusOptions> = z.strictObject({
  * @throws InvalidArgumentError for the first option that is invalid or contradicts another
  */
 export function checkNatsOptions(input: unknown, owner = FUNCTION_NAME): NatsSettings {
-  const options = checkBusOptions(owner, schema, input, EXPECTED, SECRET_OPTIONS);
+  const options = checkBusOptions(owner, schema, input, EXPECTED);
   checkConflicts(options, owner);
   const servers = readServers(options.servers ?? DEFAULT_SERVER, owner);
   const file =
@@ -185,12 +184,7 @@ function readServers(input: string | readonly string[], owner: string): readonly
     } catch (error) {
       if (!(error instanceof InvalidAddressError)) throw error;
       const path = typeof input === "string" ? "servers" : `servers[${index}]`;
-      // Hide a URL with credentials, because the invalid part may be in the password.
-      throw new InvalidArgumentError(
-        `${owner}.${path}`,
-        text.includes("@") ? "(hidden)" : text,
-        error.message,
-      );
+      throw invalidSetting(`${owner}.${path}`, text, error.message);
     }
   });
   if (servers.length === 0) throw new InvalidArgumentError(`${owner}.servers`, input, EXPECTED.servers);
@@ -243,7 +237,7 @@ function asUser(user: string, pass: string | undefined): Authenticator {
 function testAuthenticator(
   owner: string,
   option: keyof typeof EXPECTED,
-  displayValue: unknown,
+  value: unknown,
   authenticator: Authenticator,
 ): Authenticator {
   try {
@@ -252,8 +246,9 @@ function testAuthenticator(
     const isMalformedFile =
       option === "credentialsFile" && looseFields<"syscall">(cause).syscall === undefined;
     const expected = isMalformedFile ? MALFORMED_FILE : EXPECTED[option];
-    const error = new InvalidArgumentError(`${owner}.${option}`, displayValue, expected);
-    error.cause = cause;
+    const error = invalidSetting(`${owner}.${option}`, value, expected);
+    // An error of the file system repeats the path, which may be the content that belongs into the file.
+    if (option !== "credentialsFile" || error.value === value) error.cause = cause;
     throw error;
   }
   return authenticator;

@@ -3,8 +3,10 @@ import { isIP } from "node:net";
 import { type ConnectionOptions, checkServerIdentity } from "node:tls";
 import type { TlsOptions } from "nats";
 import { decodeSettingsFile } from "../../kernel/decode-text.ts";
+import { describeValue, isHarmless } from "../../kernel/describe.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
+import { messageWithoutValue } from "../options.ts";
 
 /** An options object requires TLS, `false` declines it, and undefined uses it if the server offers it. */
 export type TlsSetting = TlsOptions | false | undefined;
@@ -79,7 +81,16 @@ async function readPem(option: string, file: string): Promise<string> {
   try {
     return decodeSettingsFile(await readFile(file));
   } catch (cause) {
-    throw new TlsError(`cannot read tls.${option}: ${messageOf(cause)}`, `Correct tls.${option}.`, { cause });
+    if (isHarmless(option, file))
+      throw new TlsError(`cannot read tls.${option}: ${messageOf(cause)}`, `Correct tls.${option}.`, {
+        cause,
+      });
+    // The cause repeats the path, which may be the key itself.
+    const { code } = looseFields<"code">(cause);
+    throw new TlsError(
+      `cannot read tls.${option}, which is ${describeValue(file)}: ${String(code)}`,
+      `Set tls.${option} to the path of a file.`,
+    );
   }
 }
 
@@ -115,6 +126,8 @@ const FAILURES = [
 /** A `TlsError` if the error is about a certificate; otherwise the error itself. */
 export function explainTls(error: unknown): unknown {
   const { code, reason } = looseFields<"code" | "reason">(error);
+  if (code === "ERR_INVALID_ARG_TYPE")
+    return new TlsError(messageWithoutValue(error), "Correct the option tls.");
   const failure = FAILURES.find((each) => typeof code === "string" && each.code.test(code));
   if (failure === undefined) return error;
   // The message of an OpenSSL error has addresses and source lines, and differs with each attempt.

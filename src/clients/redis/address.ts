@@ -1,3 +1,4 @@
+import { hasLostAtSign } from "../options.ts";
 /** A Redis server as users write it: `redis://user:password@host:port/2`, `rediss://…`, `host:port`, IPv6 in brackets. */
 export interface RedisAddress {
   readonly host: string;
@@ -45,11 +46,15 @@ export function readRedisAddress(text: string): RedisAddress | { readonly wrong:
   if (family !== "0" && family !== "4" && family !== "6")
     return { wrong: "The option family must be 0, 4 or 6." };
   const other = [...options.keys()].find((key) => key !== "family" && key !== "db");
-  if (other !== undefined) return { wrong: `Unknown option "${other}". Known options: family, db.` };
+  if (other !== undefined) {
+    // What follows a question mark may also be the rest of a password.
+    const name = /^[a-z_]{1,24}$/i.test(other) && query.includes(`${other}=`) ? ` "${other}"` : "";
+    return { wrong: `Unknown option${name}. Known options: family, db.` };
+  }
   const [, host = "", port = `${DEFAULT_PORT}`, path = ""] = HOST_PORT_DB.exec(hostPort) ?? [];
   if (/^[^[\]/]*:[^/]*:/.test(hostPort))
     return { wrong: "Put an IPv6 address in brackets, as in [::1]:6379." };
-  if (!HOST.test(host))
+  if (!HOST.test(host) || hasLostAtSign(host))
     return { wrong: host === "" ? "The host is missing." : "The host must be a name or an IP address." };
   if (!/^\d{1,5}$/.test(port) || Number(port) < 1 || Number(port) > 65_535)
     return { wrong: "The port must be a number from 1 to 65535." };

@@ -1,3 +1,4 @@
+import { redact } from "../../kernel/redact.ts";
 import type { RedisAddress } from "./address.ts";
 import { type RedisConnection, toResult } from "./connection.ts";
 
@@ -28,7 +29,7 @@ export async function logIn(
     userError:
       loginError === undefined || needsNone
         ? undefined
-        : `The server refuses the user or password: ${loginError}. ${remedy}.`,
+        : `The server refuses the user or password: ${redact(loginError, password)}. ${remedy}.`,
     databaseError:
       selectError === undefined
         ? undefined

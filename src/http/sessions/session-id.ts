@@ -1,3 +1,4 @@
+import { HIDDEN } from "../../kernel/describe.ts";
 import { isPid, makeNodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { ServiceError } from "../problem.ts";
 
@@ -18,6 +19,11 @@ export function ownerOfSession(id: string): Pid | undefined {
   const [, name = "", incarnation = "", serial = ""] = SESSION_ID_PATTERN.exec(id) ?? [];
   const home = `${makeNodeId(name, incarnation)}/${serial}`;
   return isPid(home) ? home : undefined;
+}
+
+/** Hides the id in a path that is logged, because anyone who knows it can use the session. */
+export function withoutSessionId(path: string): string {
+  return path.replace(/^(\/v1\/sessions\/)[^/]+/, `$1${HIDDEN}`);
 }
 
 export function serverGoneError(home: Pid): ServiceError {

@@ -3,6 +3,7 @@ import type { Duplex } from "node:stream";
 import { z } from "@hono/zod-openapi";
 import { type RawData, type WebSocket, WebSocketServer } from "ws";
 import type { Cancel } from "../../kernel/clock.ts";
+import { showValue } from "../../kernel/describe.ts";
 import { describeLoss, findJsonLosses, type JsonLoss } from "../../kernel/json.ts";
 import type { ServiceParts } from "../context.ts";
 import { SESSION_GRACE } from "../limits.ts";
@@ -149,7 +150,7 @@ function parameter<T, D>(url: URL, name: string, schema: z.ZodType<T>, otherwise
   if (parsed.success) return parsed.data;
   throw new ServiceError(
     "BAD_REQUEST",
-    `${name} is ${JSON.stringify(text)}. ${parsed.error.issues[0]?.message ?? ""}`,
+    `${name} is ${showValue(name, text)}. ${parsed.error.issues[0]?.message ?? ""}`,
   );
 }
 

@@ -4,7 +4,6 @@ import {
   checkNatsOptions,
   type NatsBusOptions,
   type NatsSettings,
-  SECRET_OPTIONS,
 } from "../../clients/nats/options.ts";
 import { checkBusOptions } from "../../clients/options.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../settings.ts";
@@ -80,7 +79,6 @@ export function checkJetstreamLeases(input: unknown): JetstreamLeasesSettings {
     leaseSchema,
     input,
     EXPECTED,
-    SECRET_OPTIONS,
   );
   const unknownOption = Object.keys(rest).find((name) => !(name in EXPECTED));
   if (unknownOption !== undefined)

@@ -2,8 +2,8 @@ import type { ConnectionOptions } from "node:tls";
 import { z } from "zod";
 import { checkBusOptions } from "../../clients/options.ts";
 import { type RedisAddress, readRedisAddress } from "../../clients/redis/address.ts";
+import { HIDDEN } from "../../kernel/describe.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { quote } from "../../kernel/quote.ts";
 import { isRecord } from "../../kernel/unknown-fields.ts";
 import { MAX_SERVERS } from "../limits.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../settings.ts";
@@ -87,14 +87,11 @@ function checkServers(input: unknown): readonly RedisAddress[] {
   const addresses = texts.map((text: unknown, index) => {
     const address = typeof text === "string" ? readRedisAddress(text) : { wrong: "It must be a string." };
     if (!("wrong" in address)) return address;
-    // Hide a URL that may contain a password. The error could be in the password, or the password in the wrong position.
-    const displayValue = typeof text === "string" && !/[@?]/.test(text) ? text : "(hidden)";
     const itemPath = `${path}[${index}]`;
-    const found = displayValue === "(hidden)" ? "is" : `is ${quote(displayValue)}, which is`;
-    const message = `${itemPath} ${found} not a valid Redis URL. ${address.wrong}`;
+    const message = `${itemPath} is not a valid Redis URL. ${address.wrong}`;
     throw new InvalidArgumentError(
       itemPath,
-      displayValue,
+      HIDDEN,
       'a server such as "redis://:password@host:6379"',
       message,
     );

@@ -25,7 +25,7 @@ export function getFactory(
   const message = isOlder
     ? `${path} seems to come from an older copy of the package rollcall. Use one copy for both.`
     : undefined;
-  throw new InvalidArgumentError(path, isOlder ? "an object" : owner, `what ${factoryName} returns`, message);
+  throw new InvalidArgumentError(path, owner, `what ${factoryName} returns`, message);
 }
 
 function isObject(value: unknown): value is Readonly<Record<PropertyKey, unknown>> {

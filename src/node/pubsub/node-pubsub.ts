@@ -1,3 +1,4 @@
+import { describeValue } from "../../kernel/describe.ts";
 import { InvalidArgumentError, LimitExceededError } from "../../kernel/errors.ts";
 import { checkNodeId, type NodeId, type Pid } from "../../kernel/ids.ts";
 import { isInternal } from "../../kernel/internal.ts";
@@ -136,7 +137,7 @@ export class NodePubSub implements PubSub {
     const part = valueAtPath(original?.get(), keys);
     const path = `message${formatPath(keys)}`;
     const why = `The schema of topic ${quote(topic)} does not accept it: ${expected}`;
-    throw new InvalidArgumentError(path, part, expected, `${path} is ${quote(part)}. ${why}`);
+    throw new InvalidArgumentError(path, part, expected, `${path} is ${describeValue(part)}. ${why}`);
   }
 
   #spawn(topic: string, listener: Listener, options: SubscribeOptions | undefined): LocalProcess {

@@ -1,3 +1,4 @@
+import { describeValue } from "../../kernel/describe.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { quote } from "../../kernel/quote.ts";
 import { isRecord, looseFields } from "../../kernel/unknown-fields.ts";
@@ -165,7 +166,7 @@ class JsonReader {
     const tag = Array.isArray(json) ? undefined : tagOf(json);
     const content = tag === undefined ? json : json[tag];
     const check = (isValid: boolean): void => {
-      if (!isValid) throw new Error(`${tag} is ${quote(content)}. It must be ${TAGS[tag ?? ""]}.`);
+      if (!isValid) throw new Error(`${tag} is ${describeValue(content)}. It must be ${TAGS[tag ?? ""]}.`);
     };
     switch (tag) {
       case "$undefined":

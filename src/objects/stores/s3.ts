@@ -23,7 +23,8 @@ const EXPECTED = {
 
 const schema: z.ZodType<S3ObjectsOptions> = z.strictObject({
   client: z.custom<S3Client>((client) => hasMethod(client, "send")),
-  bucket: z.string().min(1),
+  // Errors name the bucket, so a URL with a login must not pass for one.
+  bucket: z.string().regex(/^[^@?]+$/),
   prefix: z.string().max(256).optional(),
 });
 

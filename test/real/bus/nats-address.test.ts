@@ -70,7 +70,7 @@ describe("addresses of servers are taken as NATS's own clients take them", () =>
 
 describe("an address that cannot be right is refused for what is wrong with it", () => {
   test.each([
-    ["host:99999", /servers is "host:99999"\. It must be a server with a port from 1 to 65535/],
+    ["host:99999", /servers is a string of 10 characters\. It must be a server with a port from 1 to 65535/],
     ["host:0", /a port from 1 to 65535/],
     ["ws://host", /a URL that starts with nats:/],
     ["redis://host:6379", /a URL that starts with nats:/],
@@ -79,7 +79,7 @@ describe("an address that cannot be right is refused for what is wrong with it",
     ["host:port", /host:port/],
     ["::1:4222:x", /brackets around an IPv6 address/],
     ["[host]:1", /a valid IPv6 address in brackets/],
-    ["nats://u:100%@host", /servers must be a URL with %25 for a percent sign/],
+    ["nats://u:100%@host", /It must be a URL with %25 for a percent sign/],
     ["nats://u:a/b@host", /%2F for a slash/],
     ["", /a server such as/],
     [" , ", /a server such as/],
@@ -88,6 +88,6 @@ describe("an address that cannot be right is refused for what is wrong with it",
   });
 
   test("in a list the one that is wrong is named", () => {
-    expect(() => serversOf(["a", "b:0"])).toThrow(/natsBus\.servers\[1\] is "b:0"/);
+    expect(() => serversOf(["a", "b:0"])).toThrow(/natsBus\.servers\[1\] is a string of 3 characters/);
   });
 });

@@ -156,7 +156,7 @@ describe("events", () => {
   });
 
   test("handlers get the output of an asynchronous schema, and never invalid input", async () => {
-    const text = z.string().refine(async (text) => text !== "bad", "too bad");
+    const text = z.string().refine(async (text) => text !== "bad", "not allowed");
     here.app.channel("checked", {
       accepts: { say: z.object({ text }) },
       emits: {},
@@ -170,7 +170,7 @@ describe("events", () => {
     });
     const invalid = { outcome: "none", code: "INVALID_ARGUMENT" };
     expect(await push("say", { text: "bad" })).toMatchObject({
-      response: { ...invalid, message: "input.text is invalid: too bad" },
+      response: { ...invalid, message: "input.text is invalid: not allowed" },
     });
     for (const event of ["__proto__", "toString", "phx_reply"])
       expect(await push(event)).toMatchObject({ response: invalid });

@@ -38,7 +38,7 @@ describe("the environment", () => {
       natsCredentials: "/etc/shop.creds",
       logLevel: "info",
     });
-    expect(failureOf({ ROLLCALL_SECRET: "\n" }).message).toMatch(/^ROLLCALL_SECRET must be/);
+    expect(failureOf({ ROLLCALL_SECRET: "\n" }).message).toMatch(/^ROLLCALL_SECRET is ""\. It must be/);
   });
 
   test("the environment is taken apart", () => {
@@ -116,7 +116,7 @@ describe("the environment", () => {
   ])("the environment says in one line that %s is wrong as %j, and what it takes", (name, value, takes) => {
     const { exitCode, message } = failureOf({ [name]: value });
     expect(exitCode).toBe(2);
-    expect(message).toMatch(new RegExp(`^${name} is "`));
+    expect(message).toMatch(new RegExp(`^${name} is ("|a string of)`));
     expect(message).toContain(`. It must be `);
     expect(message).toContain(takes);
     expect(message).not.toContain("\n");
@@ -130,7 +130,7 @@ describe("the environment", () => {
     ["REDIS_URLS", "redis://a?password=hunter2"],
   ])("the environment does not show what is secret in a wrong %s", (name, value) => {
     const { message } = failureOf({ [name]: value });
-    expect(message).toContain(`${name} must be`);
+    expect(message).toContain(`${name} is a string of ${value.length} characters. It must be`);
     expect(message).not.toContain("hunter2");
   });
 });

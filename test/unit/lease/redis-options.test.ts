@@ -76,7 +76,7 @@ describe("options", () => {
     [Array.from({ length: 9 }, (_, index) => `h${index}`), "redisLeases.servers", /up to 7/],
     [["a", "A:6379", "b"], "redisLeases.servers", /contains a:6379 twice/],
     [["a", 7, "b"], "redisLeases.servers[1]", /must be a string/],
-    ["redis://h:port", "redisLeases.servers[0]", /"redis:\/\/h:port"/],
+    ["redis://h:port", "redisLeases.servers[0]", /The port must be a number/],
     ["redis://:s3c%ret@h", "redisLeases.servers[0]", /percent sign/],
   ])("servers %j are refused", (servers, path, message) => {
     const error = refusalOf(servers);

@@ -27,10 +27,12 @@ describe("an error says what was given, and what to give", () => {
     const servers = ["nats://a:4222"];
     const asText = await refusal(() => natsBus("nats://bob:hunter2@a" as never));
     expect(asText.message).toMatch(
-      /^The options of natsBus\(\) are a string\. They must be an object with the options servers, credentials, .*dialTimeoutMs\.$/,
+      /^The options of natsBus\(\) are a string of 20 characters\. They must be an object with the options servers, credentials, .*dialTimeoutMs\.$/,
     );
     const list = await refusal(() => natsBus(servers as never));
-    expect(list.message).toMatch(/^The options of natsBus\(\) are an array\. They must be an object with/);
+    expect(list.message).toMatch(
+      /^The options of natsBus\(\) are an array of 1 item\. They must be an object with/,
+    );
     const unknown = await refusal(() => natsBus({ server: "nats://bob:hunter2@a" } as never));
     expect(unknown.path).toBe("natsBus.server");
     expect(unknown.message).toMatch(
@@ -49,13 +51,13 @@ describe("an error says what was given, and what to give", () => {
       [
         { nam: "x" },
         "to",
-        /^to is \{"nam":"x"\}\. It must be a pid, a process, \{ name, scope\? \} or \{ strictName, scope\? \}\.$/,
+        /^to is an object\. It must be a pid, a process, \{ name, scope\? \} or \{ strictName, scope\? \}\.$/,
       ],
       [{ group: "g" }, "to", /To reach a group, use multicall\(\) or publish\(\)\.$/],
       [
         "n",
         "to",
-        /^to is "n"\. It must be a pid, a process, \{ name, scope\? \} or \{ strictName, scope\? \}\.$/,
+        /^to is a string of 1 character\. It must be a pid, a process, \{ name, scope\? \} or \{ strictName, scope\? \}\.$/,
       ],
       [undefined, "to", /^to is undefined\. It must be a pid/],
       [
@@ -90,12 +92,12 @@ describe("an error says what was given, and what to give", () => {
     expect((await refusal(() => node.multicall({ group: "" }, 1))).path).toBe("to.group");
     const listless = await refusal(() => node.multicall({ name: "n" } as never, 1));
     expect(listless.message).toBe(
-      'to is {"name":"n"}. It must be { group, scope? } or an array of addresses. An address is a pid, a process, { name, scope? } or { strictName, scope? }.',
+      "to is an object. It must be { group, scope? } or an array of addresses. An address is a pid, a process, { name, scope? } or { strictName, scope? }.",
     );
     expect((await refusal(() => node.monitor({ name: "n", scope: "closed" }))).path).toBe("target.scope");
     expect((await refusal(() => node.monitor({ name: "n", scop: "s" } as never))).path).toBe("target.scop");
     expect((await refusal(() => node.monitor({ nod: "x" } as never))).message).toBe(
-      'target is {"nod":"x"}. It must be a pid, a process, { node }, or { name, scope? }.',
+      "target is an object. It must be a pid, a process, { node }, or { name, scope? }.",
     );
   });
 
@@ -122,7 +124,7 @@ describe("an error says what was given, and what to give", () => {
     );
     expect(errors).toHaveLength(1);
     expect((errors[0] as Error).message).toBe(
-      'verdict is {"keep":"newest"}. It must be { keep, losers, meta? }, where keep is the pid of a contender ' +
+      "verdict is an object. It must be { keep, losers, meta? }, where keep is the pid of a contender " +
         'and losers "exit" or "notify", or { keep: "none", notify }, where notify is true or false.',
     );
   });

@@ -293,7 +293,7 @@ test("input from outside is checked before the call sees it", async () => {
     outcome: "unsaved",
     cause: {
       name: "InvalidArgumentError",
-      message: expect.stringMatching(/^input\.title is 7\. The call's schema does not accept it: ./),
+      message: expect.stringMatching(/^input\.title is a number\. The call's schema does not accept it: ./),
     },
   });
 });

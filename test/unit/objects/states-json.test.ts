@@ -52,7 +52,7 @@ test.each([
   ['{"key":"a","state":', "not valid JSON"],
   ['[{"key":"a","state":1}]', "must be one JSON object"],
   ['{"key":"a"}', '"state" is missing'],
-  ['{"key":7,"state":1}', "key is 7"],
+  ['{"key":7,"state":1}', "key is a number"],
   ['{"key":"a","state":1,"alarm":5}', 'Unknown field "alarm"'],
   ['{"key":"a","state":1,"alarmMs":"soon"}', "alarmMs is"],
   ['{"key":"a","state":1,"version":3}', "only know version 2"],

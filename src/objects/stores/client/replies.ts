@@ -1,4 +1,5 @@
 import { isUint8Array } from "node:util/types";
+import { describeValue } from "../../../kernel/describe.ts";
 import { quote } from "../../../kernel/quote.ts";
 import { isRecord, looseFields } from "../../../kernel/unknown-fields.ts";
 import { isKey, SHARDS } from "../../shards.ts";
@@ -37,7 +38,11 @@ function readNumber(value: unknown, field: string, method: string): number {
 
 export function readSave(reply: unknown): "saved" | "superseded" {
   if (reply === "saved" || reply === "superseded") return reply;
-  throw malformed("save", quote(reply), '"saved" or "superseded"');
+  throw malformed(
+    "save",
+    typeof reply === "string" ? quote(reply) : describeValue(reply),
+    '"saved" or "superseded"',
+  );
 }
 
 export interface DueKeys {
@@ -53,7 +58,12 @@ export function readDue(reply: unknown): DueKeys {
   for (const entry of reply as readonly unknown[]) {
     const { key } = looseFields<"key">(entry);
     if (isKey(key)) keys.push(key);
-    else error ??= malformed("due", `the entry ${quote(entry)}`, "{ key, atMs }");
+    else
+      error ??= malformed(
+        "due",
+        `an entry that is ${describeValue(entry)} without a valid key`,
+        "{ key, atMs }",
+      );
   }
   return { keys, error };
 }

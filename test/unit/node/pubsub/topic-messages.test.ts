@@ -26,7 +26,7 @@ describe("messages", () => {
     const wrong = [{ x: "one" }, undefined, 7] as unknown as { x: number }[];
     for (const message of wrong) expect(() => typed.broadcast("x", message)).toThrow(InvalidArgumentError);
     expect(() => typed.localBroadcast("x", { x: "one" } as never)).toThrow(
-      /^message\.x is "one"\. .* topic "x"/,
+      /^message\.x is a string of 3 characters\. .* topic "x"/,
     );
   });
 

@@ -1,0 +1,290 @@
+import { createSecureContext } from "node:tls";
+import { inspect } from "node:util";
+import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import { stdSerializers } from "pino";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { z } from "zod";
+import { validate } from "../../src/channels/schema.ts";
+import { createChannels } from "../../src/channels.ts";
+import { readEnvironment } from "../../src/cli/environment.ts";
+import { explainTls, tlsOptionsFor } from "../../src/clients/nats/tls.ts";
+import { parseServiceOptions } from "../../src/http/options.ts";
+import * as rollcall from "../../src/index.ts";
+import { jetstreamLeases } from "../../src/jetstream.ts";
+import { redact } from "../../src/kernel/redact.ts";
+import { parseOptions } from "../../src/node/options.ts";
+import { openTelemetry } from "../../src/otel.ts";
+import { postgresObjects } from "../../src/postgres.ts";
+import { redisLeases, redisObjects } from "../../src/redis.ts";
+import { s3Objects } from "../../src/s3.ts";
+import { rollcallHere } from "../support/cli/in-process.ts";
+import { freePort } from "../support/free-port.ts";
+import { RedisServer } from "../support/redis-server.ts";
+import { type Served, ServiceStage } from "../support/service-stage.ts";
+
+const SECRET = "Xq7swordfish9Z";
+const PIN = 4_929_173_650;
+const LEAK = /swordfish|4929173650/i;
+
+const TEXTS = [
+  SECRET,
+  ` ${SECRET}\n`,
+  `"${SECRET}"\\`,
+  `${SECRET}\ud800`,
+  SECRET.repeat(100),
+  `127.0.0.1:1,password=${SECRET},ssl=True`,
+  `host=127.0.0.1 password=${SECRET}`,
+  `nats://shop:${SECRET}:127.0.0.1:1`,
+  `redis://:${SECRET}127.0.0.1:1`,
+  `redis://127.0.0.1:1?password=${SECRET}`,
+  `redis://shop:1?${SECRET}`,
+  `amqp://shop:a ${SECRET}@127.0.0.1:1`,
+  `-----BEGIN USER NKEY SEED-----\n${SECRET}\n------END USER NKEY SEED------`,
+  `{"password":${SECRET}}`,
+];
+const VALUES = [
+  ...TEXTS,
+  [SECRET],
+  { password: SECRET },
+  { nested: [{ password: SECRET }] },
+  new Map([["password", SECRET]]),
+  Object(SECRET) as unknown,
+  new URL(`redis://:${SECRET}@127.0.0.1:1`),
+  new (class Login {
+    password = SECRET;
+  })(),
+];
+
+/** Refuses everything, and repeats the value as Valibot and ArkType do. */
+const echoing: rollcall.StandardSchema = {
+  "~standard": {
+    version: 1,
+    vendor: "test",
+    validate(value) {
+      const shown = typeof value === "string" ? value.trim().toUpperCase() : "";
+      return { issues: [{ message: `Expected an email but received ${JSON.stringify(value)} (${shown})` }] };
+    },
+  },
+};
+
+const Account = rollcall.defineObject("account", {
+  state: () => ({}),
+  calls: {
+    zod: rollcall.checked(z.object({ password: z.boolean() }) as rollcall.StandardSchema, () => 1),
+    echoing: rollcall.checked(echoing, () => 1),
+  },
+});
+
+const exporter = new InMemorySpanExporter();
+const lines: unknown[] = [];
+const log = (...line: readonly unknown[]) => void lines.push(line);
+let stage: ServiceStage;
+let served: Served;
+
+beforeAll(async () => {
+  stage = await ServiceStage.start();
+  const tracerProvider = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+  const logger = { debug: log, info: log, warn: log, error: log };
+  served = await stage.serve({ logger }, { logger, telemetry: openTelemetry({ tracerProvider }) });
+  served.node.host(Account);
+});
+
+afterAll(async () => {
+  await stage[Symbol.asyncDispose]();
+});
+
+/** Everything that consoles, loggers and tracers have got since the last time, and would get of this error. */
+function printed(error: unknown): string {
+  const spans = exporter
+    .getFinishedSpans()
+    .map(({ attributes, events, status }) => [attributes, events, status]);
+  exporter.reset();
+  const parts = [error, stdSerializers.err(error as Error), lines.splice(0), spans];
+  return inspect(parts, { depth: 12, showHidden: true, maxStringLength: null });
+}
+
+type Place = readonly [name: string, use: (value: never) => unknown];
+
+async function expectNoLeak(use: Place[1], values: readonly unknown[]): Promise<void> {
+  let refusals = 0;
+  for (const value of values) {
+    try {
+      await use(value as never);
+      printed(undefined);
+    } catch (error) {
+      refusals += 1;
+      expect(printed(error)).not.toMatch(LEAK);
+    }
+  }
+  expect(refusals).toBeGreaterThan(0);
+}
+
+function optionsOf(owner: string, create: (options: never) => unknown, options: string): readonly Place[] {
+  return [
+    [owner, create],
+    ...`misspelled ${options}`
+      .split(" ")
+      .map((option): Place => [`${owner}.${option}`, (value) => create({ [option]: value } as never)]),
+  ];
+}
+
+const NATS_OPTIONS =
+  "servers credentials credentialsFile nkeySeed token user pass tls inboxPrefix dialTimeoutMs";
+const REDIS = "redis://127.0.0.1:1";
+const channels = (options: never) => createChannels(served.node, options).close();
+const merged = (base: object, create: (options: never) => unknown) => (options: unknown) =>
+  create((typeof options === "object" ? { ...base, ...options } : options) as never);
+
+test.each<Place>([
+  ...optionsOf("natsBus", rollcall.natsBus, `${NATS_OPTIONS} connection authenticator advisories`),
+  ...optionsOf("embeddedBus", rollcall.embeddedBus, "port"),
+  ...optionsOf("jetstreamLeases", jetstreamLeases, `${NATS_OPTIONS} bucket replicas ttlMs`),
+  ...optionsOf("redisLeases", (options) => redisLeases(REDIS, options), "tls namespace ttlMs"),
+  ...optionsOf("redisObjects", (options) => redisObjects(REDIS, options), "tls namespace replicas"),
+  ...optionsOf(
+    "s3Objects",
+    merged({ client: { send() {} }, bucket: "b" }, s3Objects),
+    "client bucket prefix",
+  ),
+  ...optionsOf("startNode", merged({ cluster: "c" }, parseOptions), "name bus leases secret limits logger"),
+  ...optionsOf("startService", parseServiceOptions, "port tokens origins probes limits"),
+  ...optionsOf("createChannels", merged({ connect() {} }, channels), "connect store origins limits logger"),
+  ["redisLeases.servers", (value) => redisLeases(value)],
+  ["redisLeases.servers[1]", (value) => redisLeases([REDIS, value, "redis://127.0.0.1:2", ""])],
+  ["redisObjects.server", (value) => redisObjects(value)],
+  ["postgresObjects.pool", (value) => postgresObjects(value)],
+  ["startService.host", (host) => parseServiceOptions({ host })],
+  ["a token's scope", (scope) => parseServiceOptions({ tokens: [{ scope, token: "read" }] })],
+  ["tls.keyFile", (keyFile) => tlsOptionsFor({ keyFile }, ["localhost"])],
+  ["host.store", (store) => served.node.host(rollcall.defineObject("t", Account.definition), { store })],
+  ["the address of a call", (to) => served.node.call(to, 1)],
+])("%s does not show a secret that it refuses", (_, use) => expectNoLeak(use, VALUES));
+
+test.each([
+  ..."NATS_URL NATS_CREDS REDIS_URLS LOG_LEVEL".split(" "),
+  ..."SECRET BUS_PORT NODE PROBE_PORT LEASES LEASE_TTL_MS LEASE_NAMESPACE"
+    .split(" ")
+    .map((name) => `ROLLCALL_${name}`),
+])("%s does not show a secret that it refuses", (name) =>
+  expectNoLeak((value) => {
+    const variables = { NATS_URL: "127.0.0.1:1", [name]: value };
+    readEnvironment(variables);
+    rollcall.optionsFromEnvironment(variables);
+  }, TEXTS),
+);
+
+const account = () => served.node.object(Account, "a");
+
+test.each<Place>([
+  ["a call checked by zod", (password) => account().zod({ password })],
+  ["a call checked by a schema that repeats its input", (value) => account().echoing(value)],
+  ["a message to an object", (message) => served.node.call({ object: "account", key: "a" }, message)],
+  [
+    "a value that cannot be encoded",
+    (name) =>
+      served.node.call(
+        served.node.spawn(() => 1),
+        { name },
+      ),
+  ],
+  [
+    "a state's schema",
+    async (state) => {
+      const Stored = rollcall.defineObject("stored", {
+        state: () => state,
+        schema: echoing,
+        calls: { get: () => 1 },
+      } as never);
+      const host = served.node.host(Stored);
+      await served.node.call({ object: "stored", key: "a" }, { call: "get" }).finally(() => host.close());
+    },
+  ],
+  [
+    "a topic's schema",
+    (value) => rollcall.createPubSub(served.node, { messages: echoing }).broadcast("t", value),
+  ],
+  ["a channel's schema", async (value) => Promise.reject(await validate(echoing, value, "payload"))],
+])("%s does not show the data that it refuses", (_, use) =>
+  expectNoLeak(use, [...VALUES.filter((value) => !/Login|URL/.test(inspect(value))), PIN]),
+);
+
+test("the HTTP service does not repeat a body that it refuses", async () => {
+  const start = '{"to":{"object":"account","key":"a"},"message":';
+  const echo = `{"call":"echoing","args":["${SECRET}"]}`;
+  for (const message of ["swordfish", `${PIN}${PIN}1`, `"${SECRET}"`, echo]) {
+    const headers = { "content-type": "application/json" };
+    const answer = await fetch(`${served.service.url}/v1/call`, {
+      method: "POST",
+      headers,
+      body: `${start}${message}}`,
+    });
+    expect(answer.ok).toBe(false);
+    expect(printed(await answer.text())).not.toMatch(LEAK);
+  }
+});
+
+test.each([
+  ["nodes", `--password=${SECRET}`],
+  ["nodes", `-p${SECRET}`],
+  [`nats://shop:${SECRET}@127.0.0.1:1`],
+  ["nodes", "--nats", `nats://shop:${SECRET}:127.0.0.1:1`],
+  ["nodes", `${SECRET}\ufffd`],
+  ["call", "x", "1", "--timeout-ms", `password=${SECRET}`],
+  ["completion", `password=${SECRET}`],
+  ["join", "group", "--meta", '{"a":swordfish}'],
+])("the command line does not repeat a secret: %s %s", async (...words) => {
+  const { code, stderr, stdout } = await rollcallHere(words, { ROLLCALL_BUS_PORT: String(await freePort()) });
+  expect(code).toBe(2);
+  expect(stderr + stdout).not.toMatch(LEAK);
+  expect(stderr).not.toBe("");
+});
+
+test("a secret never becomes a host name", () => {
+  expect(() => rollcall.natsBus({ servers: `nats://${SECRET}127.0.0.1:1` })).toThrow("valid host name");
+  expect(() => redisLeases(`redis://${SECRET}127.0.0.1:1`)).toThrow("The host must be a name");
+  expect(readEnvironment({ NATS_URL: `nats://${SECRET},x@127.0.0.1:1` }).nats).toHaveLength(1);
+  expect(readEnvironment({ NATS_URL: "nats://a:4222,token@b" }).nats).toHaveLength(2);
+});
+
+test("a Redis server that repeats the password is not quoted", async () => {
+  await using redis = await RedisServer.start({ config: 'rename-command AUTH ""' });
+  const store = redisObjects(`redis://:${SECRET}@127.0.0.1:${redis.port}`);
+  const error = await store
+    .claim({ type: "t", key: "k", shard: 0 }, undefined)
+    .catch((thrown: unknown) => thrown);
+  expect(printed(error)).toContain("unknown command");
+  expect(printed(error)).not.toMatch(LEAK);
+});
+
+test("a TLS passphrase of the wrong type is not shown", async () => {
+  const tls = { key: "key", passphrase: PIN as never };
+  const store = redisObjects("rediss://127.0.0.1:1", { tls });
+  await expectNoLeak(() => store.claim({ type: "t", key: "k", shard: 0 }, undefined), [tls]);
+  await expectNoLeak(() => {
+    try {
+      createSecureContext(tls);
+    } catch (error) {
+      throw explainTls(error);
+    }
+  }, [tls]);
+});
+
+test("errors still name the place, the reason, and harmless values", async () => {
+  expect(() => readEnvironment({ ROLLCALL_LEASE_TTL_MS: "10s" })).toThrow('ROLLCALL_LEASE_TTL_MS is "10s".');
+  expect(() => rollcall.natsBus({ credentialsFile: "/no/app.creds" })).toThrow('is "/no/app.creds".');
+  expect(() => rollcall.natsBus({ token: PIN as never })).toThrow("natsBus.token is a number. It must be");
+  await expect(account().zod({ password: SECRET })).rejects.toThrow(
+    /input\.password is a string of 14 characters\. .* expected boolean, received string/,
+  );
+  const error = new rollcall.InvalidArgumentError("input", SECRET, "shorter");
+  expect(error.value).toBe(SECRET);
+});
+
+test.each([
+  ["expected >=100 but received 100", 100, "expected >=100 but received (hidden)"],
+  ['received "int" in a printer', "int", 'received "(hidden)" in a printer'],
+  ['must be an email (was "abcdefghijk...")', "abcdefghijklmnop", 'must be an email (was "(hidden)...")'],
+  ["must be positive, not 0", 0, "must be positive, not 0"],
+])("redact() turns %s into what is left", (message, value, expected) => {
+  expect(redact(message, value)).toBe(expected);
+});

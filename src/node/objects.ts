@@ -48,6 +48,7 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
     join: (group, process, meta) => node.groups.join(group, process, { meta }),
     update: (group, process, meta) => node.groups.update(group, process, () => meta),
     leave: (group, process) => void node.groups.leave(group, process),
+    groups: () => machine.groups(DEFAULT_SCOPE)?.list() ?? [],
     hosts: (group) =>
       // Reads the machine directly, because timers may call this after the node has stopped.
       (machine.groups(DEFAULT_SCOPE)?.members(group) ?? []).map(({ meta, node: at, pid }) => ({

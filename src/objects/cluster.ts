@@ -90,6 +90,8 @@ export interface Cluster {
   join(group: string, process: Process, meta: unknown): void;
   update(group: string, process: Process, meta: unknown): void;
   leave(group: string, process: Process): void;
+  /** Returns the names of all groups. */
+  groups(): readonly string[];
   hosts(group: string): readonly HostView[];
   /** Calls `changed` after each change of the group's members. Returns a function that unsubscribes. */
   watch(group: string, changed: () => void): () => void;

@@ -1,6 +1,13 @@
 import type { HostView } from "./cluster.ts";
 import { hasBit, SHARDS } from "./shards.ts";
 
+/**
+ * What a leaving host is busy with. `working`: its node's handlers or singletons are finishing. `stopping`: its objects are.
+ * `waiting`: it has objects for another round of stops.
+ */
+export type LeaveStage = (typeof LEAVE_STAGES)[number];
+const LEAVE_STAGES = ["working", "stopping", "waiting", "idle"] as const;
+
 /** The metadata that a host advertises with its group membership. Newer versions may add fields. */
 export interface HostMeta {
   /** Bitmap of the shards that the host owns. */
@@ -10,7 +17,7 @@ export interface HostMeta {
   /** True if the host uses a store, so that states outlive the nodes. */
   readonly isStored: boolean;
   /**
-   * True if the host can take shards. False while it is leaving, if it hosts strict objects and cannot reach the lease
+   * True if the host can take shards. False once it gives them up to leave, if it hosts strict objects and cannot reach the lease
    * servers, or if it awaits its store while another host can serve.
    */
   readonly isAble: boolean;
@@ -22,6 +29,8 @@ export interface HostMeta {
   readonly stateVersion?: number;
   /** Set until the host's store has answered it. Missing for nodes of earlier versions, which do not check. */
   readonly awaitsStore?: true;
+  /** Set once the host has begun to leave. Missing for nodes of earlier versions. */
+  readonly leaving?: LeaveStage;
 }
 
 export const TOGETHER_DIFFERS =
@@ -50,7 +59,7 @@ export function displayHostMeta(group: string, meta: unknown): object | undefine
 /** Parses a group member's metadata. Returns undefined if it is not valid host metadata. */
 export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefined {
   if (typeof meta !== "object" || meta === null) return undefined;
-  const { awaitsStore, deployment, hasServed, hasTogether, isAble, isStored, shards, strict } =
+  const { awaitsStore, deployment, hasServed, hasTogether, isAble, isStored, leaving, shards, strict } =
     meta as Partial<HostMeta>;
   if (!(shards instanceof Uint8Array) || shards.length !== SHARDS / 8) return undefined;
   if (typeof deployment !== "number") return undefined;
@@ -63,5 +72,6 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     ...(typeof hasServed === "boolean" && { hasServed }),
     ...(typeof hasTogether === "boolean" && { hasTogether }),
     ...(awaitsStore === true && { awaitsStore }),
+    ...(leaving !== undefined && LEAVE_STAGES.includes(leaving) && { leaving }),
   };
 }

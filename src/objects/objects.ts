@@ -236,10 +236,6 @@ export class Objects {
     return Promise.all([...this.#hosts.values()].map((host) => host.finalStops));
   }
 
-  hasPendingStopsOnNode(): boolean {
-    return [...this.#hosts.values()].some((host) => host.hasPendingStops);
-  }
-
   stats(): ObjectStats {
     const hosts = [...this.#hosts.values()];
     return {

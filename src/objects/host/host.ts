@@ -36,6 +36,7 @@ import type { Activation } from "./activation/activation.ts";
 import type { ActivationHost } from "./activation/activation-host.ts";
 import { timeoutRefusal } from "./activation/turn-backlog.ts";
 import { AlarmSearch, type AlarmSearchOwner } from "./alarm-search.ts";
+import { Departure, type DepartureHost } from "./departure.ts";
 import { Handover } from "./handover.ts";
 import type { HostSettings } from "./host-settings.ts";
 import { IncomingCall } from "./incoming-call.ts";
@@ -50,16 +51,15 @@ import { reportWithStore } from "./store-check.ts";
 import type { StoreProbe } from "./store-probe.ts";
 import { TypeObserver } from "./type-observer.ts";
 
-/** How long a leaving host waits for other nodes to learn of it, so that they can queue for its shards. */
-const LEAVE_NOTICE_MS = 500;
 /** Effectively unlimited, so that calls wait in their objects' queues and not in the mailbox of the host process. */
 const HOST_CONCURRENCY = 1_000_000;
 
-type HostedObjects = Pick<ActivationHost<Activation>, "object" | "probe"> &
-  Pick<ShardCloserHost, "hasPendingStopsOnNode">;
+type HostedObjects = Pick<ActivationHost<Activation>, "object" | "probe">;
 
 /** Hosts the objects of one type on this node. */
-export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserHost, MembershipHost {
+export class TypeHost
+  implements ObjectTableHost, AlarmSearchOwner, ShardCloserHost, MembershipHost, DepartureHost
+{
   readonly cluster: Cluster;
   readonly definition: AnyDefinition;
   readonly store: StoreClient | undefined;
@@ -75,11 +75,11 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   readonly #ownership: Ownership;
   readonly #unwatch: readonly (() => void)[];
   readonly #membership: Membership;
-  readonly hasPendingStopsOnNode: () => boolean;
   readonly #closer = new ShardCloser(this);
   readonly #handover: Handover;
   /** Set when the host starts to leave. Resolves when it stops taking new shards. */
   finalStops: Promise<void> | undefined;
+  #departure: Departure | undefined;
   #closed: Promise<void> | undefined;
   readonly #placement: Placement;
   readonly #alarms: AlarmSearch | undefined;
@@ -96,7 +96,6 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     this.resultLimit = cluster.messageLimit;
     this.object = (...given) => objects.object(...given);
     this.probe = objects.probe;
-    this.hasPendingStopsOnNode = () => objects.hasPendingStopsOnNode();
     this.#settings = settings;
     this.#placement = new Placement(settings.type);
     this.#rejoins = cluster.rejoins();
@@ -195,13 +194,8 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     return this.runningTurns > 0 || (this.hasOnStop && this.table.size > 0);
   }
 
-  /** True if the host is leaving and calls or `onStop` hooks of its objects have yet to finish. */
-  get hasPendingStops(): boolean {
-    return this.finalStops !== undefined && (this.#closer.hasPendingStops ?? this.hasObjectsToStop);
-  }
-
-  get isLastHost(): boolean {
-    return this.#membership.isLastHost;
+  get isStoppingAll(): boolean {
+    return this.#departure?.isStoppingAll === true;
   }
 
   get awaitsStore(): boolean {
@@ -362,6 +356,8 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
     if (call.caller === undefined || this.cluster.runQueue.admits(call.caller))
       this.table.deliver({ type, key, shard }, call);
     else call.refuse(timeoutRefusal(call));
+    // The caller's host may leave once it has the answer, so it must know by then that the object has yet to stop.
+    this.#departure?.publishStage();
     return call.answered;
   }
 
@@ -419,15 +415,16 @@ export class TypeHost implements ObjectTableHost, AlarmSearchOwner, ShardCloserH
   }
 
   async #leave(): Promise<void> {
-    // Defer, because a drain notifies all hosts of this node in the same tick.
-    this.finalStops = Promise.resolve().then(() => this.#closer.stopAsLastHost());
+    this.#departure = new Departure(this, this.#membership, this.#process.pid);
+    this.finalStops = this.#departure.run(this.#process.signal);
     await this.finalStops;
     this.#membership.close();
-    const propagated = async (): Promise<void> => this.cluster.settled().catch(() => undefined);
-    await this.cluster.drainDeadline.wait("calls", LEAVE_NOTICE_MS, propagated());
+    // The next owners can then queue for the shards.
+    await this.#departure.notifyPeers();
     await this.#ownership.leave("drained");
     if (this.#process.signal.aborted) return;
     this.#membership.leave();
+    const propagated = async (): Promise<void> => this.cluster.settled().catch(() => undefined);
     // Nodes that have not yet seen this host leave may still send calls. After two round trips, all of those have been answered.
     await propagated();
     await propagated();

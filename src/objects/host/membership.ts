@@ -1,7 +1,7 @@
 import { type Cancel, monotonicNow, pause } from "../../kernel/clock.ts";
 import type { Process } from "../../runtime/types.ts";
 import type { Cluster } from "../cluster.ts";
-import { groupOf, type HostMeta, hostMetaOf } from "../host-meta.ts";
+import { groupOf, type HostMeta, hostMetaOf, type LeaveStage } from "../host-meta.ts";
 import { bitsOf } from "../shards.ts";
 import type { HostSettings } from "./host-settings.ts";
 import { StoreProbe } from "./store-probe.ts";
@@ -35,6 +35,7 @@ export class Membership {
   /** True while this host's store has not answered, and it leaves the shards to a host whose store has. */
   #standsBy: boolean;
   #hasServed = false;
+  #leaving: LeaveStage | undefined;
   #hasLeft = false;
 
   constructor(host: MembershipHost, settings: HostSettings, process: Process) {
@@ -66,8 +67,11 @@ export class Membership {
     return this.storeProbe !== undefined && this.storeProbe.status !== "answered";
   }
 
+  /** True if no host that stays can take this one's place. Hosts that leave together are all last hosts. */
   get isLastHost(): boolean {
-    return this.#isAble && !this.#process.signal.aborted && this.#ablePeers.length === 0;
+    const canTakeOver = ({ awaitsStore, leaving }: HostMeta): boolean =>
+      leaving === undefined && (awaitsStore !== true || this.awaitsStore);
+    return this.#isAble && !this.#process.signal.aborted && !this.#ablePeers.some(canTakeOver);
   }
 
   join(): void {
@@ -79,6 +83,12 @@ export class Membership {
   onHostsChanged(): void {
     if (this.#standsBy === this.#mustStandBy) return;
     this.#standsBy = !this.#standsBy;
+    this.#publish();
+  }
+
+  setLeaving(stage: LeaveStage): void {
+    if (stage === this.#leaving) return;
+    this.#leaving = stage;
     this.#publish();
   }
 
@@ -133,6 +143,7 @@ export class Membership {
       hasTogether: definition.together !== undefined,
       isAble: this.#isAble,
       ...(this.awaitsStore && { awaitsStore: true }),
+      ...(this.#leaving !== undefined && { leaving: this.#leaving }),
     };
   }
 

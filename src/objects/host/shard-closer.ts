@@ -1,4 +1,4 @@
-import { MAX_TIMER_MS, monotonicNow, pause } from "../../kernel/clock.ts";
+import { MAX_TIMER_MS, monotonicNow } from "../../kernel/clock.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import type { Cluster } from "../cluster.ts";
 import type { CallLink } from "../messages.ts";
@@ -13,14 +13,11 @@ import type { ObjectTable, Slot } from "./object-table.ts";
  */
 const PAUSE_MS = { first: 250, last: 2_000 } as const;
 /** How long a closing shard pauses for `onStop` and the last saves. */
-const STOP_PAUSE_MS = 1_000;
+export const STOP_PAUSE_MS = 1_000;
 /** After this long, a closing shard no longer reopens to serve its other objects while it waits for slow ones. */
-const SERVE_MS = 30_000;
+export const SERVE_MS = 30_000;
 /** Maximum number of stop rounds. An `onStop` can start other objects, whose `onStop` can do the same. */
-const STOP_ROUNDS = 3;
-/** How often the last host of a type checks whether it can leave, and how many shards it stops in one turn of the event loop. */
-const POLL_MS = 20;
-const SHARDS_PER_TURN = 16;
+export const STOP_ROUNDS = 3;
 
 /** Which calls a closing shard accepts: all, those of other objects, those that an `onStop` waits for, or none. */
 type Gate = "open" | "nested" | "onStop" | "withdrawn";
@@ -35,15 +32,10 @@ export interface ShardCloserHost {
   readonly cluster: Cluster;
   readonly table: ObjectTable;
   readonly hasOnStop: boolean;
-  /** True if some object is running a call or hook, or has an `onStop` to run. */
-  readonly hasObjectsToStop: boolean;
-  readonly owned: readonly number[];
   /** True if the store has not answered this host yet, so that it cannot serve any object. */
   readonly awaitsStore: boolean;
-  /** True if no other node can take this type's objects. */
-  readonly isLastHost: boolean;
-  /** True if calls or `onStop` hooks have yet to finish in any object type that this node is giving up. */
-  hasPendingStopsOnNode(): boolean;
+  /** True while this host, as one of the type's last, stops the objects of all its shards. */
+  readonly isStoppingAll: boolean;
   /** Tells the other nodes to send the shard's calls elsewhere. */
   onWithdrawn(): void;
 }
@@ -55,15 +47,13 @@ export interface ShardCloserHost {
 export class ShardCloser {
   readonly #host: ShardCloserHost;
   readonly #closing = new Map<number, Closing>();
-  /** Set while the last host stops its objects: the number of rounds started, and whether one is running. */
-  #finalStop: { rounds: number; isRunning: boolean } | undefined;
 
   constructor(host: ShardCloserHost) {
     this.#host = host;
   }
 
   isClosing(shard: number): boolean {
-    return this.#finalStop !== undefined || this.#closing.has(shard);
+    return this.#host.isStoppingAll || this.#closing.has(shard);
   }
 
   isWithdrawn(shard: number): boolean {
@@ -77,7 +67,7 @@ export class ShardCloser {
 
   /** @param chain the objects that wait for the call */
   accepts(shard: number, chain: readonly CallLink[]): boolean {
-    switch (this.#closing.get(shard)?.gate ?? (this.#finalStop === undefined ? "open" : "nested")) {
+    switch (this.#closing.get(shard)?.gate ?? (this.#host.isStoppingAll ? "nested" : "open")) {
       case "open":
         return true;
       case "nested":
@@ -111,60 +101,6 @@ export class ShardCloser {
     closing.gate = "withdrawn";
     this.#host.onWithdrawn();
     return this.#host.table.close(shard, why);
-  }
-
-  /** True if `stopAsLastHost` has objects left to stop. Undefined if it is not running. */
-  get hasPendingStops(): boolean | undefined {
-    if (this.#finalStop === undefined) return undefined;
-    return this.#finalStop.isRunning || (this.#finalStop.rounds < STOP_ROUNDS && this.#host.hasObjectsToStop);
-  }
-
-  /**
-   * Once the last host of a type has left, calls to that type go nowhere. So it keeps its shards until the work on this node that
-   * may call it has finished, or until another host appears. Never rejects.
-   */
-  async stopAsLastHost(): Promise<void> {
-    const { cluster } = this.#host;
-    const { clock, drainDeadline } = cluster;
-    const beganAtMs = this.#nowMs;
-    const leftMs = (): number => beganAtMs + FINISH_MS - this.#nowMs;
-    while (
-      this.#host.isLastHost &&
-      cluster.isFinishingWork() &&
-      leftMs() > 0 &&
-      !drainDeadline.hasPassed("calls")
-    )
-      await pause(clock, POLL_MS);
-    const endsAtMs = beganAtMs + SERVE_MS;
-    // A handler may have used up the wait above on a call that ends only when its signal aborts, so allow a minimum.
-    const finishMs = Math.max(STOP_PAUSE_MS, leftMs());
-    const last = { rounds: 0, isRunning: false };
-    this.#finalStop = last;
-    while (this.#host.isLastHost && this.#host.hasPendingStopsOnNode()) {
-      if (drainDeadline.hasPassed("stopCallbacks") || this.#nowMs >= endsAtMs) break;
-      if (this.hasPendingStops === true && !last.isRunning) {
-        last.rounds += 1;
-        last.isRunning = true;
-        void this.#stopAll(finishMs).then(() => {
-          last.isRunning = false;
-        });
-      }
-      await pause(clock, POLL_MS);
-    }
-    this.#finalStop = undefined;
-  }
-
-  async #stopAll(finishMs: number): Promise<void> {
-    const { cluster, hasOnStop, owned, table } = this.#host;
-    const stopped: Promise<void>[] = [];
-    for (const [index, shard] of owned.entries()) {
-      if (this.#finalStop === undefined) break;
-      table.refuseQueued(shard);
-      for (const slot of table.slotsOf(shard))
-        if (hasOnStop || !slot.isQuiet) stopped.push(table.stop(slot, "drained", finishMs));
-      if (index % SHARDS_PER_TURN === 0) await new Promise<void>((done) => cluster.clock.endOfTurn(done));
-    }
-    await Promise.all(stopped);
   }
 
   /**

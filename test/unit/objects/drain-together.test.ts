@@ -1,0 +1,80 @@
+import { expect, test } from "vitest";
+import { pause } from "../../../src/kernel/clock.ts";
+import { SeededRandom } from "../../../src/kernel/random.ts";
+import type { ClusterNode } from "../../../src/node/types.ts";
+import { defineObject, objectNamed } from "../../../src/objects/define.ts";
+import { memoryObjects } from "../../../src/objects/stores/memory.ts";
+import { setUp } from "../node/strict/stage.ts";
+
+const SEEDS = 10 * Number(process.env["MARATHON"] ?? 1);
+const KEYS = 6;
+
+const Adder = defineObject("adder", { state: () => 0, calls: { add: (_, _amount: number) => undefined } });
+const levelNamed = (level: number) => objectNamed<typeof Adder>(`level ${level}`);
+
+/**
+ * Each object passes what it holds to an object of the next type when it stops, and the last type pays it out. So all that was put
+ * in comes out only if every call of every `onStop` was served.
+ */
+test.each(Array.from({ length: SEEDS }, (_, seed) => seed))(
+  "calls of onStop are served when all hosts drain together (seed %d)",
+  async (seed) => {
+    const random = new SeededRandom(`drain together ${seed}`);
+    const below = (count: number): number => random.u32() % count;
+    const pick = <T>(...choices: [T, ...T[]]): T => choices[below(choices.length)] ?? choices[0];
+    const { shells, start } = setUp(`drain together ${seed}`);
+    const { clock, network } = shells;
+    const nodes: ClusterNode[] = [];
+    for (let count = pick(2, 3, 5); count > 0; count -= 1) nodes.push(await start(`n${count}`));
+    const [strict, store, slowMs] = [pick(false, true), pick(memoryObjects(), undefined), pick(1, 1, 400)];
+    let paidOut = 0;
+    const types = Array.from({ length: pick(2, 3, 5) }, (_, level) =>
+      defineObject(`level ${level}`, {
+        strict,
+        state: () => ({ held: 0 }),
+        calls: {
+          add: (self, amount: number) => {
+            self.state.held += amount;
+          },
+          async passLater(self, afterMs: number) {
+            await pause(clock, afterMs);
+            await self.object(levelNamed(level - 1), "0").add(1);
+          },
+        },
+        async onStop(self) {
+          const { held } = self.state;
+          self.state.held = 0;
+          await pause(clock, below(slowMs));
+          if (level === 0) paidOut += held;
+          else if (held > 0) await self.object(levelNamed(level - 1), `${below(2 * KEYS)}`).add(held);
+        },
+      }),
+    );
+    const isEverywhere = pick(true, false);
+    for (const type of types) {
+      const sure = below(nodes.length);
+      for (const [index, node] of nodes.entries())
+        if (isEverywhere || index === sure || below(3) === 0) node.host(type, { store });
+    }
+    await shells.run(500);
+    const putIn = (type: (typeof types)[number], key: number) =>
+      nodes[key % nodes.length]?.object(type, `${key}`).add(1);
+    const keys = Array.from({ length: KEYS }, (_, key) => key);
+    await shells.until(Promise.all(types.flatMap((type) => keys.map((key) => putIn(type, key)))));
+    const [delayMs, apartMs] = [pick(1, 10, 60), pick(1, 5, 150)];
+    for (const from of nodes)
+      for (const to of nodes) if (from !== to) network.clog(from.name, to.name, below(delayMs));
+    // These calls are running when the drains begin, and call another object later.
+    for (const node of nodes)
+      for (const type of types.slice(-1))
+        void node
+          .object(type, node.name)
+          .passLater(300)
+          .catch(() => undefined);
+    await shells.run(250);
+    const drains = nodes.map((node) => pause(clock, below(apartMs)).then(() => node.drain()));
+    await shells.until(Promise.all(drains), 12_000);
+    expect(paidOut).toBe(types.length * KEYS + nodes.length);
+    expect(shells.log.filter(({ level }) => level !== "debug")).toEqual([]);
+  },
+);

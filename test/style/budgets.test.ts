@@ -21,7 +21,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/machine": 1_800,
   "src/monitor": 3_000,
   "src/node": 8_600,
-  "src/objects": 15_800,
+  "src/objects": 15_900,
   "src/otel": 300,
   "src/pubsub": 500,
   "src/replication": 900,

@@ -4,9 +4,10 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import type { ClusterNode } from "../../../src/node/types.ts";
 import { defineObject, objectNamed } from "../../../src/objects/define.ts";
 import { memoryObjects } from "../../../src/objects/stores/memory.ts";
+import { repeated } from "../marathon.ts";
 import { setUp } from "../node/strict/stage.ts";
 
-const SEEDS = 10 * Number(process.env["MARATHON"] ?? 1);
+const SEEDS = repeated(10);
 const KEYS = 6;
 
 const Adder = defineObject("adder", { state: () => 0, calls: { add: (_, _amount: number) => undefined } });

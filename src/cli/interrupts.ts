@@ -8,6 +8,9 @@ const TERMINATION_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
  * shutdown of the node. A second signal exits immediately.
  */
 export class Interrupts {
+  /** The exit code for the last signal that any instance has caught. Signals concern the whole OS process. */
+  static lastExitCode: number | undefined;
+
   readonly #controller = new AbortController();
   #repeatHandler: ((signal: NodeJS.Signals) => void) | undefined;
   #caught: NodeJS.Signals | undefined;
@@ -20,6 +23,7 @@ export class Interrupts {
           else process.exit(exitCodeOfSignal(signal));
         }
         this.#caught ??= signal;
+        Interrupts.lastExitCode = exitCodeOfSignal(signal);
         this.#controller.abort(new Error(`The command was ended by ${signal}.`));
       });
     }

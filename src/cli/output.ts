@@ -1,22 +1,18 @@
 import { spawn } from "node:child_process";
 import { fstatSync } from "node:fs";
 import { escapeText, formatJson, jsonDocument } from "./format-values.ts";
+import { written } from "./standard-streams.ts";
 
 /** A command's output. Results go to standard output, and everything else to standard error. */
 export class Output {
   readonly #closed = new AbortController();
 
   constructor() {
-    // The reader closed the pipe (`| head`), or the terminal is gone. The command should stop, but has not failed.
-    const onError = (error: NodeJS.ErrnoException): void => {
-      if (error.code === "EPIPE" || error.code === "EIO") this.#closed.abort();
-      else throw error;
-    };
-    process.stdout.on("error", onError);
-    process.stderr.on("error", onError);
+    // The command should stop. `StandardStreams` decides whether it has failed.
+    process.stdout.on("error", () => this.#closed.abort());
   }
 
-  /** Aborts when the output's reader is gone. */
+  /** Aborts when standard output takes no more: its reader is gone, or a write has failed. */
   get closed(): AbortSignal {
     return this.#closed.signal;
   }
@@ -49,19 +45,21 @@ export class Output {
     if (!this.#closed.signal.aborted) process.stdout.write(text);
   }
 
-  /** Writes, then waits for stdout to drain. With this backpressure, new events wait in the watch's bounded queue. */
-  async writeAndDrain(write: () => void): Promise<void> {
-    write();
-    const { stdout } = process;
-    if (!stdout.writableNeedDrain || this.#closed.signal.aborted) return;
-    await new Promise<void>((resolve) => {
-      const go = (): void => {
-        stdout.off("drain", go);
-        this.#closed.signal.removeEventListener("abort", go);
+  /** Waits if stdout is behind. With this backpressure, new events wait in the watch's bounded queue. */
+  async drained(signal: AbortSignal): Promise<void> {
+    if (process.stdout.writableNeedDrain) await this.flushed(signal);
+  }
+
+  /** Waits until all results so far are written, or the signal aborts. */
+  flushed(signal: AbortSignal): Promise<void> {
+    return new Promise((resolve) => {
+      const done = (): void => {
+        signal.removeEventListener("abort", done);
         resolve();
       };
-      stdout.once("drain", go);
-      this.#closed.signal.addEventListener("abort", go, { once: true });
+      signal.addEventListener("abort", done);
+      if (signal.aborted) done();
+      else void written(process.stdout).then(done);
     });
   }
 

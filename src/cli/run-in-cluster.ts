@@ -1,7 +1,7 @@
 import type { ClusterNode, Scope } from "../index.ts";
 import { anyAborted } from "./any-aborted.ts";
 import { type Environment, readEnvironment } from "./environment.ts";
-import { EXIT } from "./exit-codes.ts";
+import { CommandError, EXIT } from "./exit-codes.ts";
 import { Interrupts } from "./interrupts.ts";
 import { oneOffName, openNode } from "./open-node.ts";
 import { Output } from "./output.ts";
@@ -81,8 +81,12 @@ export async function runInCluster(
     }
   } catch (error) {
     if (interrupts.exitCode !== undefined) return interrupts.exitCode;
-    if (output.closed.aborted) return options.mustFinish === true ? EXIT.failed : EXIT.ok;
-    throw error;
+    if (!output.closed.aborted) throw error;
+    if (options.mustFinish !== true) return EXIT.ok;
+    throw new CommandError(
+      EXIT.failed,
+      "The output is incomplete, because it could not be written to the end.",
+    );
   }
 }
 

@@ -3,10 +3,11 @@ import type { Key, States, WaitingOptions } from "../index.ts";
 import { monotonicNow } from "../kernel/clock.ts";
 import { quote } from "../kernel/quote.ts";
 import { keyOfInput, textOfKey } from "../objects/shards.ts";
-import { jsonOfState } from "../objects/states/line.ts";
+import { EMPTY_INPUT, isEmptyImport } from "../objects/states/import.ts";
 import { realClock } from "../runtime/real-clock.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import { escapeText } from "./format-values.ts";
+import { indentJson } from "./indent-json.ts";
 import type { Output } from "./output.ts";
 import { type CommonFlags, runInCluster } from "./run-in-cluster.ts";
 
@@ -19,6 +20,8 @@ export interface StatesFlags extends CommonFlags {
   readonly limit?: number;
   readonly after?: string;
   readonly overwrite?: boolean;
+  readonly anyType?: boolean;
+  readonly inputBytes?: number;
 }
 
 interface Job {
@@ -43,21 +46,17 @@ export function runStates(
 ): Promise<number> {
   if (action === "import" && process.stdin.isTTY)
     throw new CommandError(EXIT.usage, "The states are missing. Pass them on standard input: < states.jsonl");
-  return runInCluster(
-    flags,
-    { mustFinish: action === "export" || action === "import" },
-    ({ node, output, signal }) => {
-      const waiting = { signal, timeoutMs: flags.timeoutMs };
-      return ACTIONS[action]({
-        states: node.states(type),
-        type,
-        key: keyOfInput(key),
-        flags,
-        output,
-        waiting,
-      });
-    },
-  );
+  return runInCluster(flags, { mustFinish: action === "export" }, ({ node, output, signal }) => {
+    const waiting = { signal, timeoutMs: flags.timeoutMs };
+    return ACTIONS[action]({
+      states: node.states(type),
+      type,
+      key: keyOfInput(key),
+      flags,
+      output,
+      waiting,
+    });
+  });
 }
 
 async function list({ flags, output, states, waiting }: Job): Promise<number> {
@@ -71,7 +70,8 @@ async function list({ flags, output, states, waiting }: Job): Promise<number> {
       limit: Math.min(room, PAGE_KEYS),
     });
     const lines = page.keys.map((key) => `${formatKey(key, flags.json === true)}\n`);
-    await output.writeAndDrain(() => output.write(lines.join("")));
+    output.write(lines.join(""));
+    await output.drained(waiting.signal);
     for (const reason of page.unreadable ?? []) output.notice(reason);
     if (page.unreadable !== undefined) code = EXIT.failed;
     room -= page.keys.length;
@@ -88,10 +88,16 @@ function formatKey(key: Key, asJson: boolean): string {
 }
 
 async function show(job: Job): Promise<number> {
-  const saved = await job.states.get(job.key, job.waiting);
-  if (saved === undefined) throw noState(job);
-  job.output.line(JSON.stringify(jsonOfState(saved), null, 2).split("\n").map(escapeText).join("\n"));
+  const { value: line } = await job.states.export({ ...job.waiting, key: job.key }).next();
+  if (line === undefined) throw noState(job);
+  for (const piece of indentJson(line)) await print(piece, job);
   return EXIT.ok;
+}
+
+async function print(text: string, { output, waiting }: Job): Promise<void> {
+  output.write(text);
+  await output.drained(waiting.signal);
+  waiting.signal.throwIfAborted();
 }
 
 async function remove(job: Job): Promise<number> {
@@ -103,27 +109,37 @@ function noState({ key, type }: Job): CommandError {
   return new CommandError(EXIT.noTarget, `The object ${type}(${quote(key)}) has no state.`);
 }
 
-async function exportAll({ flags, output, states, waiting }: Job): Promise<number> {
-  const progress = progressOn(output);
+async function exportAll(job: Job): Promise<number> {
+  const { flags, output, states, waiting } = job;
+  const isProgressDue = progressTimer();
+  const report = async (text: string): Promise<void> => {
+    // A state is exported when it is written.
+    await output.flushed(waiting.signal);
+    waiting.signal.throwIfAborted();
+    output.notice(text);
+  };
   let count = 0;
   for await (const line of states.export({ ...waiting, prefix: flags.prefix })) {
-    await output.writeAndDrain(() => output.write(line));
+    await print(line, job);
     count += 1;
-    progress(() => `Exported ${statesText(count)} so far.`);
+    if (isProgressDue()) await report(`Exported ${statesText(count)} so far.`);
   }
-  output.notice(`Exported ${statesText(count)}.`);
+  await report(`Exported ${statesText(count)}.`);
   return EXIT.ok;
 }
 
 async function importAll({ flags, output, states, waiting }: Job): Promise<number> {
-  const progress = progressOn(output);
+  const isProgressDue = progressTimer();
   let isSaving = false;
   const importing = states.import(addAbortSignal(waiting.signal, process.stdin), {
     ...waiting,
     overwrite: flags.overwrite,
+    anyType: flags.anyType,
+    inputBytes: flags.inputBytes,
     onProgress: (done, total) => {
       isSaving = total !== undefined;
-      progress(() =>
+      if (!isProgressDue()) return;
+      output.notice(
         total === undefined
           ? `Checked ${statesText(done)} so far.`
           : `Done with ${done} of ${statesText(total)}.`,
@@ -137,6 +153,7 @@ async function importAll({ flags, output, states, waiting }: Job): Promise<numbe
   });
   const { imported, skipped, unchanged } = result;
   if (flags.json === true) output.document(result);
+  if (isEmptyImport(result)) output.notice(EMPTY_INPUT);
   output.notice(
     `Imported ${statesText(imported)}.${unchanged > 0 ? ` Already the same: ${unchanged}.` : ""}`,
   );
@@ -151,13 +168,13 @@ function statesText(count: number): string {
   return count === 1 ? "1 state" : `${count} states`;
 }
 
-/** Returns a function that prints at most one line per `PROGRESS_MS`. */
-function progressOn(output: Output): (describe: () => string) => void {
+/** Returns a function that is true at most once per `PROGRESS_MS`. */
+function progressTimer(): () => boolean {
   let shownAtMs = monotonicNow(realClock);
-  return (describe) => {
+  return () => {
     const nowMs = monotonicNow(realClock);
-    if (nowMs - shownAtMs < PROGRESS_MS) return;
+    if (nowMs - shownAtMs < PROGRESS_MS) return false;
     shownAtMs = nowMs;
-    output.notice(describe());
+    return true;
   };
 }

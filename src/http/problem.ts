@@ -65,7 +65,7 @@ const LIBRARY_PROBLEMS: Readonly<Record<string, readonly [number, string]>> = {
 const NO_LEASES =
   "Strict names need lease servers. Start the server with REDIS_URLS, or with ROLLCALL_LEASES=jetstream and NATS_URL.";
 /** Size limits, which the request would exceed again if it were retried. */
-const SIZE_LIMITS = new Set(["messageBytes", "metadataBytes"]);
+const SIZE_LIMITS = new Set(["messageBytes", "metadataBytes", "inputBytes", "importMemoryBytes"]);
 const TYPE_URN_PREFIX = "urn:rollcall:problem:";
 
 /** An error that originates in the HTTP service rather than in the library. */

@@ -10,6 +10,7 @@ import { SystemRandom } from "../runtime/system-random.ts";
 import { AccessControl } from "./access.ts";
 import { createApp } from "./app.ts";
 import type { ServiceParts } from "./context.ts";
+import { cutConnection } from "./cut-connection.ts";
 import { hasLeases, TableFeeds } from "./feeds/table-feeds.ts";
 import { Readiness, SERVICE_SCOPE } from "./health.ts";
 import { baseUrlOf, listen } from "./listen.ts";
@@ -216,7 +217,7 @@ class HttpService implements Service {
     const relayClosed = relay.close();
     this.#server.closeIdleConnections();
     const cancelTimer = clock.after(deadlineMs, () => {
-      for (const socket of [...this.#sockets]) socket.destroy();
+      for (const socket of [...this.#sockets]) cutConnection(socket);
       relay.terminate();
     });
     await Promise.all([closed, relayClosed]);

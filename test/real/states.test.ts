@@ -1,12 +1,14 @@
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
-import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { connect } from "node:net";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
+import { text } from "node:stream/consumers";
 import pg from "pg";
-import { afterAll, beforeAll, expect, test } from "vitest";
-import { defineObject, fileObjects, memoryObjects } from "../../src/index.ts";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { defineObject, fileObjects, memoryObjects, type ObjectStore } from "../../src/index.ts";
 import { postgresObjects } from "../../src/postgres.ts";
 import { rollcallHere } from "../support/cli/in-process.ts";
 import { PostgresServer } from "../support/postgres-server.ts";
@@ -98,6 +100,7 @@ test("the command lists, shows, deletes and guards states", async () => {
     key: "x\ny",
     version: 1,
     state: 2,
+    type: "note",
   });
   const other = '{"key":["a","b"],"state":3}';
   expect(await states("import note", other)).toMatchObject({
@@ -109,6 +112,16 @@ test("the command lists, shows, deletes and guards states", async () => {
     stderr: expect.stringContaining("Line 2"),
   });
   expect(await states("import note --overwrite", other)).toMatchObject({ code: 0 });
+  const cart = '{"key":"c","state":1,"type":"cart"}';
+  expect(await states("import note", cart)).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining("--any-type"),
+  });
+  expect(await states("import note --any-type", cart)).toMatchObject({ code: 0 });
+  expect(await states("import note", "\n")).toMatchObject({
+    code: 0,
+    stderr: expect.stringContaining("input is empty"),
+  });
   expect(await states('delete note ["a","b"]')).toMatchObject({ code: 0 });
   expect(await states('show note ["a","b"]')).toMatchObject({ code: 3 });
   expect(await states("list nothing")).toMatchObject({
@@ -120,7 +133,7 @@ test("the command lists, shows, deletes and guards states", async () => {
 test("only an admin reaches states over HTTP, also the largest", async () => {
   host.node.host(typeNamed("page"), { store: memoryObjects() });
   await host.node.settled();
-  const lines = `${JSON.stringify({ key: "a/%41", version: 1, state: "x".repeat(16 * 2 ** 20 - 5) })}\n{"key":["b"],"version":1,"state":{"$bigint":"1"}}\n`;
+  const lines = `${JSON.stringify({ key: "a/%41", version: 1, state: "x".repeat(16 * 2 ** 20 - 5), type: "page" })}\n{"key":["b"],"version":1,"state":{"$bigint":"1"},"type":"page"}\n`;
   const routes = [
     "GET states/page",
     "GET states/page/k",
@@ -149,11 +162,23 @@ test("only an admin reaches states over HTTP, also the largest", async () => {
     key: ["b"],
     version: 1,
     state: { $bigint: "1" },
+    type: "page",
   });
   expect(await json("DELETE", `states/page/${encodeURIComponent("a/%41")}`)).toStrictEqual({ deleted: true });
   expect(await json("GET", "states/page/k")).toMatchObject({ status: 404, code: "NOT_FOUND" });
   expect(await json("GET", "states-export/nothing")).toMatchObject({ status: 404, code: "NOT_HOSTED" });
   expect(await json("POST", "states-import/page", "{")).toMatchObject({ status: 400 });
+  const cart = '{"key":"c","state":1,"type":"cart"}';
+  expect(await json("POST", "states-import/page", cart)).toMatchObject({ status: 400 });
+  expect(await json("POST", "states-import/page?anyType=true", cart)).toMatchObject({ imported: 1 });
+  expect(await json("POST", "states-import/page?inputBytes=9", cart)).toMatchObject({
+    status: 413,
+    limit: "inputBytes",
+  });
+  expect(await json("POST", "states-import/page", "")).toMatchObject({
+    imported: 0,
+    warning: expect.stringContaining("empty"),
+  });
 });
 
 test("a damaged object is named, and the others are exported", async () => {
@@ -168,20 +193,149 @@ test("a damaged object is named, and the others are exported", async () => {
   await expect(request("GET", "states-export/torn").then((response) => response.text())).rejects.toThrow();
   expect(await states("export torn")).toStrictEqual({
     code: 1,
-    stdout: '{"key":"b","version":1,"state":2}\n',
+    stdout: '{"key":"b","version":1,"state":2,"type":"torn"}\n',
     stderr: expect.stringContaining(
       `1 state could not be read. The key of an object is unknown. The folder ${damaged}`,
     ),
   });
 });
 
-test("an export fails if its reader is gone", async () => {
-  host.node.host(typeNamed("cut"));
-  await host.node.states("cut").import('{"key":"a","state":1}\n{"key":"b","state":2}');
-  const words = ["states", "export", "cut", "--nats", stage.nats.url, "--cluster", "stage"];
-  const child = spawn(process.execPath, ["dist/cli/main.js", ...words], {
-    stdio: ["ignore", "pipe", "ignore"],
+/** Starts a line of bash in which `npx rollcall` is the built command, with a small heap. */
+function shell(line: string) {
+  const command = `npx() { shift; "${process.execPath}" --max-old-space-size=256 "${resolve("dist/cli/main.js")}" "$@"; }`;
+  const env = { PATH: process.env["PATH"], NATS_URL: stage.nats.url, ROLLCALL_CLUSTER: "stage" };
+  return spawn("bash", ["-c", `set -o pipefail; ${command}; ${line}`], {
+    cwd: folder,
+    env,
+    stdio: ["ignore", "pipe", "pipe"],
   });
-  child.stdout.destroy();
-  expect(await once(child, "exit")).toStrictEqual([1, null]);
+}
+
+async function run(line: string) {
+  const child = shell(line);
+  const [stdout, stderr, [code]] = await Promise.all([
+    text(child.stdout),
+    text(child.stderr),
+    once(child, "exit"),
+  ]);
+  return { code, stdout, stderr };
+}
+
+test("output that is not written is an error, except for a list into a closed pipe", async () => {
+  host.node.host(typeNamed("cut"));
+  await host.node.states("cut").import(`{"key":"a","state":"${"x".repeat(2_000)}"}`);
+  const [closed, listed, short, full] = await Promise.all([
+    run("exec > >(:); wait $!; npx rollcall states export cut"),
+    run("exec > >(:); wait $!; npx rollcall states list cut"),
+    run("ulimit -f 1; npx rollcall states export cut > short.jsonl"),
+    run("ulimit -f 0; npx rollcall --help > help.txt"),
+  ]);
+  expect(listed).toStrictEqual({ code: 0, stdout: "", stderr: "" });
+  expect(closed).toMatchObject({ code: 1, stderr: expect.stringContaining("incomplete") });
+  for (const failed of [short, full])
+    expect(failed).toMatchObject({ code: 1, stderr: expect.stringContaining("EFBIG") });
+  expect(closed.stderr + short.stderr).not.toContain("Exported");
 });
+
+test("a command waits for a slow reader, until a signal ends it", async () => {
+  await host.node.names.register(
+    "long",
+    host.node.spawn(() => "x".repeat(500_000)),
+  );
+  const start = async () => {
+    const child = spawn(process.execPath, [
+      "dist/cli/main.js",
+      "call",
+      "long",
+      "1",
+      "--nats",
+      stage.nats.url,
+      "--cluster",
+      "stage",
+    ]);
+    const exited = once(child, "exit");
+    await once(child.stdout, "readable");
+    return { child, exited };
+  };
+  const slow = await start();
+  // Its two seconds of grace are the slow reader's delay, which is longer than a finished command keeps its connections.
+  const interrupted = await start();
+  interrupted.child.kill("SIGTERM");
+  expect(await interrupted.exited).toStrictEqual([143, null]);
+  expect(await text(slow.child.stdout)).toHaveLength(500_001);
+  expect(await slow.exited).toStrictEqual([0, null]);
+});
+
+test("the guide's edit keeps the remembered ids", async () => {
+  const List = defineObject("list", {
+    state: () => ({ todos: [] as string[] }),
+    calls: { add: (self, todo: string) => self.state.todos.push(todo) },
+  });
+  host.node.host(List, { store: memoryObjects() });
+  const add = () => host.node.object(List, "home", { id: "once" }).add("milk");
+  await add();
+  const guide = await readFile("docs/guides/back-up-objects.md", "utf8");
+  const [, recipe = ""] = /## Edit one object.*?```sh\n(.*?)```/s.exec(guide) ?? [];
+  expect(await run(recipe)).toMatchObject({ code: 0 });
+  await add();
+  expect((await host.node.states(List).get("home"))?.state).toStrictEqual({ todos: [] });
+});
+
+test("a state of millions of objects moves with a small heap and no temporary folder", async () => {
+  host.node.host(typeNamed("many"), { store: memoryObjects() });
+  const line = `{"key":"a","version":1,"state":[${"{},".repeat(4_000_000)}{}],"type":"many"}\n`;
+  await writeFile(join(folder, "many.jsonl"), line);
+  const copy =
+    "TMPDIR=missing npx rollcall states import many < many.jsonl && npx rollcall states export many | cmp - many.jsonl";
+  expect(await run(copy)).toMatchObject({ code: 0 });
+});
+
+test("an input that fits neither the temporary folder nor memory is refused", async () => {
+  host.node.host(typeNamed("roomless"));
+  vi.stubEnv("TMPDIR", join(folder, "missing"));
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const input = ['{"key":"a","state":1}', ...Array<Buffer>(130).fill(Buffer.alloc(1_048_576, " "))];
+  await expect(host.node.states("roomless").import(input)).rejects.toThrow(
+    /Nothing was imported.*missing.*ENOENT.*TMPDIR/,
+  );
+});
+
+test.each(["fails", "stops"])("an HTTP/1.0 client can tell when an export %s", async (how) => {
+  const store = memoryObjects();
+  const { promise: isWaiting, resolve: onWaiting } = deferred();
+  const { promise: mayFail, resolve: fail } = deferred();
+  const read = store.read?.bind(store) as NonNullable<ObjectStore["read"]>;
+  let reads = 0;
+  store.read = async (id, request) => {
+    reads += 1;
+    if (reads === 1) return read(id, request);
+    onWaiting();
+    await mayFail;
+    throw new Error("The store is down.");
+  };
+  const served = await stage.serve({ tokens: TOKENS });
+  served.node.host(typeNamed(how), { store });
+  await served.node.states(how).import('{"key":"a","state":1}{"key":"b","state":2}');
+  const socket = connect(served.service.port, "127.0.0.1");
+  socket.write(
+    `GET /v1/states-export/${how} HTTP/1.0\r\nHost: 127.0.0.1\r\nAuthorization: Bearer admin-0123456789abcdef\r\n\r\n`,
+  );
+  const [[received]] = await Promise.all([once(socket, "data"), isWaiting]);
+  // This much is also what a killed service leaves.
+  const [, body = ""] = String(received).split("\r\n\r\n");
+  expect(body).toContain('"state":');
+  await expect(served.node.states(how).import(body)).rejects.toThrow("incomplete");
+  const ended = once(socket, "close");
+  if (how === "fails") fail();
+  else void served.service.close({ deadlineMs: 1 });
+  await expect(ended).rejects.toMatchObject({ code: "ECONNRESET" });
+  fail();
+});
+
+function deferred() {
+  let settle = (): void => undefined;
+  const promise = new Promise<void>((done) => {
+    settle = done;
+  });
+  return { promise, resolve: settle };
+}

@@ -34,13 +34,19 @@ export const addStates: AddCommand = (program, done) => {
     )
     .option("--after <cursor>", "continue a listing that --limit has stopped")
     .option("--json", "print each key as JSON");
-  add("show", "print an object's state, version and alarm as JSON")
+  add("show", "print what `export` writes about one object, indented")
     .argument(...KEY)
     .option("--json", "the same: the output is always JSON");
   add("delete", "delete an object's state and alarm").argument(...KEY);
   add("export", "write all states to standard output, as JSON Lines").option(...PREFIX);
-  add("import", "read states from standard input, as JSON Lines")
+  add("import", "read states from standard input, as `export` or `show` wrote them")
     .option("--overwrite", "replace the states that objects already have")
+    .option("--any-type", "accept states that were exported from another type")
+    .option(
+      "--input-bytes <bytes>",
+      "the most input to keep in a temporary file (default: 1 TiB)",
+      integerParser("--input-bytes", 1, Number.MAX_SAFE_INTEGER),
+    )
     .option("--json", "print the counts as JSON");
   addExamples(states, [
     "states list cart --prefix eu-",

@@ -37,12 +37,13 @@ export const addWatch: AddCommand = (program, done) => {
 };
 
 async function printEvents<E>(
-  { json, output }: Visit,
+  { json, output, signal }: Visit,
   events: AsyncIterable<E>,
   format: (event: E) => readonly string[],
 ): Promise<void> {
   for await (const event of events) {
-    if (json) await output.writeAndDrain(() => output.jsonLine(event));
-    else await output.writeAndDrain(() => format(event).forEach((line) => void output.line(line)));
+    if (json) output.jsonLine(event);
+    else for (const line of format(event)) output.line(line);
+    await output.drained(signal);
   }
 }

@@ -1,18 +1,23 @@
-import { pipeline } from "node:stream/promises";
+import type { ServerResponse } from "node:http";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { type OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Context } from "hono";
 import { quote } from "../../kernel/quote.ts";
 import { keyOfInput } from "../../objects/shards.ts";
-import { jsonOfState } from "../../objects/states/line.ts";
+import { EMPTY_INPUT, isEmptyImport } from "../../objects/states/import.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
+import { cutConnection, markEndedByClose } from "../cut-connection.ts";
 import { ServiceError } from "../problem.ts";
 import * as schemas from "../schemas.ts";
 import { endpoint, rawEndpoint } from "./endpoint.ts";
 
 const JSON_LINES = "application/x-ndjson";
 const IMPORT_PATH = "/v1/states-import/";
+/** A long line is written in slices, so that it is not copied whole. */
+const SLICE_CHARS = 1_048_576;
+const LINE_END = "}\n";
 
+const flag = z.enum(["true", "false"]).default("false");
 const ofType = z.object({ type: z.string().openapi({ example: "list" }) });
 const ofKey = ofType.extend({
   key: z.string().openapi({ description: "A string, or a JSON array of strings", example: "home" }),
@@ -41,12 +46,14 @@ const showState = rawEndpoint({
   summary: "Show the saved state of an object, without starting it",
   request: { params: ofKey },
   status: 200,
-  returns: "The state, in the JSON form of an export",
+  returns: "The line of an export",
   body: z.object({
     key: schemas.keySchema,
     version: z.number(),
     alarmMs: z.number().optional(),
     state: z.unknown(),
+    answers: z.string().optional(),
+    type: z.string(),
   }),
 });
 
@@ -68,7 +75,8 @@ const exportStates = rawEndpoint({
   summary: "Export all states of a type",
   request: { params: ofType, query: schemas.pageQuery.pick({ prefix: true }) },
   status: 200,
-  returns: "JSON Lines. If the export fails after the first line, the connection is cut",
+  returns:
+    "JSON Lines. If the export fails after the first line, the connection is cut in the middle of a line",
   body: z.string(),
   media: JSON_LINES,
 });
@@ -80,12 +88,21 @@ const importStates = endpoint({
   summary: "Import states, after checking all lines",
   request: {
     params: ofType,
-    query: z.object({ overwrite: z.enum(["true", "false"]).default("false") }),
+    query: z.object({
+      overwrite: flag,
+      anyType: flag,
+      inputBytes: z.coerce.number().int().min(1).optional(),
+    }),
     body: { required: true, content: { [JSON_LINES]: { schema: z.string() } } },
   },
   status: 200,
   returns: "How many states were saved, were there already, and were left alone for lack of `overwrite`",
-  body: z.object({ imported: z.number(), unchanged: z.number(), skipped: z.number() }),
+  body: z.object({
+    imported: z.number(),
+    unchanged: z.number(),
+    skipped: z.number(),
+    warning: z.string().optional(),
+  }),
 });
 
 /** True for the request whose body is a stream of any size, which its route reads itself. */
@@ -103,10 +120,13 @@ export function addStateRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts
   });
   app.openapi(showState, async (c) => {
     const { key, type } = c.req.valid("param");
-    const saved = await node.states(type).get(keyOfInput(key), { signal: c.req.raw.signal });
-    if (saved === undefined)
+    const { value: line } = await node
+      .states(type)
+      .export({ key: keyOfInput(key), signal: c.req.raw.signal })
+      .next();
+    if (line === undefined)
       throw new ServiceError("NOT_FOUND", `The object ${type}(${quote(keyOfInput(key))}) has no state.`);
-    return c.json(jsonOfState(saved) as object, 200);
+    return c.body(Buffer.from(line, "latin1"), 200, { "content-type": "application/json" });
   });
   app.openapi(deleteState, async (c) => {
     const { key, type } = c.req.valid("param");
@@ -123,11 +143,23 @@ export function addStateRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts
         "UNSUPPORTED_MEDIA_TYPE",
         `content-encoding is ${quote(coding)}. Send plain JSON Lines.`,
       );
-    const options = { overwrite: c.req.valid("query").overwrite === "true", signal: c.req.raw.signal };
-    return c.json(await node.states(c.req.valid("param").type).import(c.env.incoming, options), 200);
+    const { anyType, inputBytes, overwrite } = c.req.valid("query");
+    // Node.js would close the connection if the import stopped reading, and the client would not learn why.
+    const body = c.env.incoming.iterator({ destroyOnReturn: false });
+    const result = await node.states(c.req.valid("param").type).import(body, {
+      overwrite: overwrite === "true",
+      anyType: anyType === "true",
+      inputBytes,
+      signal: c.req.raw.signal,
+    });
+    return c.json({ ...result, ...(isEmptyImport(result) && { warning: EMPTY_INPUT }) }, 200);
   });
 }
 
+/**
+ * Sends an export. A proxy may turn a cut connection into an ordinary end, and so does HTTP/1.0 when this process is killed. So
+ * the end of each line is held back until the next one comes: what has arrived is valid JSON only if it is the whole export.
+ */
 async function sendLines(
   c: Context<ServiceEnv>,
   { logger }: ServiceParts,
@@ -140,16 +172,36 @@ async function sendLines(
   if (first.done === true || c.env.incoming.method === "HEAD") return empty;
   const { outgoing } = c.env;
   outgoing.writeHead(200, Object.fromEntries(empty.headers));
-  outgoing.write(first.value);
-  const logged = async function* (): AsyncGenerator<string> {
-    try {
-      yield* lines;
-    } catch (error) {
-      // The client only sees that the connection is cut.
-      if (!outgoing.destroyed) logger.warn({ error, path: c.req.path }, "An export of states failed.");
-      throw error;
+  const { socket } = c.env.incoming;
+  if (!outgoing.chunkedEncoding) markEndedByClose(socket);
+  try {
+    await write(outgoing, "", first.value.slice(0, -LINE_END.length));
+    for await (const line of lines) {
+      if (outgoing.destroyed) break;
+      await write(outgoing, LINE_END, line.slice(0, -LINE_END.length));
     }
-  };
-  await pipeline(logged, outgoing).catch(() => undefined);
+    outgoing.end(LINE_END);
+  } catch (error) {
+    if (outgoing.destroyed) return RESPONSE_ALREADY_SENT;
+    logger.warn({ error, path: c.req.path }, "An export of states failed.");
+    // The client gets the last state, and the start of a line that never ends. Not before a reset, though: clients that use
+    // libuv report an ordinary end if a reset arrives together with data.
+    if (outgoing.chunkedEncoding) outgoing.write(`${LINE_END}{`, () => cutConnection(socket));
+    else cutConnection(socket);
+  }
   return RESPONSE_ALREADY_SENT;
+}
+
+/** Writes ASCII, with `start` in the same write as the first slice, and waits while the client is behind. */
+async function write(outgoing: ServerResponse, start: string, text: string): Promise<void> {
+  for (let at = 0; at < text.length && !outgoing.destroyed; at += SLICE_CHARS) {
+    if (outgoing.write((at === 0 ? start : "") + text.slice(at, at + SLICE_CHARS), "latin1")) continue;
+    await new Promise<void>((resolve) => {
+      const go = (): void => {
+        outgoing.off("drain", go).off("close", go);
+        resolve();
+      };
+      outgoing.on("drain", go).on("close", go);
+    });
+  }
 }

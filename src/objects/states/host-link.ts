@@ -24,6 +24,9 @@ const STORE_RETRY_MS = 250;
 
 const LOST: StateReply = { kind: "again", reason: "Its host has no room for the transfer." };
 
+/** The result of a read with `maxBytes` whose state is larger, or has no room at its host beside other transfers. */
+export const TOO_LARGE: unique symbol = Symbol("too large");
+
 export interface RequestLimits {
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
@@ -89,6 +92,8 @@ export class HostLink {
         if (!(error instanceof NodeDownError || error instanceof NoSuchProcessError)) throw error;
       }
       if (reply.kind === "done") return reply.result;
+      const mayGiveUp = request.kind === "read" && request.maxBytes !== undefined;
+      if (reply.kind === "large" || (reply === LOST && mayGiveUp)) return TOO_LARGE;
       if (reply.kind === "unsupported") throw new NotSupportedError(reply.reason);
       reason = reply.reason;
       if (reply.kind === "failed") {

@@ -1,23 +1,31 @@
-import { InvalidArgumentError, messageOf, RollcallError } from "../../kernel/errors.ts";
+import { InvalidArgumentError, RollcallError } from "../../kernel/errors.ts";
 import { textOfKey } from "../shards.ts";
 import type { Key, ObjectRecord } from "../store.ts";
-import { type ImportTarget, parseLine } from "./line.ts";
+import type { ImportTarget } from "./line.ts";
 import type { ChangeResult } from "./protocol.ts";
-import { badLine, readLines } from "./read-lines.ts";
+import { readLines } from "./read-lines.ts";
 import { Spool } from "./spool.ts";
+import type { Pace } from "./steps.ts";
 import type { StateImportResult, StateLines } from "./types.ts";
 
 /** The saves in flight. Enough for a store to batch them, and few enough to leave it room for the objects' own saves. */
 const WINDOW = { states: 64, bytes: 16 * 1_048_576 } as const;
 
-interface ImportJob extends ImportTarget {
-  readonly signal: AbortSignal | undefined;
+/** No error, because the export of a type without states is empty too. */
+export const EMPTY_INPUT = "The input is empty. If you expected states, check that their export succeeded.";
+
+export function isEmptyImport({ imported, skipped, unchanged }: StateImportResult): boolean {
+  return imported + skipped + unchanged === 0;
+}
+
+interface ImportJob extends ImportTarget, Pace {
+  readonly inputBytes: number;
   onProgress(done: number, total: number | undefined): void;
   save(key: Key, record: ObjectRecord): Promise<ChangeResult>;
 }
 
 export async function importLines(lines: StateLines, job: ImportJob): Promise<StateImportResult> {
-  const spool = new Spool();
+  const spool = new Spool(job.inputBytes);
   try {
     for await (const chunk of chunksOf(lines)) {
       job.signal?.throwIfAborted();
@@ -47,13 +55,8 @@ function notLines(value: unknown): InvalidArgumentError {
 /** @returns the number of states */
 async function checkAll(spool: Spool, job: ImportJob): Promise<number> {
   let count = 0;
-  for await (const { number, text } of readLines(spool.blocks())) {
+  for await (const _ of readLines(spool.blocks(), job, job)) {
     job.signal?.throwIfAborted();
-    try {
-      parseLine(text, job);
-    } catch (error) {
-      throw badLine(number, messageOf(error).replace(/^self\./, ""));
-    }
     count += 1;
     job.onProgress(count, undefined);
   }
@@ -90,8 +93,7 @@ async function saveAll(spool: Spool, total: number, job: ImportJob): Promise<Sta
     wake();
   };
   try {
-    for await (const { number, text } of readLines(spool.blocks())) {
-      const { key, record } = parseLine(text, job);
+    for await (const { key, number, record } of readLines(spool.blocks(), job, job)) {
       await waitWhile(
         () => running.size >= WINDOW.states || bytes >= WINDOW.bytes || running.has(textOfKey(key)),
       );

@@ -6,7 +6,8 @@ import type { Key, KeyQuery, ObjectRecord } from "../store.ts";
 export type StateRequest =
   /** Without a store, the keys of one shard. */
   | { readonly kind: "list"; readonly query: KeyQuery; readonly shard?: number }
-  | { readonly kind: "read"; readonly key: Key }
+  /** A state above `maxBytes` is answered with `large`. Hosts of 0.2.0 ignore the field. */
+  | { readonly kind: "read"; readonly key: Key; readonly maxBytes?: number | undefined }
   | StateChangeRequest;
 
 export interface StateChangeRequest {
@@ -24,6 +25,7 @@ export type StateReply =
   | { readonly kind: "done"; readonly result: unknown }
   /** The caller should ask the owner of `shard` again. `reason` is for its error if the time runs out. */
   | { readonly kind: "again"; readonly shard?: number; readonly reason?: string }
+  | { readonly kind: "large" }
   | { readonly kind: "failed"; readonly reason: string }
   | { readonly kind: "unsupported"; readonly reason: string };
 

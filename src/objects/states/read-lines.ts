@@ -1,76 +1,89 @@
-import { isUtf8 } from "node:buffer";
 import { detectEncoding } from "../../kernel/decode-text.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { InvalidArgumentError, messageOf } from "../../kernel/errors.ts";
+import { JsonParser } from "./json-parser.ts";
+import { type ImportTarget, type ParsedLine, parseLine } from "./line.ts";
+import { TooLargeError } from "./packed.ts";
+import { MAX_STATE_BYTES } from "./state-from-json.ts";
+import { nextTurn, type Pace, runSteps } from "./steps.ts";
 
-const LF = 0x0a;
-const CR = 0x0d;
-/** Room for a state of 16 MiB in the longest JSON form, and below the longest string of V8. */
-const MAX_LINE_BYTES = 400 * 1_048_576;
+/** What people pass by mistake, by its first bytes in Latin-1. */
+const OTHER_FORMATS: readonly (readonly [start: string, what: string])[] = [
+  ["\x1f\x8b", "a gzip file. Unpack it first, with gunzip"],
+  ["\x28\xb5\x2f\xfd", "a zstd file. Unpack it first, with unzstd"],
+  ["\xfd7zXZ", "an xz file. Unpack it first, with unxz"],
+  ["BZh", "a bzip2 file. Unpack it first, with bunzip2"],
+  ["\x04\x22\x4d\x18", "an lz4 file. Unpack it first, with unlz4"],
+  ["PK\x03\x04", "a zip file. Unpack it first, with unzip"],
+  ["7z\xbc\xaf", "a 7z file. Unpack it first"],
+  ["age-encryption.org", "encrypted with age. Decrypt it first"],
+  ["-----BEGIN ", "encrypted or signed. Decrypt it first"],
+  ["Salted__", "encrypted with OpenSSL. Decrypt it first"],
+  ["PGDMP", "a PostgreSQL dump. Restore it with pg_restore"],
+  ["<", "HTML or XML, such as the error page of a proxy"],
+];
+const TAR = { at: 257, mark: /^ustar *\0/ } as const;
 
-export interface Line {
-  /** From 1, as an editor counts. */
+export interface Line extends ParsedLine {
+  /** Where it starts: from 1, as an editor counts. */
   readonly number: number;
-  readonly text: string;
-}
-
-export function badLine(number: number, problem: string): InvalidArgumentError {
-  const message = `Line ${number}: ${problem} Nothing was imported.`;
-  return new InvalidArgumentError(`line ${number}`, "(hidden)", "a line of an export", message);
 }
 
 /**
- * Yields the lines that are not blank, from UTF-8 or UTF-16 with any line ending.
+ * Yields the states of JSON objects that are on one line each or indented, in UTF-8 or UTF-16 with any line ending.
  *
- * @param blocks the first one must have at least three bytes, unless it is the only one
+ * @param blocks the first one must be long enough to tell the kind of file, unless it is the only one
  * @throws InvalidArgumentError
  */
-export async function* readLines(blocks: AsyncIterable<Buffer>): AsyncGenerator<Line> {
-  let number = 1;
-  let parts: Buffer[] = [];
-  let bytes = 0;
-  let previous = 0;
-  const take = (): string => {
-    const line = Buffer.concat(parts);
-    parts = [];
-    bytes = 0;
-    if (!isUtf8(line)) throw badLine(number, "It is not valid UTF-8. Save the file as UTF-8.");
-    // `trim` also removes a byte order mark, which joined files have in the middle.
-    return line.toString().trim();
-  };
-  for await (const block of asUtf8(blocks)) {
-    let start = 0;
-    for (let index = 0; index < block.length; index += 1) {
-      const byte = block[index] as number;
-      const isRestOfCrLf = byte === LF && previous === CR;
-      previous = byte;
-      if (byte !== LF && byte !== CR) continue;
-      parts.push(block.subarray(start, index));
-      start = index + 1;
-      const text = take();
-      if (text !== "") yield { number, text };
-      if (!isRestOfCrLf) number += 1;
+export async function* readLines(
+  blocks: AsyncIterable<Buffer>,
+  target: ImportTarget,
+  pace: Pace,
+): AsyncGenerator<Line> {
+  const parser = new JsonParser();
+  for await (const [block, isLast] of asUtf8(blocks)) {
+    try {
+      for (const line of parser.read(block, isLast))
+        yield { number: parser.startLine, ...(await runSteps(parseLine(line, target), pace)) };
+    } catch (error) {
+      pace.signal?.throwIfAborted();
+      const tooLarge = `It is too large. A state may have ${MAX_STATE_BYTES / 1_048_576} MiB.`;
+      const problem = error instanceof TooLargeError ? tooLarge : messageOf(error);
+      throw badInput(`line ${parser.startLine}`, `Line ${parser.startLine}: ${problem}`);
     }
-    parts.push(block.subarray(start));
-    bytes += block.length - start;
-    if (bytes > MAX_LINE_BYTES) throw badLine(number, `It has more than ${MAX_LINE_BYTES} bytes.`);
+    if (!isLast) await nextTurn(pace);
   }
-  const text = take();
-  if (text !== "") yield { number, text };
 }
 
-async function* asUtf8(blocks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+function badInput(path: string, problem: string): InvalidArgumentError {
+  return new InvalidArgumentError(
+    path,
+    "(hidden)",
+    "JSON Lines of states",
+    `${problem} Nothing was imported.`,
+  );
+}
+
+async function* asUtf8(blocks: AsyncIterable<Buffer>): AsyncGenerator<readonly [Buffer, isLast: boolean]> {
   let decoder: InstanceType<typeof TextDecoder> | undefined;
   const convert = (block?: Buffer): Buffer => {
     try {
       return Buffer.from(decoder?.decode(block, { stream: block !== undefined }) ?? "");
     } catch {
-      const message = "The input starts like UTF-16, but is not valid UTF-16. Nothing was imported.";
-      throw new InvalidArgumentError("lines", "(hidden)", "UTF-8 or UTF-16", message);
+      throw badInput("lines", "The input starts like UTF-16, but is not valid UTF-16.");
     }
   };
   for await (const block of blocks) {
+    if (decoder === undefined) checkFormat(block);
     decoder ??= new TextDecoder(detectEncoding(block), { fatal: true });
-    yield decoder.encoding === "utf-8" ? block : convert(block);
+    yield [decoder.encoding === "utf-8" ? block : convert(block), false];
   }
-  yield convert();
+  yield [convert(), true];
+}
+
+function checkFormat(block: Buffer): void {
+  const head = block.toString("latin1", 0, 512);
+  const what = TAR.mark.test(head.slice(TAR.at))
+    ? "a tar archive. Unpack it first"
+    : OTHER_FORMATS.find(([start]) => head.startsWith(start))?.[1];
+  if (what !== undefined) throw badInput("lines", `The input is not JSON Lines. It is ${what}.`);
 }

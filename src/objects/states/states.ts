@@ -1,5 +1,5 @@
 import { monotonicNow } from "../../kernel/clock.ts";
-import { CallFailedError, InvalidArgumentError, messageOf } from "../../kernel/errors.ts";
+import { InvalidArgumentError } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { quote } from "../../kernel/quote.ts";
 import { checkFunction, checkMethodOptions, keysOf, toWaitOptions } from "../../runtime/option-checks.ts";
@@ -7,10 +7,12 @@ import type { WaitingOptions } from "../../runtime/types.ts";
 import type { Cluster } from "../cluster.ts";
 import { checkKey, SHARDS, shardOf } from "../shards.ts";
 import type { Key, KeyPage, KeyQuery, ObjectRecord } from "../store.ts";
-import { HostLink, type RequestLimits } from "./host-link.ts";
-import { importLines } from "./import.ts";
+import { exportLines } from "./export.ts";
+import { HostLink, type RequestLimits, type TOO_LARGE } from "./host-link.ts";
+import { EMPTY_INPUT, importLines, isEmptyImport } from "./import.ts";
 import { formatLine, savedStateOf } from "./line.ts";
 import type { ChangeResult } from "./protocol.ts";
+import { runSteps } from "./steps.ts";
 import type {
   SavedState,
   StateExportOptions,
@@ -27,16 +29,22 @@ const PAGE_KEYS = { byDefault: 100, max: 1_000 } as const;
 /** A page is returned after this long even if it is not full, as when few keys have the prefix. */
 const FILL_MS = 1_000;
 const MAX_SHARDS_AT_ONCE = 64;
-/** An export reads this many states at once, and fewer after it has met large ones. */
-const EXPORT_WINDOW = { states: 32, bytes: 16 * 1_048_576 } as const;
+/** Ends an input that never does. At the speed of an import, this much takes many hours. */
+const INPUT_BYTES = 2 ** 40;
 
 const WAITING = { timeoutMs: true, signal: true } as const;
 const OPTIONS = {
   list: keysOf<StateListOptions>({ ...WAITING, prefix: true, after: true, limit: true }),
   get: keysOf<WaitingOptions>(WAITING),
   delete: keysOf<WaitingOptions>(WAITING),
-  export: keysOf<StateExportOptions>({ ...WAITING, prefix: true }),
-  import: keysOf<StateImportOptions>({ ...WAITING, overwrite: true, onProgress: true }),
+  export: keysOf<StateExportOptions>({ ...WAITING, prefix: true, key: true }),
+  import: keysOf<StateImportOptions>({
+    ...WAITING,
+    overwrite: true,
+    anyType: true,
+    inputBytes: true,
+    onProgress: true,
+  }),
 };
 
 /** Where a listing continues: the shard, which is 0 for a type with a store, and the cursor of the store or shard. */
@@ -80,43 +88,44 @@ export class TypeStates implements States {
     const limits = limitsOf("export", options);
     const prefix = checkPrefix(options?.prefix);
     const { isStored } = this.#link.describe(false);
-    const unreadable = new UnreadableStates();
-    let width = 1;
-    let after: string | undefined;
-    do {
-      const page = await this.#page({ prefix, after, limit: PAGE_KEYS.max }, isStored, limits);
-      for (const reason of page.unreadable ?? []) unreadable.add(reason);
-      for (const rest = [...page.keys]; rest.length > 0; ) {
-        const keys = rest.splice(0, width);
-        const records = await Promise.all(
-          keys.map((key) => this.#readForExport(key, isStored, limits, unreadable)),
-        );
-        const largest = Math.max(1, ...records.map((record) => record?.state.length ?? 0));
-        width = Math.min(2 * width, EXPORT_WINDOW.states, Math.ceil(EXPORT_WINDOW.bytes / largest));
-        for (const [index, key] of keys.entries()) {
-          const record = records[index];
-          // Without a record, the object was deleted after it was listed.
-          const line = record && unreadable.skip(key, () => formatLine(key, record));
-          if (line !== undefined) yield line;
-        }
-      }
-      after = page.next;
-    } while (after !== undefined);
-    unreadable.throwIfAny();
+    const pace = { clock: this.#cluster.clock, signal: limits.signal };
+    const format = (key: Key, record: ObjectRecord) => runSteps(formatLine(this.#type, key, record), pace);
+    if (options?.key === undefined)
+      return yield* exportLines({
+        signal: limits.signal,
+        page: (after) => this.#page({ prefix, after, limit: PAGE_KEYS.max }, isStored, limits),
+        read: (key, maxBytes) => this.#readUpTo(maxBytes, key, isStored, limits),
+        format,
+      });
+    if (prefix !== "") throw new InvalidArgumentError("prefix", prefix, "left out if key is given");
+    const record = await this.#read(checkKey(options.key), isStored, limits);
+    if (record !== undefined) yield await format(options.key, record);
   }
 
   async import(lines: StateLines, options?: StateImportOptions): Promise<StateImportResult> {
     const limits = limitsOf("import", options);
-    const { onProgress = () => undefined, overwrite = false } = options ?? {};
-    if (typeof overwrite !== "boolean")
-      throw new InvalidArgumentError("overwrite", overwrite, "true or false");
-    return importLines(lines, {
+    const {
+      anyType = false,
+      inputBytes = INPUT_BYTES,
+      onProgress = () => undefined,
+      overwrite = false,
+    } = options ?? {};
+    for (const [name, value] of Object.entries({ anyType, overwrite }))
+      if (typeof value !== "boolean") throw new InvalidArgumentError(name, value, "true or false");
+    if (!(Number.isInteger(inputBytes) && inputBytes >= 1))
+      throw new InvalidArgumentError("inputBytes", inputBytes, "a whole number of at least 1");
+    const result = await importLines(lines, {
       ...this.#link.describe(true),
       type: this.#type,
+      anyType,
+      inputBytes,
+      clock: this.#cluster.clock,
       signal: limits.signal,
       onProgress: checkFunction(onProgress, "onProgress", "a function"),
       save: (key, record) => this.#change(key, record, overwrite, limits),
     });
+    if (isEmptyImport(result)) this.#cluster.logger.warn({ type: this.#type }, EMPTY_INPUT);
+    return result;
   }
 
   async #page(
@@ -165,26 +174,21 @@ export class TypeStates implements States {
   }
 
   async #read(key: Key, isStored: boolean, limits: RequestLimits): Promise<ObjectRecord | undefined> {
-    const shard = isStored ? undefined : shardOf(this.#type, key);
-    const operation = `Reading the state of ${this.#type}(${quote(key)})`;
-    return (await this.#link.ask({ kind: "read", key }, shard, operation, limits)) as
-      | ObjectRecord
-      | undefined;
+    return (await this.#readUpTo(undefined, key, isStored, limits)) as ObjectRecord | undefined;
   }
 
-  async #readForExport(
+  async #readUpTo(
+    maxBytes: number | undefined,
     key: Key,
     isStored: boolean,
     limits: RequestLimits,
-    unreadable: UnreadableStates,
-  ): Promise<ObjectRecord | undefined> {
-    try {
-      return await this.#read(key, isStored, limits);
-    } catch (error) {
-      if (!(error instanceof CallFailedError)) throw error;
-      unreadable.addFailure(error);
-      return undefined;
-    }
+  ): Promise<ObjectRecord | undefined | typeof TOO_LARGE> {
+    const shard = isStored ? undefined : shardOf(this.#type, key);
+    const operation = `Reading the state of ${this.#type}(${quote(key)})`;
+    return (await this.#link.ask({ kind: "read", key, maxBytes }, shard, operation, limits)) as
+      | ObjectRecord
+      | undefined
+      | typeof TOO_LARGE;
   }
 
   async #change(
@@ -196,43 +200,6 @@ export class TypeStates implements States {
     const operation = `${record === undefined ? "Deleting" : "Saving"} the state of ${this.#type}(${quote(key)})`;
     const request = { kind: "change", key, record, overwrite } as const;
     return (await this.#link.ask(request, shardOf(this.#type, key), operation, limits)) as ChangeResult;
-  }
-}
-
-/** More failed reads than this mean that the store is down, not that single objects are damaged. */
-const MAX_FAILED_READS = 20;
-const MAX_REASONS = 5;
-
-/** Collects what an export had to leave out, so that one damaged object does not prevent the backup of the others. */
-class UnreadableStates {
-  readonly #reasons: string[] = [];
-  #count = 0;
-  #failures = 0;
-
-  add(reason: string): void {
-    this.#count += 1;
-    if (this.#reasons.length < MAX_REASONS) this.#reasons.push(reason);
-  }
-
-  addFailure(error: Error): void {
-    this.#failures += 1;
-    if (this.#failures > MAX_FAILED_READS) throw error;
-    this.add(error.message);
-  }
-
-  skip(key: Key, format: () => string): string | undefined {
-    try {
-      return format();
-    } catch (error) {
-      this.add(`Key ${quote(key)}: ${messageOf(error)}`);
-      return undefined;
-    }
-  }
-
-  throwIfAny(): void {
-    if (this.#count === 0) return;
-    const what = this.#count === 1 ? "1 state" : `${this.#count} states`;
-    throw new Error(`The export is incomplete: ${what} could not be read. ${this.#reasons.join(" ")}`);
   }
 }
 

@@ -22,11 +22,17 @@ export interface StateListOptions extends WaitingOptions {
 
 export interface StateExportOptions extends WaitingOptions {
   readonly prefix?: string | undefined;
+  /** Only this object, if it has a state. Not together with `prefix`. */
+  readonly key?: Key | undefined;
 }
 
 export interface StateImportOptions extends WaitingOptions {
   /** Replaces the states that objects already have. Default: false. */
   readonly overwrite?: boolean | undefined;
+  /** Accepts lines that name another type. Default: false. */
+  readonly anyType?: boolean | undefined;
+  /** The most input to keep in the temporary file. Default: 1 TiB. */
+  readonly inputBytes?: number | undefined;
   /** Called after each state. `total` is undefined while the lines are being checked. */
   readonly onProgress?: ((done: number, total: number | undefined) => void) | undefined;
 }
@@ -39,7 +45,7 @@ export interface StateImportResult {
   readonly skipped: number;
 }
 
-/** JSON Lines, whole or in chunks of any size, such as a file's read stream or the result of `export()`. */
+/** JSON Lines or indented JSON objects, whole or in chunks of any size, such as a file's read stream or the result of `export()`. */
 export type StateLines =
   | string
   | Uint8Array
@@ -70,6 +76,7 @@ export interface States {
    * Checks all lines, then saves their states. Large input is kept in a temporary file meanwhile.
    *
    * @throws InvalidArgumentError naming the first bad line; nothing has changed then
+   * @throws LimitExceededError if there is no room for the input; nothing has changed then
    */
   import(lines: StateLines, options?: StateImportOptions): Promise<StateImportResult>;
 }

@@ -40,8 +40,9 @@ export async function rollcallHere(
   };
   for (const name of STREAMS) {
     forgetNew(process[name], "error");
-    put(process[name], "write", (text: string | Buffer) => {
+    put(process[name], "write", (text: string | Buffer, done?: () => void) => {
       said[name] += text.toString();
+      done?.();
       return true;
     });
   }

@@ -1,15 +1,46 @@
+import { gzipSync } from "node:zlib";
+import fc from "fast-check";
 import { expect, test } from "vitest";
-import { encodeState } from "../../../src/objects/host/activation/record.ts";
-import { parseLine } from "../../../src/objects/states/line.ts";
-import { readLines } from "../../../src/objects/states/read-lines.ts";
-import { fromTaggedJson, toTaggedJson } from "../../../src/objects/states/tagged-json.ts";
+import { indentJson } from "../../../src/cli/indent-json.ts";
+import { encodeState, packState, unpackState } from "../../../src/objects/host/activation/record.ts";
+import { formatLine } from "../../../src/objects/states/line.ts";
+import { type Line, readLines } from "../../../src/objects/states/read-lines.ts";
+import { MAX_STATE_BYTES } from "../../../src/objects/states/state-from-json.ts";
+import { runSteps } from "../../../src/objects/states/steps.ts";
+import { realClock } from "../../../src/runtime/real-clock.ts";
+
+const pace = { clock: { ...realClock, endOfTurn: (run: () => void) => run() } };
+
+async function read(input: string | Buffer, blockBytes = Number.POSITIVE_INFINITY): Promise<Line[]> {
+  const bytes = Buffer.from(input);
+  const blocks = (async function* () {
+    for (let at = 0; at < bytes.length; at += blockBytes) yield bytes.subarray(at, at + blockBytes);
+  })();
+  const lines: Line[] = [];
+  const target = { type: "list", anyType: false, isStored: true, version: 2 };
+  for await (const line of readLines(blocks, target, pace)) lines.push(line);
+  return lines;
+}
+
+const lineOfBytes = (bytes: Uint8Array): Promise<string> =>
+  runSteps(
+    formatLine("list", "k", { version: 1, alarmMs: undefined, state: packState(bytes, undefined).bytes }),
+    pace,
+  );
+const lineOf = (value: unknown): Promise<string> => lineOfBytes(encodeState(value).bytes);
+
+async function expectState(text: string, value: unknown, blockBytes?: number): Promise<void> {
+  const [line] = await read(text, blockBytes);
+  const hexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
+  expect(hexOf(unpackState((line as Line).record.state).state)).toBe(hexOf(encodeState(value).bytes));
+}
 
 const shared = { n: 1 };
 const cycle: unknown[] = [new Map()];
 cycle.push(cycle);
 const deep = Array.from({ length: 199 }).reduce<unknown>((inner) => [inner], [new Date(0)]);
 
-test("tagged JSON keeps every value type", () => {
+test("tagged JSON keeps every value type", async () => {
   const values = [
     ...[undefined, null, "é\u2028", -0, Number.NaN, Number.NEGATIVE_INFINITY, 1e21, 5n, -(2n ** 90n)],
     ...[
@@ -35,52 +66,137 @@ test("tagged JSON keeps every value type", () => {
       [shared, shared],
       cycle,
     ],
+    ...[[Buffer.alloc(300), Uint8Array.of(1)], [{}, Buffer.alloc(70_000)], { toString: 1 }],
   ];
-  for (const value of [...values, values, deep]) {
-    const back = fromTaggedJson(JSON.parse(JSON.stringify(toTaggedJson(value))));
-    expect(Buffer.from(encodeState(back).bytes)).toStrictEqual(Buffer.from(encodeState(value).bytes));
-  }
-  expect(fromTaggedJson({ $date: "1970-01-01 01:00:00.005+0100" })).toStrictEqual(new Date(5));
-  expect(fromTaggedJson({ $bytes: "AQ==" })).toStrictEqual(Uint8Array.of(1));
-  expect(toTaggedJson({ a: [1, "b"], at: new Date(0) })).toStrictEqual({
-    a: [1, "b"],
-    at: { $date: "1970-01-01T00:00:00.000Z" },
-  });
+  for (const value of [...values, values, deep]) await expectState(await lineOf(value), value);
+  await expectState('{"key":"k","state":{"$date":"1970-01-01 01:00:00.005+0100"}}', new Date(5));
+  expect(await lineOf({ a: [1, "é"], at: new Date(0) })).toBe(
+    '{"key":"k","version":1,"state":{"a":[1,"\\u00e9"],"at":{"$date":"1970-01-01T00:00:00.000Z"}},"type":"list"}\n',
+  );
+  await expectState('{"key":"k","state":{"$bytes":"AQ=="}}', Uint8Array.of(1));
 });
 
+test("any value comes back as the same bytes, also indented and in small blocks", async () => {
+  const text = fc.string({ unit: "binary", maxLength: 40, size: "max" });
+  const value = fc.anything({
+    key: fc.oneof(text, fc.constantFrom("$ref", "$date", "constructor", "7")),
+    stringUnit: "binary",
+    maxDepth: 3,
+    maxKeys: 20,
+    ...{ withBigInt: true, withBoxedValues: true, withDate: true, withMap: true, withSet: true },
+    ...{ withNullPrototype: true, withTypedArray: true },
+  });
+  const property = fc.asyncProperty(
+    value,
+    fc.boolean(),
+    fc.integer({ min: 3, max: 40 }),
+    async (one, twice, size) => {
+      const state = twice ? [one, one] : one;
+      const line = await lineOf(state);
+      await expectState(line, state, size);
+      await expectState([...indentJson(line)].join(""), state, size);
+      await expectState(JSON.stringify(JSON.parse(line), null, "\t"), state);
+    },
+  );
+  await fc.assert(property, { seed: 1, numRuns: 100 });
+});
+
+test("show indents as JSON.stringify does, and escapes what a terminal would obey", async () => {
+  const line = await lineOf({ a: [[], {}, 1.5, 'é😀"\\u0041,:[\n\u0001', null], "": { b: "\u202e\u009b" } });
+  const expected = JSON.stringify(JSON.parse(line), null, 2).replace("\u202e\u009b", "\\u202e\\u009b");
+  expect([...indentJson(line)].join("")).toBe(`${expected}\n`);
+});
+
+test("a $ref may come before its $shared", async () => {
+  const state = '{"a":{"$ref":2},"b":{"$shared":[1,[{"$shared":[2,{"n":1}]}]]},"c":{"$ref":1}}';
+  const list = [shared];
+  await expectState(`{"key":"k","state":${state}}`, { a: shared, b: list, c: list });
+});
+
+test("an import takes the states that a save takes, and no larger ones", async () => {
+  const largest = "x".repeat(MAX_STATE_BYTES - 5);
+  expect(encodeState(largest).bytes).toHaveLength(MAX_STATE_BYTES);
+  expect(() => encodeState(`${largest}x`)).toThrow("too large");
+  expect(await read(`{"key":"k","state":"${largest}"}`)).toHaveLength(1);
+  await expect(read(`{"key":"k","state":"${largest}x"}`)).rejects.toThrow("Line 1: It is too large");
+});
+
+test.each(["92", "0101", "c190", "c19101", "c191920291 05", "c19192 0001", "c19191 63", "810101"])(
+  "the damaged state %s is not exported",
+  (hex) =>
+    expect(lineOfBytes(Buffer.from(hex.replace(" ", ""), "hex"))).rejects.toMatchObject({
+      name: "MalformedError",
+    }),
+);
+
+const withState = (state: string): string => `{"key":"a","state":${state}}`;
+const manyKeys = Array.from({ length: 20 }, (_, index) => `"k${index}":"secret"`).join();
+
 test.each([
-  ['{"key":"a","state":', "not valid JSON"],
-  ['[{"key":"a","state":1}]', "must be one JSON object"],
+  ['{"key":"a","state":"secret', "ends in the middle"],
+  ['{"key":"a","state":1}\n{', "Line 2: It is not valid JSON: the input ends"],
+  ['\n{"key":"a",\n "state": secret}', "Line 2: It is not valid JSON (line 3, column 11: expected a value)"],
+  ['[{"key":"a","state":1}]', "It is a JSON array"],
+  ['"secret"', "must be one JSON object"],
+  ["secret", "expected an object"],
   ['{"key":"a"}', '"state" is missing'],
-  ['{"key":7,"state":1}', "key is a number"],
+  ['{"key":{"a":"secret"},"state":1}', "key must be a non-empty string"],
   ['{"key":"a","state":1,"alarm":5}', 'Unknown field "alarm"'],
-  ['{"key":"a","state":1,"alarmMs":"soon"}', "alarmMs is"],
+  ['{"key":"a","state":1,"alarmMs":"secret"}', "alarmMs must be"],
   ['{"key":"a","state":1,"version":3}', "only know version 2"],
-  ['{"key":"a","state":12345678901234567890}', "loses digits"],
-  ['{"key":"a","state":{"$date":"1/2/2024"}}', "$date is"],
-  ['{"key":"a","state":{"$date":"2030-02-30T00:00:00Z"}}', "$date is"],
-  ['{"key":"a","state":{"$bytes":"!"}}', "$bytes is"],
-  ['{"key":"a","state":{"$ref":1}}', "$ref is"],
+  ['{"key":"a","state":1,"type":"cart"}', 'of the type "cart", not "list"'],
   ['{"key":"a","state":1,"answers":"AAAA"}', "answers is"],
-])("the line %s is refused", (line, problem) => {
-  expect(() => parseLine(line, { type: "list", isStored: true, version: 2 })).toThrow(problem);
+  ...["[1,]", "[1 2]", "[1}", '{"a"}', '{"a":1,}', "{1:2}", "01", "1.", '"\\x"', '"\t"'].map((state) => [
+    withState(state),
+    "not valid JSON",
+  ]),
+  [withState('"\\ud800secret"'), "lone surrogate"],
+  [withState("[0,12345678901234567890]"), "state[1] loses digits"],
+  [withState('{"a":{"b":"secret","b":1}}'), "state.a.b appears twice"],
+  [withState(`{${manyKeys},"k3":1}`), "state.k3 appears twice"],
+  [withState("[".repeat(201) + "]".repeat(201)), "nested more than 200"],
+  [withState("[".repeat(5_000)), "nested more than 200"],
+  [withState('{"a":[1,{"$date":"secret"}]}'), "state.a[1].$date is not valid"],
+  [withState('{"$sparse":[20000,[]]}'), "too many holes"],
+  ...[
+    '{"$date":"2030-02-30T00:00:00Z"}',
+    '{"$bytes":"secret!"}',
+    '{"$ref":1}',
+    '{"$shared":[1,"secret"]}',
+    '[{"$shared":[1,[]]},{"$shared":[1,[]]}]',
+    '{"$regexp":["(secret",""]}',
+    '{"$view":["Int16Array","AA=="]}',
+    '{"$sparse":[2,[[1,0],[0,0]]]}',
+    '{"$boxed":null}',
+    '{"$map":[[1]]}',
+    '{"$error":{"class":"secret","hidden":{},"fields":{}}}',
+    '{"$error":{"class":"Error"}}',
+  ].map((state) => [withState(state), `${/\$\w+/.exec(state)?.[0]} is not valid`]),
+])("a bad line is refused without its values (%#)", async (line, problem) => {
+  const { message } = (await read(line as string).catch((error: unknown) => error)) as Error;
+  expect(message).toContain(problem);
+  expect(message).not.toMatch(/secret|1234567/);
+});
+
+test("a file of another kind is named", async () => {
+  await expect(read(gzipSync("{}"))).rejects.toThrow("It is a gzip file");
+  await expect(read("PK\x03\x04\x14\0")).rejects.toThrow("It is a zip file");
+  await expect(read(`${"a.jsonl".padEnd(257, "\0")}ustar  \0`)).rejects.toThrow("It is a tar archive");
 });
 
 test("lines are read as editors and Windows save them", async () => {
-  const linesOf = async (bytes: Buffer): Promise<string[]> => {
-    const blocks = (async function* () {
-      for (let at = 0; at < bytes.length; at += 3) yield bytes.subarray(at, at + 3);
-    })();
-    const lines: string[] = [];
-    for await (const { number, text } of readLines(blocks)) lines.push(`${number} ${text}`);
-    return lines;
-  };
   for (const end of ["\n", "\r\n", "\r"])
     for (const start of ["", "\ufeff"]) {
-      const text = start + ['"é😀"', " ", "{}"].join(end);
+      const text = ['{"key":"é😀","state":1}', " ", '{"key":"b",', '"state":2}']
+        .map((line, index) => (index < 3 ? start : "") + line)
+        .join(end);
       const wide = Buffer.from(text, "utf16le");
       for (const bytes of [Buffer.from(text), wide, Buffer.from(wide).swap16()])
-        expect(await linesOf(bytes)).toStrictEqual(['1 "é😀"', "3 {}"]);
+        expect((await read(bytes, 3)).map(({ key, number }) => `${number} ${key}`)).toStrictEqual([
+          "1 é😀",
+          "3 b",
+        ]);
     }
-  await expect(linesOf(Buffer.from('{}\n"é"', "latin1"))).rejects.toThrow("Line 2: It is not valid UTF-8");
+  const latin1 = Buffer.from(`${withState("1")}\n${withState('"é"')}`, "latin1");
+  await expect(read(latin1)).rejects.toThrow("Line 2: It is not valid UTF-8");
 });

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { defineObject } from "../../../src/objects/define.ts";
+import { encodeState, packState } from "../../../src/objects/host/activation/record.ts";
 import { groupOf } from "../../../src/objects/host-meta.ts";
 import type { States } from "../../../src/objects/states/types.ts";
 import type { Key, ObjectStore } from "../../../src/objects/store.ts";
@@ -118,6 +119,22 @@ test("an export restores versions and remembered calls", async () => {
   expect(await shells.until(exported(states))).toStrictEqual(lines);
   expect(await shells.until(counter("k", "once").add())).toBe(1);
   expect(await shells.until(counter("old").count())).toBe(7);
+});
+
+test("a run of large states after small ones is exported", async () => {
+  const { shells, states, store } = await open("large");
+  const keys = Array.from({ length: 63 }, (_, index) => `k${100 + index}`);
+  await shells.until(states.import(keys.map((key) => line(key, 0))));
+  const { bytes } = packState(encodeState("x".repeat(3_000_000)).bytes, undefined);
+  const large = { version: 2, alarmMs: undefined, state: bytes };
+  const small = { ...large, state: packState(encodeState(0).bytes, undefined).bytes };
+  store.read = async ({ key }) => (key < "k131" ? small : large);
+  const count = async (): Promise<number> => {
+    let lines = 0;
+    for await (const _ of states.export({ timeoutMs: 900 })) lines += 1;
+    return lines;
+  };
+  expect(await shells.until(count())).toBe(63);
 });
 
 test("an import repairs an object that cannot start", async () => {

@@ -1,5 +1,6 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { EXIT, exitCodeOfSignal } from "../../../src/cli/exit-codes.ts";
+import { StandardStreams } from "../../../src/cli/standard-streams.ts";
 import { decodeText } from "../../../src/kernel/decode-text.ts";
 import { messageOf } from "../../../src/kernel/errors.ts";
 import { realClock } from "../../../src/runtime/real-clock.ts";
@@ -121,9 +122,10 @@ function writePicture(file: string, diagram: Diagram): void {
   }
 }
 
+const streams = new StandardStreams();
 main().then(
-  (code) => {
-    process.exitCode = code;
+  async (code) => {
+    process.exitCode = await streams.finish(code);
   },
   (error: unknown) => {
     process.stderr.write(

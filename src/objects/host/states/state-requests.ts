@@ -71,14 +71,13 @@ export class StateRequests {
         table.deliver(id, change);
         return change.answered;
       });
-    if (store === undefined) return this.#asOwner(id.shard, context, () => done(this.#recordOf(id)));
-    return this.#fromStore(
-      store,
-      "read",
-      context,
-      (deadline) => store.store.read?.(id, deadline),
-      readStored,
-    );
+    const send = (deadline: StoreRequest): unknown => store?.store.read?.(id, deadline);
+    const reply = await (store === undefined
+      ? this.#asOwner(id.shard, context, () => done(this.#recordOf(id)))
+      : this.#fromStore(store, "read", context, send, readStored));
+    const record = reply.kind === "done" ? (reply.result as ObjectRecord | undefined) : undefined;
+    const { maxBytes = Number.POSITIVE_INFINITY } = request;
+    return record !== undefined && record.state.length > maxBytes ? { kind: "large" } : reply;
   }
 
   async #fromStore(

@@ -7,6 +7,8 @@ import { chunkBytesOf, type StateReply, type StateRequest } from "../../states/p
 
 /** The memory of all unfinished transfers of one host: a few of the largest states. */
 const MAX_BYTES = 80 * 1_048_576;
+/** One transfer alone may be larger: a state with a large Buffer is stored in a form of up to eight times its size. */
+const MAX_SINGLE_BYTES = 2 * MAX_BYTES;
 /** A transfer is dropped if its caller sends nothing for this long. */
 const IDLE_MS = 10_000;
 
@@ -32,7 +34,7 @@ export class Transfers {
     if (chunk === undefined) return held === undefined ? NO_ROOM : this.#send(id, held, offset);
     let bytes = chunk;
     if (chunk.length < total) {
-      if (offset === 0 ? this.#bytes + total > MAX_BYTES : held === undefined) return NO_ROOM;
+      if (offset === 0 ? !this.#hasRoomFor(total) : held === undefined) return NO_ROOM;
       bytes = held ?? new Uint8Array(total);
       bytes.set(chunk, offset);
     }
@@ -46,10 +48,14 @@ export class Transfers {
   #send(id: string, bytes: Uint8Array, offset: number): ChunkReply {
     const end = offset + chunkBytesOf(this.#cluster);
     if (end < bytes.length) {
-      if (this.#bytes + bytes.length > MAX_BYTES) return NO_ROOM;
+      if (!this.#hasRoomFor(bytes.length)) return NO_ROOM;
       this.#hold(id, bytes);
     }
     return new Envelope<HostReply>([VALUE, [bytes.length, bytes.subarray(offset, end)]]);
+  }
+
+  #hasRoomFor(bytes: number): boolean {
+    return this.#bytes === 0 ? bytes <= MAX_SINGLE_BYTES : this.#bytes + bytes <= MAX_BYTES;
   }
 
   #hold(id: string, bytes: Uint8Array): void {

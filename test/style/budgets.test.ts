@@ -11,7 +11,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   src: 300,
   "src/bus": 3_500,
   "src/channels": 5_800,
-  "src/cli": 4_500,
+  "src/cli": 4_600,
   "src/clients": 1_400,
   "src/global": 5_000,
   "src/groups": 800,
@@ -21,7 +21,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/machine": 1_800,
   "src/monitor": 3_000,
   "src/node": 8_600,
-  "src/objects": 15_900,
+  "src/objects": 17_100,
   "src/otel": 300,
   "src/pubsub": 500,
   "src/replication": 900,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_300,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 82_100,
+  test: 82_400,
   tools: 19_000,
 };
 

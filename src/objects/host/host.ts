@@ -365,7 +365,7 @@ export class TypeHost
     const { table } = this;
     const report = { active: table.active, awaited: this.#ownership.awaited, failing: table.failing() };
     if (!checksStore) return [VALUE, report];
-    return reportWithStore(report, this.#settings, this.cluster.clock, this.storeProbe?.failure);
+    return reportWithStore(report, this.#settings, this.cluster.clock, this.storeProbe);
   }
 
   #shardOf(key: Key): number {

@@ -5,28 +5,24 @@ import { readDue } from "../stores/client/replies.ts";
 import { sendToStore } from "../stores/client/send-to-store.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
 import { isDamage } from "../stores/damage.ts";
+import type { StoreProbe } from "./store-probe.ts";
 
 /** Loads or saves count as failing after this many failures in a row. */
 const MIN_FAILURES = 3;
 /** A failure is outdated after this long. A save that still fails is retried within 5 s. */
 const RECENT_MS = 10_000;
 
-/**
- * Replies with a host's report, and with the result of a check of its store. Never rejects.
- *
- * @param probeFailure why the store has never answered this host
- */
+/** Replies with a host's report, and with the result of a check of its store. Never rejects. */
 export async function reportWithStore(
   report: HostReport,
   { type, store: client }: { readonly type: string; readonly store: StoreClient | undefined },
   clock: Clock,
-  probeFailure: string | undefined,
+  probe: StoreProbe | undefined,
 ): Promise<HostReply> {
   if (client === undefined) return [VALUE, report];
+  const [unreachable, reason] = await Promise.all([checkReach(type, client, clock), probe?.recheck()]);
   const storeFailure: StoreFailure | undefined =
-    probeFailure === undefined
-      ? ((await checkReach(type, client, clock)) ?? checkStreaks(client, clock))
-      : { request: "check", reason: probeFailure };
+    unreachable ?? (reason === undefined ? checkStreaks(client, clock) : { request: "load", reason });
   return [VALUE, storeFailure === undefined ? report : { ...report, storeFailure }];
 }
 

@@ -40,8 +40,6 @@ interface StoreProbeOptions {
 export class StoreProbe {
   /** `silent`: the store has failed, or has kept the host waiting. */
   status: "asked" | "silent" | "answered" = "asked";
-  /** Why the last probe failed, until the store answers. */
-  failure: string | undefined;
   readonly #options: StoreProbeOptions;
   #needsClaim: boolean;
   #hasClaimed = false;
@@ -72,10 +70,16 @@ export class StoreProbe {
     this.start();
   }
 
+  /** Asks a silent store again. Never rejects. @returns why it still does not answer */
+  async recheck(): Promise<string | undefined> {
+    if (this.status !== "silent") return undefined;
+    const result = await this.#claim(STORE_CHECK_MS);
+    return this.#hasClaimed || "answer" in result ? undefined : reasonOf(result.failure);
+  }
+
   /** Never rejects. */
   async #run(answered: AbortSignal): Promise<void> {
     const { client, cluster, signal, type } = this.#options;
-    const id = { type, key: PROBE_KEY, shard: shardOf(type, PROBE_KEY) };
     const isOver = (): boolean => answered.aborted || signal.aborted;
     const cancel = cluster.clock.after(PATIENCE_MS, () => this.#setStatus("silent"));
     answered.addEventListener("abort", cancel);
@@ -86,13 +90,19 @@ export class StoreProbe {
         await this.#ask(STORE_CHECK_MS, search, onAnswer);
         if (isOver()) break;
       }
-      const claim = (request: StoreRequest): unknown => client.store.claim(id, undefined, request);
-      const result = await this.#ask(STORE_MS, claim, () => this.onLoaded());
+      const result = await this.#claim(STORE_MS);
       if (isOver()) break;
       if ("failure" in result) this.#onFailed(result.failure);
       await pause(cluster.clock, client.backoffMs(RETRY_MS, failures), signal);
     }
     cancel();
+  }
+
+  #claim(timeoutMs: number): Promise<StoreResult<unknown>> {
+    const { client, type } = this.#options;
+    const id = { type, key: PROBE_KEY, shard: shardOf(type, PROBE_KEY) };
+    const claim = (request: StoreRequest): unknown => client.store.claim(id, undefined, request);
+    return this.#ask(timeoutMs, claim, () => this.onLoaded());
   }
 
   /** Sends a request past the queues. Any reply counts, also a late one, and so does a complaint about the key alone. */
@@ -110,18 +120,16 @@ export class StoreProbe {
   #onAnswered(): void {
     this.#running?.abort();
     this.#running = undefined;
-    this.failure = undefined;
     this.#setStatus("answered");
   }
 
   #onFailed(error: unknown): void {
     const { cluster, type } = this.#options;
-    this.failure = reasonOf(error);
     this.#setStatus("silent");
     const nowMs = monotonicNow(cluster.clock);
     if (nowMs - this.#warnedAtMs < WARN_EVERY_MS) return;
     this.#warnedAtMs = nowMs;
-    cluster.logger.warn({ object: type, error: this.failure }, NO_ANSWER);
+    cluster.logger.warn({ object: type, error: reasonOf(error) }, NO_ANSWER);
   }
 
   #setStatus(status: StoreProbe["status"]): void {

@@ -57,15 +57,16 @@ test("a store that hangs is reported without any call", async () => {
 });
 
 test.each([
-  ["save", "save"],
-  ["claim", "load"],
+  ["save", "save of [ab]"],
+  // The first host has never loaded an object, so it passes the call on to the second.
+  ["claim", "load of a, b"],
 ])("a store that fails only at %s is reported", async (method, request) => {
   const { call, findings } = await start("partly", {
     [method]: () => Promise.reject(new Error("read-only")),
   });
   await call();
   expect(await findings()).toEqual([
-    expect.stringMatching(`^fail: The store of type "counter" fails every ${request} of [ab]: read-only`),
+    expect.stringMatching(`^fail: The store of type "counter" fails every ${request}: read-only`),
   ]);
 });
 

@@ -328,7 +328,8 @@ export class ArbiterMembership {
         this.#context.send(peer.id, {
           kind: "activeAsk",
           scope: this.#context.log.scope,
-          session: this.#session,
+          // The reply echoes this number, and is compared with the peer's sessions, not with this node's.
+          session: peer.ackedSession ?? 0,
         });
       }
       if (this.#leaving && peer.leaveAckPosition === undefined) {

@@ -1,0 +1,94 @@
+import { expect, test } from "vitest";
+import { RETRY_MS } from "../../../src/global/limits.ts";
+import { NameCluster } from "./name-cluster.ts";
+import type { NameNode } from "./name-node.ts";
+
+function membershipOf(node: NameNode) {
+  return node.scope.names.membership;
+}
+
+function leave(node: NameNode): void {
+  node.act((nowMs) => node.scope.leave(nowMs));
+}
+
+test.each(["joinAsk", "joinAck", "active"] as const)("a join completes though its %s is lost", (kind) => {
+  using cluster = new NameCluster();
+  const isComplete = () =>
+    cluster.nodes.every((node) =>
+      cluster.nodes.every(({ id }) => id === node.id || membershipOf(node).isActive(id)),
+    );
+  cluster.isolate(cluster.c);
+  cluster.loses = ({ message }) => message.kind === kind;
+  cluster.heal();
+  cluster.loses = () => false;
+  expect(isComplete()).toBe(false);
+  cluster.run(RETRY_MS);
+  expect(isComplete()).toBe(true);
+});
+
+test.each(["leaving", "leaveAck", "leaveSync", "leaveSynced"] as const)(
+  "a leave completes though one %s is lost",
+  (kind) => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    cluster.loseNext(kind);
+    leave(a);
+    expect(membershipOf(a).left).toBe(false);
+    expect(membershipOf(a).waitingFor()).toContain(b.id);
+    cluster.run(RETRY_MS);
+    expect([membershipOf(a).left, membershipOf(a).waitingFor()]).toEqual([true, []]);
+    cluster.kill(a);
+  },
+);
+
+test("a join waits for a peer's log, but not once that peer is suspected", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  cluster.isolate(c);
+  a.hold("x");
+  cluster.loses = ({ to, message }) => to === c && message.kind === "snapshot";
+  cluster.heal();
+  expect([membershipOf(c).waitingFor(), membershipOf(b).isActive(c.id)]).toEqual([[a.id], false]);
+  c.suspects.add(a.id);
+  c.act((nowMs) => c.scope.suspicionChanged(nowMs));
+  expect(membershipOf(b).isActive(c.id)).toBe(true);
+});
+
+test("a joining arbiter does not decide alone", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  cluster.isolate(c);
+  cluster.loses = ({ from, message }) => from === c && message.kind === "active";
+  cluster.heal();
+  const names = Array.from({ length: 50 }, (_, index) => `name${index}`);
+  const name =
+    names.find((each) => `${membershipOf(a).arbitersOf(each, new Set())}` === `${[c.id, b.id]}`) ?? "";
+  cluster.pause(b);
+  const request = a.register(name, a.spawn());
+  expect([request.outcome, cluster.count("claim")]).toEqual(["pending", 2]);
+  cluster.resume();
+  expect(request.outcome).toBe("registration");
+});
+
+test("a node that meets a leaving node never asks it alone", () => {
+  using cluster = new NameCluster();
+  const { a, c } = cluster;
+  const name = cluster.nameAt(a);
+  cluster.isolate(c);
+  leave(a);
+  cluster.heal();
+  for (const node of [a, c]) expect(membershipOf(node).arbitersOf(name, new Set())).toHaveLength(2);
+  cluster.kill(a);
+});
+
+test("a leave waits for the claims that were sent to the leaving node alone", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  cluster.loseNext("granted");
+  b.register(cluster.nameAt(a), b.spawn());
+  leave(a);
+  expect(membershipOf(a).left).toBe(false);
+  cluster.run(RETRY_MS);
+  expect(membershipOf(a).left).toBe(true);
+  cluster.kill(a);
+});

@@ -283,3 +283,72 @@ test("a promise whose release was lost does not block the next coordinator", () 
   cluster.run(RETRY_MS);
   expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: oldest }, { pid: third }] } }]);
 });
+
+describe("promises", () => {
+  test("a coordinator releases its promises when another contender stays silent", () => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    contenders(cluster, a, b, c);
+    cluster.loses = ({ from, message }) => from === c && message.kind === "promised";
+    cluster.heal();
+    cluster.sent.length = 0;
+    cluster.run(PROMISE_TIMEOUT_MS - 1);
+    expect(cluster.count("unpromise")).toBe(0);
+    cluster.run(1);
+    expect(cluster.count("unpromise")).toBe(2);
+  });
+
+  test("a loser's promise stays in force until it has read the verdict", () => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    const [winner] = contenders(cluster, a, b);
+    cluster.heal();
+    const check = {
+      kind: "promiseCheck",
+      scope: "default",
+      clash: a.clashes[0]?.clash ?? "",
+      name: "x",
+    } as const;
+    cluster.pause(a, b);
+    a.resolve(keep(winner));
+    a.receive(b.id, check);
+    expect(cluster.count("unpromise")).toBe(0);
+    cluster.resume();
+    a.receive(b.id, check);
+    expect(cluster.count("unpromise")).toBe(1);
+  });
+
+  test("the release of an earlier promise does not end the current one", () => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    const [loser, winner] = contenders(cluster, a, b);
+    cluster.heal();
+    b.receive(a.id, { kind: "unpromise", scope: "default", clash: "earlier", name: "x" });
+    a.resolve(keep(winner));
+    expect(a.exits).toMatchObject([{ pid: loser }]);
+  });
+
+  test("a promise is void once its coordinator has rejoined", () => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    const [, younger] = contenders(cluster, a, b);
+    cluster.heal();
+    a.act((nowMs) => a.scope.peerDown(b.id, { kind: "nodeDown", node: b.id, cause: "silent" }, nowMs));
+    b.step((nowMs) => b.scope.peerRejoined(a.id, nowMs));
+    cluster.heal();
+    a.resolve(keep(younger));
+    expect(a.exits).toEqual([]);
+  });
+
+  test("a repeated commit is confirmed, and written once", () => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    const [, winner] = contenders(cluster, a, b);
+    cluster.heal();
+    cluster.loses = ({ from }) => from === b;
+    a.resolve(keep(winner));
+    cluster.run(RETRY_MS);
+    const replies = cluster.sent.flatMap(({ message }) => (message.kind === "pinned" ? [message.done] : []));
+    expect([replies, b.scope.position]).toEqual([[true, true], 2]);
+  });
+});

@@ -1,8 +1,10 @@
 import { expect, test } from "vitest";
-import { MAX_QUEUED_PER_NAME, REMOTE_COMMAND_BYTES } from "../../../src/global/limits.ts";
+import { Arbiter } from "../../../src/global/arbiter.ts";
+import { MAX_QUEUED_PER_NAME, MAX_WAITING_CLAIMS, REMOTE_COMMAND_BYTES } from "../../../src/global/limits.ts";
 import { memoryOfName } from "../../../src/global/name-entry.ts";
 import { SHARD_SCOPE } from "../../../src/global/table-limits.ts";
-import { metaOf } from "./entries.ts";
+import { Alone } from "./alone.ts";
+import { metaOf, nodeNamed } from "./entries.ts";
 import { NameCluster } from "./name-cluster.ts";
 
 const META = "m".repeat(100);
@@ -98,4 +100,21 @@ test("the queue of one name is limited, and drains without recursion", () => {
   );
   cluster.resume();
   expect(new Set(queued.map(({ outcome }) => outcome))).toEqual(new Set(["registration"]));
+});
+
+test("an arbiter queues a limited number of claims, and has room again when they end", () => {
+  const alone = new Alone();
+  const arbiter = new Arbiter(alone, () => true);
+  const [from, unread] = [nodeNamed("a"), { owner: nodeNamed("b"), id: 1 }];
+  const isQueued = (claim: number) => {
+    arbiter.handleClaim(
+      { from, claim, name: `name${claim}`, takeover: false, expect: undefined, seen: [unread] },
+      0,
+    );
+    return alone.sent.pop() !== undefined;
+  };
+  for (let claim = 2; claim <= MAX_WAITING_CLAIMS; claim += 1) isQueued(claim);
+  expect([isQueued(1), isQueued(0), arbiter.size]).toEqual([true, false, MAX_WAITING_CLAIMS]);
+  arbiter.release(from, 1, "name1", 0);
+  expect(isQueued(0)).toBe(true);
 });

@@ -14,9 +14,9 @@ const SKIPPED = [
   "RecentEnds",
   "SeenClashes",
   "RemoteCommands.#incoming[].answered",
-  "RemoteCommands.#incomingFromDown",
-  "RemoteCommands.#abandonedAtDown",
 ];
+/** Kept for a down node, in case it returns. */
+const FOR_DOWN_NODES = ["RemoteCommands.#incomingFromDown", "RemoteCommands.#abandonedAtDown"];
 /** Tables with one row per peer. */
 const PER_PEER = [
   "NameTable.#owners",
@@ -202,11 +202,12 @@ export class NameCluster implements Disposable {
     }
   }
 
-  #expectNothingLeft({ budgets, resolvers, scope, table }: NameNode): void {
+  #expectNothingLeft({ budgets, gone, resolvers, scope, table }: NameNode): void {
     const counts = { ...scope.names.sizes, names: table.count(), resolvers: resolvers.size };
     const bytes = { tables: budgets.tables.used, served: budgets.served.used, held: budgets.logs.held.used };
     expect(Object.entries({ ...counts, ...bytes }).filter(([, count]) => count !== 0)).toEqual([]);
-    expect(retainedBy(scope.names, SKIPPED).filter((field) => !PER_PEER.includes(field))).toEqual([]);
+    const skipped = gone.size > 0 ? [...SKIPPED, ...FOR_DOWN_NODES] : SKIPPED;
+    expect(retainedBy(scope.names, skipped).filter((field) => !PER_PEER.includes(field))).toEqual([]);
   }
 
   #isPaused(from: NameNode, to: NameNode): boolean {

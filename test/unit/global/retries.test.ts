@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { MAX_RESEND_BYTES, RETRY_MS } from "../../../src/global/limits.ts";
+import { MAX_CACHED_REPLIES, MAX_RESEND_BYTES, RETRY_MS } from "../../../src/global/limits.ts";
 import { NameCluster, TICK_MS } from "./name-cluster.ts";
 import { ARBITER_TIMEOUT_MS } from "./name-node.ts";
 
@@ -177,4 +177,74 @@ test("a peer that had declared this node down is asked again, and loses its gran
   cluster.heal();
   expect(request.outcome).toBe("registration");
   c.hold(granted);
+});
+
+describe("replies of an arbiter", () => {
+  /** Node a claims a name at b, whose messages are all lost. The test sends b's replies itself. */
+  function claiming(cluster: NameCluster) {
+    const { a, b } = cluster;
+    const name = cluster.nameAt(b);
+    cluster.loses = ({ from }) => from === b;
+    return { name, request: a.register(name, a.spawn()), reply: { scope: "default", claim: 1 } };
+  }
+
+  test("a refusal without a holder makes the claimer ask again", () => {
+    using cluster = new NameCluster();
+    const { request, reply } = claiming(cluster);
+    cluster.loses = () => false;
+    cluster.a.receive(cluster.b.id, { kind: "refused", ...reply, holder: undefined });
+    cluster.flow();
+    expect(request.outcome).toBe("registration");
+  });
+
+  test("an arbiter that has queued the claim gets more time", () => {
+    using cluster = new NameCluster();
+    const { request, reply } = claiming(cluster);
+    cluster.run(ARBITER_TIMEOUT_MS - 1);
+    cluster.a.receive(cluster.b.id, { kind: "queued", ...reply });
+    cluster.run(ARBITER_TIMEOUT_MS - 1);
+    expect(request.outcome).toBe("pending");
+  });
+
+  test("an abandoned claim is released at once, and again if its grant arrives", () => {
+    using cluster = new NameCluster();
+    const { name, request, reply } = claiming(cluster);
+    request.abandon();
+    expect(cluster.b.scope.names.sizes.dockets).toBe(0);
+    cluster.a.receive(cluster.b.id, { kind: "granted", ...reply, name, current: [] });
+    expect(cluster.count("claimReleased")).toBe(2);
+  });
+
+  test("a second copy of a grant that was used is not released", () => {
+    using cluster = new NameCluster();
+    const { name, request, reply } = claiming(cluster);
+    for (let copy = 0; copy < 2; copy += 1)
+      cluster.a.receive(cluster.b.id, { kind: "granted", ...reply, name, current: [] });
+    expect([request.outcome, cluster.count("claimReleased")]).toEqual(["registration", 0]);
+  });
+});
+
+test("a command that is repeated while it runs is executed once", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  cluster.pause(c);
+  b.register(cluster.nameAt(c), a.spawn());
+  cluster.run(2 * RETRY_MS);
+  cluster.resume();
+  expect([cluster.count("request"), cluster.count("response")]).toEqual([3, 1]);
+});
+
+test("only the latest replies are kept for repeated commands", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  const command = { kind: "unregister", name: "x", pid: undefined } as const;
+  const receive = (request: number) =>
+    a.receive(b.id, { kind: "request", scope: "default", request, command });
+  cluster.loses = ({ message }) => message.kind === "response";
+  for (let request = 1; request <= MAX_CACHED_REPLIES + 1; request += 1) receive(request);
+  const pid = a.hold("x");
+  receive(2);
+  expect(a.holder("x")).toBe(pid);
+  receive(1);
+  expect(a.holder("x")).toBeUndefined();
 });

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { MAX_PENDING_RELEASES } from "../../../src/lease/limits.ts";
 import type { LeaseReply } from "../../../src/lease/requests.ts";
 import { Script } from "./script.ts";
 
@@ -71,4 +72,49 @@ test("a renewal of an abandoned session does not open the next one", () => {
   for (const server of [1, 2]) script.keep(server);
   script.acquire("x");
   expect([0, 1, 2].map((server) => script.open(server, "acquire").length)).toEqual([0, 1, 1]);
+});
+
+test.each<[LeaseReply, boolean]>([
+  [{ kind: "closed" }, true],
+  [{ kind: "noSession" }, true],
+  [{ kind: "failed", message: "busy" }, false],
+])("a release in an abandoned session follows the reply %j to its close", (reply, confirmed) => {
+  const script = renewing();
+  script.acquire("x");
+  for (const server of [0, 1, 2]) script.grant(server, TOKEN);
+  script.step({ kind: "release", command: 2, name: "x", claim: script.told("granted")[0]?.claim ?? 0 });
+  script.reply(1, "release", { kind: "released", items: [{ next: undefined }] });
+  abandon(script, 0);
+  expect(script.told("released")).toEqual([]);
+  script.reply(0, "close", reply);
+  script.advance(1_700);
+  expect(script.told("released")).toMatchObject([{ confirmed }]);
+});
+
+test("overdue releases do not end a session that a held name needs", () => {
+  const script = new Script(1);
+  const inputs = Array.from({ length: MAX_PENDING_RELEASES + 3 }, (_, command) => {
+    return {
+      kind: "acquire",
+      command,
+      name: `${command}`,
+      value: new Uint8Array(),
+      wait: false,
+      timeoutMs: 1,
+    } as const;
+  });
+  script.step({ kind: "together", inputs });
+  for (
+    let [sent] = script.open(0, "acquire");
+    sent?.request.kind === "acquire";
+    [sent] = script.open(0, "acquire")
+  ) {
+    const items = sent.request.items.map(() => ({ kind: "granted", token: TOKEN }) as const);
+    script.reply(0, "acquire", { kind: "acquired", items });
+  }
+  const granted = script.told("granted");
+  script.step({ kind: "releaseAll", command: -1, claims: granted.slice(2) });
+  script.advance(1_700);
+  script.step({ kind: "releaseAll", command: -2, claims: granted.slice(1, 2) });
+  expect([script.machine.size, script.open(0, "close")]).toEqual([1, []]);
 });

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { NO_RESPONDERS } from "../../../src/lease/jetstream/errors.ts";
 import {
   CATCH_UP_TIMEOUT_MS,
   ENTRIES_PER_SNAPSHOT,
@@ -219,3 +220,26 @@ test.each([0, 1, 2, 4, 6, 9, 12, 16])(
     expect([node.calls, node.warnings]).toEqual([[], []]);
   },
 );
+
+test("a copy that is found to differ gives no answer from its state", async () => {
+  await using stream = new ScriptedStream();
+  const node = await holder(stream);
+  const before = node.send(READ);
+  node.client.refuse(2);
+  const lostNote = stream.messages.splice(-1);
+  stream.last -= lostNote.length;
+  expect(await node.ask(READ)).toEqual({
+    kind: "failed",
+    message: expect.stringContaining("different copies"),
+  });
+  expect([node.calls, node.replies.has(before)]).toEqual([RECONNECTED, false]);
+  await stream.run(TTL_MS / 4);
+  expect(await node.ask(STATUS)).toMatchObject({ kind: "guarded" });
+});
+
+test("a stream without a leader does not contradict an entry that it has delivered", async () => {
+  await using stream = new ScriptedStream();
+  const node = await holder(stream);
+  node.client.refuse(2, NO_RESPONDERS);
+  expect([await node.renew(), node.calls]).toEqual(["kept", ["connected"]]);
+});

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { MAX_TOKEN, POLL_MS } from "../../../src/lease/limits.ts";
+import { MAX_CONCURRENT_BALLOTS, MAX_TOKEN, POLL_MS } from "../../../src/lease/limits.ts";
 import { tallyOf } from "../../../src/lease/quorum/tally.ts";
 import type { LeaseInput } from "../../../src/lease/quorum/types.ts";
 import { type AcquireResult, makeSessionId, type SessionId, type Vote } from "../../../src/lease/requests.ts";
@@ -290,3 +290,49 @@ test("a closed machine ends its sessions and does nothing more", () => {
   expect(script.effects).toMatchObject(SERVERS.map((server) => ({ server, request: { kind: "close" } })));
   expect(script.machine.deadlineMs).toBeUndefined();
 });
+
+test.each<[string, (script: Script, token: number) => void]>([
+  [
+    "a grant",
+    (script, token) => {
+      script.acquire("x");
+      script.grant(0, token);
+    },
+  ],
+  [
+    "a lookup",
+    (script, token) => {
+      script.step({ kind: "lookup", command: 1, name: "x", timeoutMs: 1 });
+      read(script, 0, { ...RIVAL, token });
+    },
+  ],
+  [
+    "a renewal",
+    (script, maxToken) => {
+      script.advance(Math.ceil(renewEveryMs));
+      script.reply(0, "renew", { kind: "kept", serverMs: script.nowMs, maxToken });
+    },
+  ],
+])("a token from %s raises the next proposal", (_where, show) => {
+  const script = new Script(1);
+  show(script, 2 ** 50);
+  script.step(acquire(2, "y"));
+  expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ proposal: 2 ** 50 + 1 }] } }]);
+});
+
+test.each(["sleeping", "queued for a ballot"])(
+  "a waiter that is %s overtakes other waiters when its turn comes",
+  (state) => {
+    const script = new Script(1);
+    const others = Array.from({ length: MAX_CONCURRENT_BALLOTS + 1 }, (_, index) =>
+      acquire(2 + index, `${index}`, true),
+    );
+    script.acquire("x", true);
+    script.vote(0, held(RIVAL, { ticket: 1 }));
+    script.step({ kind: "together", inputs: others });
+    if (state !== "sleeping") script.advance(POLL_MS.next);
+    script.step({ kind: "yourTurn", name: "x" });
+    script.step({ kind: "cancel", command: 2 });
+    expect(script.open(0, "acquire").at(-1)).toMatchObject({ request: { items: [{ name: "x" }] } });
+  },
+);

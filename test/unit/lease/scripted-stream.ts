@@ -197,11 +197,12 @@ class ScriptedClient {
     });
   }
 
-  /** Rejects the request with this id, as a server does whose account is full. */
-  refuse(id: number): void {
+  /** Rejects the request with this id, as a server does whose account is full, or with a NATS status. */
+  refuse(id: number, code?: number): void {
     const data = Buffer.from(JSON.stringify({ error: { description: "account is full", err_code: 10_002 } }));
     for (const [subject, callback] of this.#callbacks)
-      if (subject.endsWith(".ack.*")) callback(null, { subject: subject.replace("*", `${id}`), data });
+      if (subject.endsWith(".ack.*"))
+        callback(null, { subject: subject.replace("*", `${id}`), data, headers: { code } });
   }
 
   #toInbox(message: object): void {

@@ -1,0 +1,100 @@
+import { expect, test } from "vitest";
+import { RETRY_MS } from "../../../src/global/limits.ts";
+import { NameCluster } from "./name-cluster.ts";
+
+/** Node a holds a name whose arbiter, c, has not read that yet. */
+function heldUnknownToArbiter(cluster: NameCluster) {
+  const { a, c } = cluster;
+  const name = cluster.nameAt(c);
+  cluster.isolate(a, [c]);
+  const holder = a.hold(name);
+  cluster.pause(a, c);
+  cluster.heal();
+  return { name, holder };
+}
+
+test("a takeover replaces a holder that only the claimer knows", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  const { name, holder } = heldUnknownToArbiter(cluster);
+  const pid = b.hold(name, { takeover: true });
+  cluster.resume();
+  expect(a.notices).toMatchObject([{ kind: "nameTakenOver", pid: holder, by: pid }]);
+  expect(cluster.count("promise")).toBe(0);
+});
+
+test("a released registration that arrives after its successor is never shown", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const { name } = heldUnknownToArbiter(cluster);
+  a.unregister(name);
+  const pid = b.hold(name);
+  cluster.resume();
+  expect(c.events).toMatchObject([{ kind: "registered", registration: { pid } }]);
+});
+
+test("an arbiter stops waiting for a holder that the claimer no longer sees", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  const { name } = heldUnknownToArbiter(cluster);
+  const request = b.register(name, b.spawn());
+  a.unregister(name);
+  cluster.run(RETRY_MS);
+  expect(request.outcome).toBe("registration");
+});
+
+test("an arbiter does not wait for the log of a node that it has declared down", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const name = cluster.nameAt(c);
+  a.hold(name);
+  cluster.isolate(a, [c]);
+  b.register(name, b.spawn());
+  expect(cluster.count("queued")).toBe(0);
+  expect(b.table.visible(name)).toHaveLength(2);
+});
+
+test("a reader sees no gap if the former holder's log arrives first", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const name = cluster.nameAt(b);
+  a.hold(name);
+  cluster.pause(b, c);
+  const pid = b.hold(name, { takeover: true, meta: "new" });
+  expect(c.table.whereis(name)).toMatchObject({ pid, meta: "new" });
+  cluster.resume();
+  expect(c.events.map(({ kind }) => kind)).toEqual(["registered", "unregistered", "registered"]);
+});
+
+test.each([true, false])("a snapshot ends the grant of its registration (first snapshot: %s)", (isFirst) => {
+  using cluster = new NameCluster();
+  const { a, c } = cluster;
+  if (!isFirst) a.hold("earlier");
+  cluster.loses = ({ to, message }) => to === c && message.kind === "operations";
+  a.hold(cluster.nameAt(c));
+  expect(c.scope.names.sizes.dockets).toBe(1);
+  const wrongDigest = 1;
+  c.act((nowMs) => c.scope.beat(a.id, c.scope.log.positionOf(a.id), wrongDigest, nowMs));
+  expect(c.scope.names.sizes.dockets).toBe(0);
+});
+
+test.each(["keep", "none"] as const)(
+  "the verdict %s does not revive a holder that the loser had replaced",
+  (kind) => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const name = cluster.nameAt(b);
+    cluster.isolate(a);
+    const winner = a.hold(name);
+    cluster.run(1);
+    c.hold(name);
+    cluster.pause(b, c);
+    b.register(name, b.spawn(), { takeover: true });
+    cluster.heal([a, b]);
+    cluster.heal();
+    a.resolve(kind === "keep" ? { kind, winner, meta: undefined, losers: "exit" } : { kind, notify: false });
+    cluster.kill(b);
+    const holder = kind === "keep" ? winner : undefined;
+    expect([cluster.holders(name), a.clashes]).toEqual([[holder, holder], []]);
+  },
+);

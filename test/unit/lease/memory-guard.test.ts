@@ -1,0 +1,50 @@
+import { expect, test } from "vitest";
+import { MemoryLeaseServer } from "../../../src/lease/memory/server.ts";
+import type { LeaseRequest } from "../../../src/lease/requests.ts";
+
+const SETTINGS = { ttlMs: 1_000, clockRateBound: 0, serverStepMs: 0 };
+const GUARD_MS = SETTINGS.ttlMs;
+
+/** A server that is in use, with tokens above 100. */
+function setUp() {
+  let nowMs = 10_000;
+  const server = new MemoryLeaseServer({ settings: SETTINGS, now: () => nowMs });
+  const ask = (request: LeaseRequest) => server.execute(request, "configuration");
+  const statusAfter = (ms: number) => {
+    nowMs += ms;
+    return ask({ kind: "status" });
+  };
+  const recover = (floor: number, first: boolean) => {
+    const reply = statusAfter(0);
+    return ask({ kind: "recover", guard: reply.kind === "guarded" ? reply.guard : "", floor, first });
+  };
+  recover(100, true);
+  return { server, statusAfter, recover };
+}
+
+test.each([
+  [-1, "guarded"],
+  [0, "ready"],
+  [SETTINGS.ttlMs / 2, "ready"],
+  [SETTINGS.ttlMs / 2 + 1, "guarded"],
+])("a server whose clock moves by %d ms between two requests is %s", (ms, kind) => {
+  expect(setUp().statusAfter(ms).kind).toBe(kind);
+});
+
+test("a guard after a clock jump ends by itself, without a floor", () => {
+  const { statusAfter } = setUp();
+  expect(statusAfter(-1)).toMatchObject({ waitMs: GUARD_MS, ageMs: 0, needsFloor: false, empty: false });
+  expect(statusAfter(400)).toMatchObject({ waitMs: GUARD_MS - 400, ageMs: 400 });
+  expect([400, 199, 1].map((ms) => statusAfter(ms).kind)).toEqual(["guarded", "guarded", "ready"]);
+});
+
+test("a restarted server with data is never taken for unused, and a lower floor does not lower its tokens", () => {
+  const { server, statusAfter, recover } = setUp();
+  server.restart(server.snapshot());
+  expect(recover(5, true)).toMatchObject({ kind: "guarded", needsFloor: true, upMs: 0 });
+  for (const ms of [500, 499]) statusAfter(ms);
+  expect(recover(5, false).kind).toBe("guarded");
+  expect(statusAfter(1)).toMatchObject({ kind: "guarded", waitMs: 0, upMs: GUARD_MS });
+  expect(recover(5, false)).toEqual({ kind: "ready", maxToken: 100 });
+  expect(server.dump()?.floor).toBe(100);
+});

@@ -163,3 +163,13 @@ test("a node that goes down fails only the commands sent to it", () => {
   cluster.resume();
   expect(requests.map(({ outcome }) => outcome)).toEqual(["registration", "NODE_DOWN"]);
 });
+
+test("a command that is abandoned while it waits for the owner's log is undone and never answered", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  cluster.loses = ({ message }) => message.kind === "operations";
+  const request = b.register(cluster.nameAt(a), a.spawn());
+  request.abandon();
+  cluster.settle();
+  expect([request.outcome, a.table.count()]).toEqual(["pending", 0]);
+});

@@ -98,3 +98,16 @@ test.each(["keep", "none"] as const)(
     expect([cluster.holders(name), a.clashes]).toEqual([[holder, holder], []]);
   },
 );
+
+test("the first waiting claim is granted when the node that blocked it goes down", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const { name } = heldUnknownToArbiter(cluster);
+  b.register(name, b.spawn());
+  cluster.run(3 * RETRY_MS);
+  cluster.pause(c, b);
+  cluster.kill(a);
+  expect([b.holder(name), c.register(name, c.spawn()).outcome]).toEqual([undefined, "pending"]);
+  cluster.resume();
+  expect(cluster.holders(name)).toEqual([...b.alive, ...b.alive]);
+});

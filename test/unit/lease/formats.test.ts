@@ -9,6 +9,7 @@ import {
   MAX_SNAPSHOT_PARTS,
   SNAPSHOT_PART_BYTES,
 } from "../../../src/lease/jetstream/limits.ts";
+import { LogReader } from "../../../src/lease/jetstream/log-reader.ts";
 import { LeaseReplica } from "../../../src/lease/jetstream/replica.ts";
 import { encodeSnapshot, type Snapshot, SnapshotAssembler } from "../../../src/lease/jetstream/snapshot.ts";
 import { planOf } from "../../../src/lease/jetstream/stream.ts";
@@ -84,6 +85,19 @@ describe("snapshots of the lease log", () => {
     const replica = new LeaseReplica({ ttlMs: 1_000, clockRateBound: 0, serverStepMs: 0 }, () => 0);
     replica.load(read.dump);
     expect(replica.dump()).toEqual(snapshot.dump);
+  });
+
+  test.each([
+    [31, true],
+    [32, false],
+  ])("a reader that begins at %d can use a snapshot of entry 30: %s", (first, isUsable) => {
+    const reader = new LogReader(
+      new LeaseReplica({ ttlMs: 1_000, clockRateBound: 0, serverStepMs: 0 }, () => 0),
+      first,
+    );
+    for (const data of encodeSnapshot(snapshotOf(value), "author") ?? [])
+      reader.take({ kind: "part", data, at: first, writtenMs: 0 });
+    expect(reader.hasFullState).toBe(isUsable);
   });
 
   test("parts of several authors may interleave, up to a limit", () => {

@@ -243,3 +243,16 @@ test("a stream without a leader does not contradict an entry that it has deliver
   node.client.refuse(2, NO_RESPONDERS);
   expect([await node.renew(), node.calls]).toEqual(["kept", ["connected"]]);
 });
+
+test("a session that is renewed does not keep a younger one from expiring", async () => {
+  await using stream = new ScriptedStream();
+  const older = await holder(stream);
+  const younger = await stream.connect("b");
+  await younger.hold("y", TOKEN);
+  await younger.links.close();
+  for (let round = 0; round < 4; round += 1) {
+    await stream.run(0.3 * TTL_MS);
+    expect(await older.renew()).toBe("kept");
+  }
+  expect(await older.ask({ kind: "read", names: ["y"] })).toMatchObject({ items: [{ kind: "none" }] });
+});

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { MemoryLeaseServer } from "../../../src/lease/memory/server.ts";
-import type { LeaseRequest } from "../../../src/lease/requests.ts";
+import { type LeaseRequest, makeSessionId } from "../../../src/lease/requests.ts";
 
 const SETTINGS = { ttlMs: 1_000, clockRateBound: 0, serverStepMs: 0 };
 const GUARD_MS = SETTINGS.ttlMs;
@@ -19,7 +19,7 @@ function setUp() {
     return ask({ kind: "recover", guard: reply.kind === "guarded" ? reply.guard : "", floor, first });
   };
   recover(100, true);
-  return { server, statusAfter, recover };
+  return { server, ask, statusAfter, recover };
 }
 
 test.each([
@@ -47,4 +47,19 @@ test("a restarted server with data is never taken for unused, and a lower floor 
   expect(statusAfter(1)).toMatchObject({ kind: "guarded", waitMs: 0, upMs: GUARD_MS });
   expect(recover(5, false)).toEqual({ kind: "ready", maxToken: 100 });
   expect(server.dump()?.floor).toBe(100);
+});
+
+test.each([
+  ["acquire", "kept"],
+  ["attach", "kept"],
+  ["confirm", "noSession"],
+  ["release", "noSession"],
+] as const)("a renewal that relies on %s to extend the session gets %s", (kind, expected) => {
+  const { ask, statusAfter } = setUp();
+  const inSession = { session: makeSessionId("a", 1), connection: 1 };
+  ask({ kind: "open", ...inSession });
+  statusAfter(400);
+  ask({ kind, ...inSession, items: [] });
+  for (const ms of [400, 400]) statusAfter(ms);
+  expect(ask({ kind: "renew", ...inSession }).kind).toBe(expected);
 });

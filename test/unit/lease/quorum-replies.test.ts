@@ -336,3 +336,36 @@ test.each(["sleeping", "queued for a ballot"])(
     expect(script.open(0, "acquire").at(-1)).toMatchObject({ request: { items: [{ name: "x" }] } });
   },
 );
+
+test("a late vote for a released registration does not count for the next one", () => {
+  const script = new Script();
+  script.acquire("x");
+  for (const server of [0, 1]) script.grant(server, 50);
+  script.step({ kind: "release", command: 2, name: "x", claim: script.told("granted")[0]?.claim ?? 0 });
+  script.step(acquire(3, "x"));
+  for (const server of [0, 1]) script.grant(server, 51);
+  script.grant(2, 50);
+  script.advance(Math.ceil(renewEveryMs));
+  script.reply(0, "renew", { kind: "noSession" });
+  expect(script.told("lost")).toMatchObject([{ token: 51 }]);
+});
+
+test("a server that has disconnected no longer counts as unused", () => {
+  const script = new Script(3, false);
+  const unused = {
+    kind: "guarded",
+    guard: "g",
+    waitMs: 5_000,
+    needsFloor: true,
+    empty: true,
+    upMs: 60_000,
+    ageMs: 0,
+  } as const;
+  script.reply(0, "open", unused);
+  script.step({ kind: "disconnected", server: 0 });
+  for (const server of [1, 2]) script.reply(server, "open", unused);
+  expect(script.open(1, "recover")).toEqual([]);
+  script.step({ kind: "connected", server: 0 });
+  script.reply(0, "open", unused);
+  expect(script.open(1, "recover")).toHaveLength(1);
+});

@@ -12,12 +12,12 @@ export class Script {
   nowMs = 1_000;
   readonly #answered = new Set<number>();
 
-  /** @param servers how many of them have a session with it when it begins */
-  constructor(servers = 3) {
+  /** @param hasSessions false to leave the first `open` requests unanswered */
+  constructor(servers = 3, hasSessions = true) {
     this.machine = new QuorumMachine({ owner: "n1", servers, settings: DEFAULT_LEASE_SETTINGS });
     for (let server = 0; server < servers; server += 1) {
       this.step({ kind: "connected", server });
-      this.keep(server);
+      if (hasSessions) this.keep(server);
     }
   }
 

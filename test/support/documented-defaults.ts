@@ -10,7 +10,9 @@ const UNITS: ReadonlyMap<string, number> = new Map([
 export function defaultsIn(text: string): Record<string, number> {
   const rows = text.matchAll(/^\| `(\w+)` \| ([\d,]+)( \w+)? \|/gm);
   const shares = text.matchAll(/^\| `(\w+)` \| 1\/(\d+) of the heap \|/gm);
+  const unset = text.matchAll(/^\| `(\w+)` \| none \|/gm);
   return Object.fromEntries([
+    ...[...unset].map(([, name]) => [name, 0]),
     ...[...rows].map(([, name = "", digits = "", unit = ""]) => [
       name,
       Number(digits.replaceAll(",", "")) * (UNITS.get(unit) ?? Number.NaN),

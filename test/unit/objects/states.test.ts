@@ -128,7 +128,12 @@ test("a run of large states after small ones is exported", async () => {
   const { bytes } = packState(encodeState("x".repeat(3_000_000)).bytes, undefined);
   const large = { version: 2, alarmMs: undefined, state: bytes };
   const small = { ...large, state: packState(encodeState(0).bytes, undefined).bytes };
-  store.read = async ({ key }) => (key < "k131" ? small : large);
+  // After 31 small states, the export reads 32 at once, which is more than a host transfers at a time.
+  let reads = 0;
+  store.read = async () => {
+    reads += 1;
+    return reads <= 31 ? small : large;
+  };
   const count = async (): Promise<number> => {
     let lines = 0;
     for await (const _ of states.export({ timeoutMs: 900 })) lines += 1;

@@ -92,3 +92,45 @@ test("a leave waits for the claims that were sent to the leaving node alone", ()
   expect(membershipOf(a).left).toBe(true);
   cluster.kill(a);
 });
+
+test.each(["the unmet node", "the peer"])(
+  "a join that waits for a node that only a peer knows ends when %s goes down",
+  (which) => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    cluster.isolate(c);
+    c.gone.clear();
+    cluster.heal([a, c]);
+    cluster.run(RETRY_MS);
+    expect(membershipOf(c).joined).toBe(false);
+    if (which === "the peer") cluster.isolate(c, [a]);
+    else cluster.isolate(a, [b]);
+    cluster.run(RETRY_MS);
+    expect(membershipOf(c).joined).toBe(true);
+  },
+);
+
+test("a leave does not wait for a suspected peer, and is announced once", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  expect(membershipOf(a).left).toBe(false);
+  cluster.pause(b);
+  a.suspects.add(b.id);
+  for (let call = 0; call < 2; call += 1) leave(a);
+  expect([membershipOf(a).left, cluster.count("leaving")]).toEqual([true, 2]);
+  cluster.kill(a);
+});
+
+test("a newcomer gets all names of a snapshot in several parts, and no events unless it watches", () => {
+  using cluster = new NameCluster();
+  const { a, c } = cluster;
+  cluster.isolate(c);
+  cluster.isolate(a);
+  const pid = a.spawn();
+  for (let index = 0; index < 30; index += 1) a.register(`name${index}`, pid, { meta: "m".repeat(4_000) });
+  c.scope.names.watched = false;
+  cluster.heal([a, c]);
+  expect(cluster.count("snapshot")).toBeGreaterThan(1);
+  expect([c.table.count(), c.events]).toEqual([30, []]);
+  a.exit(pid);
+});

@@ -111,3 +111,55 @@ test("the first waiting claim is granted when the node that blocked it goes down
   cluster.resume();
   expect(cluster.holders(name)).toEqual([...b.alive, ...b.alive]);
 });
+
+test("a transfer of a name that is released before the new holder claims it finds no name", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const name = cluster.nameAt(c);
+  const holder = a.hold(name);
+  cluster.pause(b);
+  const request = a.transfer(name, b.spawn());
+  a.exit(holder);
+  cluster.resume();
+  expect([request.outcome, b.holder(name)]).toEqual(["NO_SUCH_NAME", undefined]);
+});
+
+test("an update that conflicts with a registration that has ended since finds no name", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  a.hold("x");
+  cluster.loses = ({ to, message }) => to === b && message.kind === "operations";
+  a.update("x", 1);
+  const request = b.update("x", 2);
+  a.unregister("x");
+  cluster.settle();
+  expect(request.outcome).toBe("NO_SUCH_NAME");
+});
+
+test("a coordinator does not judge a contender whose exit it has not read yet", () => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  cluster.isolate(a);
+  a.hold("x");
+  cluster.run(1);
+  const younger = b.hold("x");
+  cluster.loses = ({ message }) => message.kind === "promise" || message.kind === "operations";
+  cluster.heal();
+  b.exit(younger);
+  cluster.loses = ({ message }) => message.kind === "operations";
+  cluster.run(3 * RETRY_MS);
+  expect([a.table.visible("x").length, a.clashes]).toEqual([2, []]);
+});
+
+test("a grant stays while its claimer confirms that the claim is open", () => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const name = cluster.nameAt(c);
+  cluster.loses = ({ to, message }) => to === a && message.kind === "granted";
+  const requests = [a, b].map((node) => node.register(name, node.spawn()));
+  cluster.loses = ({ from, message }) => from === a && message.kind === "claim";
+  cluster.run(3 * RETRY_MS);
+  expect(cluster.count("confirmed")).toBeGreaterThan(0);
+  cluster.settle();
+  expect(requests.map(({ outcome }) => outcome)).toEqual(["registration", "NAME_TAKEN"]);
+});

@@ -1,8 +1,15 @@
 import { expect, test } from "vitest";
 import { Arbiter } from "../../../src/global/arbiter.ts";
-import { MAX_QUEUED_PER_NAME, MAX_WAITING_CLAIMS, REMOTE_COMMAND_BYTES } from "../../../src/global/limits.ts";
+import {
+  MAX_CACHED_LOOKUPS,
+  MAX_QUEUED_PER_NAME,
+  MAX_WAITING_CLAIMS,
+  REMOTE_COMMAND_BYTES,
+} from "../../../src/global/limits.ts";
+import { LookupCache } from "../../../src/global/lookup-cache.ts";
 import { memoryOfName } from "../../../src/global/name-entry.ts";
 import { SHARD_SCOPE } from "../../../src/global/table-limits.ts";
+import { makePid } from "../../../src/kernel/ids.ts";
 import { Alone } from "./alone.ts";
 import { metaOf, nodeNamed } from "./entries.ts";
 import { NameCluster } from "./name-cluster.ts";
@@ -117,4 +124,14 @@ test("an arbiter queues a limited number of claims, and has room again when they
   expect([isQueued(1), isQueued(0), arbiter.size]).toEqual([true, false, MAX_WAITING_CLAIMS]);
   arbiter.release(from, 1, "name1", 0);
   expect(isQueued(0)).toBe(true);
+});
+
+test("the lookup cache is cleared when it is full", () => {
+  const cache = new LookupCache();
+  const node = nodeNamed("a");
+  const found = { pid: makePid(node, 1), meta: undefined, node, revision: "" };
+  for (let index = 0; index < MAX_CACHED_LOOKUPS; index += 1) cache.add({ name: `${index}`, ...found });
+  expect(cache.get("0")).toBeDefined();
+  cache.add({ name: "next", ...found });
+  expect([cache.get("0"), cache.get("next")?.name]).toEqual([undefined, "next"]);
 });

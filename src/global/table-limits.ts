@@ -29,5 +29,5 @@ export function exceededLimit(
   const replaced = table.holder(name);
   const growth = bytes - (replaced === undefined ? 0 : memoryOfName(name, replaced.meta));
   if (growth <= 0 || budget.hasRoom(growth)) return undefined;
-  return { kind: "limit", limit: budget.limit, allowed: budget.allowed };
+  return { kind: "limit", limit: budget.limit, allowed: budget.bytes };
 }

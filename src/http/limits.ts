@@ -36,7 +36,7 @@ export interface ServiceLimits {
   readonly inboxBytes: number;
   /**
    * Maximum size of all sessions' queued events. Beyond it, each session gets only an equal share. Default: 1/8 of the heap
-   * limit.
+   * limit, or more until memory is short.
    */
   readonly totalInboxBytes: number;
   /** Maximum calls that a session's client has not answered yet. */

@@ -55,6 +55,8 @@ export interface ServiceSettings {
   readonly processMetrics: boolean;
   readonly probes: ListenAddress | undefined;
   readonly limits: ServiceLimits;
+  /** True if `limits.totalInboxBytes` is the default, which applies only when memory is short. */
+  readonly hasDefaultInboxBytes: boolean;
 }
 
 const DEFAULT_HOST = "127.0.0.1";
@@ -127,7 +129,8 @@ export function parseServiceOptions(options: ServiceOptions): ServiceSettings {
       "a loopback address such as 127.0.0.1, unless you also set tokens (ROLLCALL_TOKEN)",
     );
   const probes = rest.probes && { host: rest.probes.host ?? rest.host, port: rest.probes.port };
-  return { ...rest, tokens, probes, limits: { ...DEFAULT_LIMITS, ...rest.limits } };
+  const hasDefaultInboxBytes = rest.limits["totalInboxBytes"] === undefined;
+  return { ...rest, tokens, probes, hasDefaultInboxBytes, limits: { ...DEFAULT_LIMITS, ...rest.limits } };
 }
 
 /** @throws InvalidArgumentError for the first invalid option */

@@ -3,8 +3,10 @@ import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { getRequestListener } from "@hono/node-server";
 import { InvalidArgumentError } from "../kernel/errors.ts";
+import { MemoryGauge } from "../kernel/memory-gauge.ts";
 import type { ClusterNode, Scope } from "../node/types.ts";
 import { safeLogger, warningsToStderr } from "../runtime/logger.ts";
+import { ProcessMemory } from "../runtime/process-memory.ts";
 import { realClock } from "../runtime/real-clock.ts";
 import { SystemRandom } from "../runtime/system-random.ts";
 import { AccessControl } from "./access.ts";
@@ -77,7 +79,7 @@ export function checkNode(node: ClusterNode): void {
 
 export async function createParts(
   node: ClusterNode,
-  { host, hosts, limits, origins, scopes, tokens }: ServiceSettings,
+  { hasDefaultInboxBytes, host, hosts, limits, origins, scopes, tokens }: ServiceSettings,
   logger: ServiceParts["logger"],
 ): Promise<ServiceParts> {
   const clock = realClock;
@@ -90,6 +92,7 @@ export async function createParts(
   const readiness = await Readiness.create(node, clock, isStrict, secretId(random), relay.process);
   void Promise.race([relay.draining, node.closed]).then(() => readiness.leave());
   const sessions = new Sessions({
+    gauge: hasDefaultInboxBytes ? new MemoryGauge(new ProcessMemory()) : undefined,
     node,
     scopes: opened,
     clock,

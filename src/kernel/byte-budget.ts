@@ -1,19 +1,51 @@
 import { LimitExceededError } from "./errors.ts";
+import type { MemoryGauge } from "./memory-gauge.ts";
+
+/** While memory is plentiful, a default limit stays this many times above its use, which is beyond all thresholds of a budget. */
+const HEADROOM = 4;
+
+/** One option under `limits` that bounds memory. A value that the user has set is exact. A default grows until memory is short. */
+export class MemoryLimit {
+  readonly limit: string;
+  /** The option's value. For a default, this much is always allowed. */
+  readonly bytes: number;
+  readonly #gauge: MemoryGauge | undefined;
+
+  /** @param gauge given only for a default */
+  constructor(limit: string, bytes: number, gauge?: MemoryGauge) {
+    this.limit = limit;
+    this.bytes = bytes;
+    this.#gauge = gauge;
+  }
+
+  /** The limit for a queue or table that holds this much. A default is reached exactly when memory is full. */
+  allowedAt(usedBytes: number): number {
+    if (this.#gauge === undefined || usedBytes * HEADROOM <= this.bytes) return this.bytes;
+    return Math.max(this.bytes, usedBytes * Math.min(HEADROOM, 1 / this.#gauge.pressure));
+  }
+
+  /** True if this many bytes are within `share` of the limit. */
+  allows(usedBytes: number, share = 1): boolean {
+    return usedBytes <= this.bytes * share || usedBytes <= this.allowedAt(usedBytes) * share;
+  }
+}
 
 /** Counts the memory that a queue or table holds, against one option under `limits`. */
-export class ByteBudget {
-  readonly limit: string;
-  readonly allowed: number;
+export class ByteBudget extends MemoryLimit {
   used = 0;
 
-  constructor(limit: string, allowed: number) {
-    this.limit = limit;
-    this.allowed = allowed;
+  constructor(limit: string, bytes: number, gauge?: MemoryGauge) {
+    super(limit, bytes, gauge);
+    gauge?.track(this);
+  }
+
+  get allowed(): number {
+    return this.allowedAt(this.used);
   }
 
   /** An empty budget accepts any size, so that a low limit cannot block an item for ever. */
-  hasRoom(bytes: number): boolean {
-    return this.used + bytes <= this.allowed || this.used === 0;
+  hasRoom(bytes: number, share = 1): boolean {
+    return this.allows(this.used + bytes, share) || this.used === 0;
   }
 
   /** Counts the bytes, whether or not there is room. */
@@ -31,6 +63,6 @@ export class ByteBudget {
    * @param what a sentence without a full stop; the limit and its value are appended
    */
   error(what: string): LimitExceededError {
-    return new LimitExceededError(this.limit, this.allowed, what);
+    return new LimitExceededError(this.limit, this.bytes, what);
   }
 }

@@ -12,7 +12,7 @@ export class EvictingBudget extends ByteBudget {
   readonly users = new Set<Evictable>();
 
   makeRoom(): void {
-    while (this.used > this.allowed) {
+    while (!this.allows(this.used)) {
       let maxBytes = 0;
       for (const { bytes } of this.users) maxBytes = Math.max(maxBytes, bytes);
       if (maxBytes === 0) return;

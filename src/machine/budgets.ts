@@ -1,11 +1,11 @@
 import { ByteBudget } from "../kernel/byte-budget.ts";
 import { LogBudgets } from "../replication/log-budgets.ts";
 
-/** Memory limits in bytes. Optional, because machine-level simulations omit them. */
+/** Memory limits. Optional, because machine-level simulations omit them. */
 export interface MemoryLimits {
   readonly logBytes?: number;
-  readonly tableBytes?: number;
-  readonly inboundBytes?: number;
+  readonly tables?: ByteBudget;
+  readonly served?: ByteBudget;
 }
 
 /** Memory budgets shared by all scopes of a node. */
@@ -16,9 +16,9 @@ export class ScopeBudgets {
   /** Budget for other nodes' commands that are running on this node. */
   readonly served: ByteBudget;
 
-  constructor({ inboundBytes, logBytes, tableBytes }: MemoryLimits = {}) {
+  constructor({ logBytes, served, tables }: MemoryLimits = {}) {
     this.logs = new LogBudgets(logBytes);
-    this.tables = new ByteBudget("tableBytes", tableBytes ?? Number.POSITIVE_INFINITY);
-    this.served = new ByteBudget("inboundBytes", inboundBytes ?? Number.POSITIVE_INFINITY);
+    this.tables = tables ?? new ByteBudget("tableBytes", Number.POSITIVE_INFINITY);
+    this.served = served ?? new ByteBudget("inboundBytes", Number.POSITIVE_INFINITY);
   }
 }

@@ -133,6 +133,10 @@ export class NodeMachine implements NodeMachinePort {
     return node === this.id || this.#membership.isUp(node);
   }
 
+  hasEntriesOf(pid: Pid): boolean {
+    return this.#scopes.hasEntriesOf(pid);
+  }
+
   lagging(request: number): readonly NodeId[] {
     return this.#scopes.lagging(request);
   }

@@ -138,6 +138,8 @@ export interface NodeMachinePort {
   readonly rejoins: number;
   /** True if this incarnation is up or suspected. Frames from other nodes affect no table, and nothing is sent to them. */
   isUp(node: NodeId): boolean;
+  /** True if the process holds a name or is in a group, in any open scope. */
+  hasEntriesOf(pid: Pid): boolean;
   /** Returns the nodes that a `settle` or `retire` request is still waiting for. */
   lagging(request: RequestId): readonly NodeId[];
   /** Returns cumulative counters and current gauges, by dotted name. */

@@ -1,4 +1,3 @@
-import type { ByteBudget } from "../kernel/byte-budget.ts";
 import type { Clock } from "../kernel/clock.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Random } from "../kernel/random.ts";
@@ -25,6 +24,7 @@ import type { Tracer } from "../runtime/tracer.ts";
 import type { Waits } from "../runtime/waits.ts";
 import type { Outbox } from "../wire/outbox.ts";
 import type { Subjects } from "../wire/subjects.ts";
+import type { NodeMemory } from "./memory-limits.ts";
 import type { Limits } from "./options.ts";
 import type { SendFailures } from "./send-failures.ts";
 
@@ -52,8 +52,7 @@ export interface NodeCore {
   readonly calls: Calls;
   readonly callbacks: Callbacks;
   readonly runQueue: RunQueue;
-  /** Counts the memory of all messages that are queued or being handled. */
-  readonly inbound: ByteBudget;
+  readonly memory: NodeMemory;
   readonly drainDeadline: DrainDeadline;
   readonly requests: MachineRequests;
   /** All pending operations except calls. */

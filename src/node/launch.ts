@@ -6,12 +6,14 @@ import type { Bus, BusConnection, BusConnectOptions, BusStatus } from "../bus/po
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { InvariantError, TimeoutError } from "../kernel/errors.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../kernel/ids.ts";
+import type { MemorySource } from "../kernel/memory-gauge.ts";
 import { quote } from "../kernel/quote.ts";
 import type { Random } from "../kernel/random.ts";
 import { type EnvVariables, isPadded, readVariable } from "../kernel/variables.ts";
 import { withLeases } from "../lease/embedded.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
 import { safeLogger } from "../runtime/logger.ts";
+import { ProcessMemory } from "../runtime/process-memory.ts";
 import { realClock } from "../runtime/real-clock.ts";
 import { SystemRandom } from "../runtime/system-random.ts";
 import { checkMaxPayload } from "../wire/payload-limit.ts";
@@ -27,6 +29,8 @@ export interface Environment {
   /** The host name. */
   readonly host: string;
   readonly bus: Bus;
+  /** Default: the memory of this OS process, which a simulated node can run out of too. */
+  readonly memory?: MemorySource | undefined;
 }
 
 const SUFFIX_CHARS = 6;
@@ -48,7 +52,7 @@ export async function launch(settings: NodeSettings, environment: Environment): 
 
 /** Starts a node and returns its internal `Shell`, without the public wrapper. */
 export async function launchShell(settings: NodeSettings, environment: Environment): Promise<Shell> {
-  const { clock, random } = environment;
+  const { clock, memory = new ProcessMemory(), random } = environment;
   const { signal } = settings;
   const { startMs } = settings.limits;
   signal?.throwIfAborted();
@@ -62,7 +66,7 @@ export async function launchShell(settings: NodeSettings, environment: Environme
     await connection.close();
     throw payloadError;
   }
-  const shell = new Shell({ id, settings, clock, random, connection });
+  const shell = new Shell({ id, settings, clock, random, memory, connection });
   const { tracer } = shell.parts.core;
   if (tracer !== undefined) void shell.closed.then(() => tracer.detach());
   callbacks.attach(shell);

@@ -92,7 +92,7 @@ export class NodeReporter {
   }
 }
 
-function loadOf(stats: NodeStats, { limits }: NodeCore): NodeLoad {
+function loadOf(stats: NodeStats, { limits, memory }: NodeCore): NodeLoad {
   const { frames, messages, objects } = stats;
   const { heapUsed, rss } = process.memoryUsage();
   const { system, user } = process.cpuUsage();
@@ -108,11 +108,11 @@ function loadOf(stats: NodeStats, { limits }: NodeCore): NodeLoad {
     objects: objects.active,
     rssBytes: rss,
     heapBytes: { used: heapUsed, limit: getHeapStatistics().heap_size_limit },
-    tableBytes: { used: stats.tableBytes, limit: limits.tableBytes },
-    objectBytes: { used: objects.bytes, limit: limits.objectBytes },
+    tableBytes: { used: stats.tableBytes, limit: Math.floor(memory.tables.allowed) },
+    objectBytes: { used: objects.bytes, limit: Math.floor(memory.objects.allowed) },
     mailboxes: stats.mailboxes,
     objectMailboxBytes: Object.values(objects.byType).reduce((sum, type) => sum + type.mailboxBytes, 0),
-    inboundBytes: { used: stats.inboundBytes, limit: limits.inboundBytes },
+    inboundBytes: { used: stats.inboundBytes, limit: Math.floor(memory.inbound.allowed) },
     outboundBytes: { used: stats.outbound.queuedBytes, limit: limits.outboundBytes },
     pendingCalls: { used: stats.pendingCalls, limit: limits.pendingCalls },
     pendingRequests: { used: stats.pendingRequests, limit: limits.pendingRequests },

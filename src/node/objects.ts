@@ -30,10 +30,11 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
     logger: log,
     counts,
     ...{ metrics: core.objectMetrics, outgoing: core.outgoing.object, tracer: core.tracer },
-    memory: new ObjectMemory(limits.objectBytes, clock, counts),
+    memory: new ObjectMemory(core.memory.objects, clock, counts),
     messageLimit: message,
     ...limitsOf(limits),
-    pending: core.waits.budget,
+    mailboxBytes: core.memory.mailbox,
+    pending: core.memory.pending,
     callbacks: core.callbacks,
     failures: core.failures,
     runQueue: core.runQueue,
@@ -64,6 +65,7 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
         (event) =>
           (event.kind === "up" || event.kind === "down") && onChange({ kind: event.kind, node: event.node }),
       ),
+    hasEntriesOf: (pid) => machine.hasEntriesOf(pid) || leases?.isHolder(pid) === true,
     isFinishingWork: () =>
       core.drainDeadline.isSet && (core.counts.singletons > 0 || core.processes.hasUserWork),
     isConnected: () => outbox.isFlowing,
@@ -88,8 +90,8 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
 }
 
 function limitsOf(limits: Limits) {
-  const { answerBytes, callMs, mailbox, mailboxBytes, objectWatches: maxWatches } = limits;
-  return { answerBytes, callMs, mailbox, mailboxBytes, maxWatches, storeLimits: limits };
+  const { answerBytes, callMs, mailbox, objectWatches: maxWatches } = limits;
+  return { answerBytes, callMs, mailbox, maxWatches, storeLimits: limits };
 }
 
 /** Calls `onEvent` for each event, until the node stops or the returned function is called. */

@@ -203,6 +203,11 @@ export function parseOptions(input: unknown): NodeSettings {
     resolve: parsed.resolve ?? keepOldest,
     failureDetection: completeTimes(parsed.failureDetection),
     limits: parsed.limits,
+    givenLimits: new Set(
+      Object.keys(parsed.limits).filter(
+        (key) => isRecord(input["limits"]) && input["limits"][key] !== undefined,
+      ),
+    ),
     logger: parsed.logger ?? warningsToStderr,
     onRefused: parsed.onRefused,
     telemetry: parsed.telemetry,
@@ -258,7 +263,10 @@ function schemaAt(path: readonly string[]): { readonly out: { readonly shape: ob
   return path[0] === "failureDetection" ? failureDetection : options;
 }
 
-/** The limits of every queue, table and wait. Reaching a limit causes an error or is counted; nothing is lost silently. */
+/**
+ * The limits of every queue, table and wait. Reaching a limit causes an error or is counted; nothing is lost silently. A limit that
+ * you set is exact. A default "or more" is exceeded only when the heap, or the memory of the machine or container, is nearly full.
+ */
 export interface Limits {
   /** The maximum encoded size of the metadata of a name or group member. */
   readonly metadataBytes: number;
@@ -268,7 +276,8 @@ export interface Limits {
   readonly namesPerNode: number;
   /**
    * Memory for the names and group members of all nodes in the scopes that this node has open, and for its own strict names,
-   * subscriptions and monitors. Above this limit, the node adds no more entries of its own. Default: 1/3 of the heap limit.
+   * subscriptions and monitors. Above this limit, the node adds no more entries of its own. Default: 1/3 of the heap limit,
+   * or more.
    */
   readonly tableBytes: number;
   /** Memory for recent changes, kept for nodes that missed them. A node that misses more gets a snapshot. Default: 32 MiB. */
@@ -279,18 +288,18 @@ export interface Limits {
   readonly leaseWaiters: number;
   /** The maximum number of messages queued for one process. */
   readonly mailbox: number;
-  /** Memory for the messages queued for one process or object. Default: 1/8 of the heap limit. */
+  /** Memory for the messages queued for one process or object. Default: 1/8 of the heap limit, or more. */
   readonly mailboxBytes: number;
   /**
    * Memory for the messages that are queued or being handled in all processes and objects of the node. Default: 1/4 of the heap
-   * limit.
+   * limit, or more.
    */
   readonly inboundBytes: number;
-  /** Memory for this node's pending calls and requests. Default: 1/4 of the heap limit. */
+  /** Memory for this node's pending calls and requests. Default: 1/4 of the heap limit, or more. */
   readonly pendingBytes: number;
   /**
    * Memory for all objects that run on the node. Idle objects with a store are evicted to stay below it. Default: 1/3 of the heap
-   * limit.
+   * limit, or more.
    */
   readonly objectBytes: number;
   /** Memory for the replies that one object caches for retries of calls with an `id`. The newest reply is always kept. */
@@ -310,7 +319,7 @@ export interface Limits {
   readonly watchQueue: number;
   /**
    * Memory for the events queued for all watch readers. Above it, the slowest readers get a `resync`. Default: 1/16 of the heap
-   * limit.
+   * limit, or more.
    */
   readonly watchBytes: number;
   /** The default timeout of `call`, `multicall` and `flushed`. */
@@ -359,6 +368,8 @@ export interface NodeSettings {
   readonly resolve: Resolver;
   readonly failureDetection: FailureDetection;
   readonly limits: Limits;
+  /** The names of the limits that are not defaults. */
+  readonly givenLimits: ReadonlySet<string>;
   readonly logger: Logger;
   readonly onRefused: ((error: Refusal) => void) | undefined;
   readonly telemetry: Telemetry | undefined;

@@ -1,8 +1,8 @@
 import type { BusConnection } from "../bus/port.ts";
-import { ByteBudget } from "../kernel/byte-budget.ts";
 import type { Clock } from "../kernel/clock.ts";
 import type { RollcallError } from "../kernel/errors.ts";
 import { type NodeId, nameOfNode, type Pid } from "../kernel/ids.ts";
+import type { MemorySource } from "../kernel/memory-gauge.ts";
 import type { Random } from "../kernel/random.ts";
 import type { LeaseStore } from "../lease/port.ts";
 import { NodeMachine } from "../machine/node-machine.ts";
@@ -40,6 +40,7 @@ import { Subjects } from "../wire/subjects.ts";
 import type { NodeCore } from "./core.ts";
 import { Effects } from "./effects.ts";
 import { EarlyMessages, Inbox } from "./inbox.ts";
+import { makeNodeMemory } from "./memory-limits.ts";
 import { Messaging } from "./messaging.ts";
 import { MonitorHandles } from "./monitor-handles.ts";
 import type { NodeSettings } from "./options.ts";
@@ -71,6 +72,7 @@ export interface NodeDependencies {
   readonly settings: NodeSettings;
   readonly clock: Clock;
   readonly random: Random;
+  readonly memory: MemorySource;
   readonly connection: BusConnection;
 }
 
@@ -170,7 +172,9 @@ function makeCore(
   const counts = new Counts();
   const observers = makeObservers(deps, log);
   const subjects = new Subjects(settings.cluster, id);
-  const machine = new NodeMachine({ id, failureDetection, limits });
+  const memory = makeNodeMemory(settings, deps.memory, clock);
+  const { pending, served, tables } = memory;
+  const machine = new NodeMachine({ id, failureDetection, limits: { ...limits, served, tables } });
   let late: LateBoundParts | undefined;
   const execute = (effect: NodeEffect): void => late?.effects.execute(effect);
   const pump = new Pump<NodeInput, NodeEffect>(machine, clock, execute, bugListener(counts, log));
@@ -192,7 +196,7 @@ function makeCore(
   const { runQueue, turn } = makeTurn(clock, outbox);
   const callbacks = new Callbacks(clock, deadlines, logger, limits.slowCallbackMs, runQueue);
   const host = new NodeProcessHost({
-    ...{ callbacks, clock, counts, deadlines, limits, log, pump, runQueue, tracer: observers.tracer },
+    ...{ callbacks, clock, counts, deadlines, memory, log, pump, runQueue, tracer: observers.tracer },
     processes: () => processes,
     leases: () => late?.leases,
   });
@@ -200,28 +204,21 @@ function makeCore(
   const metadata = { name: "metadataBytes", bytes: limits.metadataBytes };
   const message = { name: "messageBytes", bytes: limits.messageBytes };
   const aborts = new AbortListeners();
-  const pending = new ByteBudget("pendingBytes", limits.pendingBytes);
   const waits = new Waits(deadlines, aborts, "pendingRequests", limits.pendingRequests, pending);
   const limitErrors = new LimitErrorCache(clock);
   const queue = new RequestQueue(clock, deadlines);
+  const { registerMs } = limits;
   const core: NodeCore = {
     ...{ self: id, cluster: settings.cluster, clock, random, limits, metadata, message, logger, counts },
     ...{ machine, pump, outbox, subjects, processes, callbacks, runQueue, waits, limitErrors },
     ...observers,
-    inbound: host.inbound,
+    memory,
     failures: new Failures(clock, logger),
     drainDeadline: new DrainDeadline(clock, deadlines),
     calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
-    requests: new MachineRequests({
-      waits,
-      machine,
-      pump,
-      queue,
-      limitErrors,
-      registerMs: limits.registerMs,
-    }),
+    requests: new MachineRequests({ clock, waits, machine, pump, queue, limitErrors, registerMs }),
     resolvers: new ResolverTable({ callbacks, metadata, counts, logger, resolverMs: limits.resolverMs }),
-    watchQuota: new WatchQuota(aborts, limits.watches, limits.watchBytes, clock),
+    watchQuota: new WatchQuota(aborts, limits.watches, memory.watches),
     sendFailures: new SendFailures(settings.onRefused, counts.messages, logger),
     ...{ checkOpen: hooks.checkOpen, checkAcceptsWork: hooks.checkAcceptsWork },
   };
@@ -393,7 +390,7 @@ export function statsOf(parts: NodeParts, objects: Objects): NodeStats {
     leases: leases?.stats() ?? NO_LEASES,
     processes: processes.size,
     mailboxes: processes.queuedMessages,
-    inboundBytes: core.inbound.used,
+    inboundBytes: core.memory.inbound.used,
     pendingBytes: waits.budget.used,
     tableBytes: machine.budgets.tables.used,
     logBytes: machine.budgets.logs.tails.used + machine.budgets.logs.held.used,

@@ -1,4 +1,4 @@
-import { ByteBudget } from "../kernel/byte-budget.ts";
+import type { ByteBudget, MemoryLimit } from "../kernel/byte-budget.ts";
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
@@ -17,7 +17,7 @@ import { spanOf } from "../runtime/span-context.ts";
 import type { Tracer } from "../runtime/tracer.ts";
 import type { Handler } from "../runtime/types.ts";
 import { exitReason } from "../wire/reason.ts";
-import type { Limits } from "./options.ts";
+import type { NodeMemory } from "./memory-limits.ts";
 import type { Leases } from "./strict/leases.ts";
 import { tracedHandler } from "./tracing.ts";
 
@@ -26,7 +26,7 @@ interface NodeProcessHostOptions {
   readonly clock: Clock;
   readonly counts: Counts;
   readonly deadlines: Deadlines;
-  readonly limits: Limits;
+  readonly memory: NodeMemory;
   readonly log: LogLimiter;
   readonly pump: Pump<NodeInput, NodeEffect>;
   readonly runQueue: RunQueue;
@@ -41,15 +41,15 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
   readonly callbacks: Callbacks;
   readonly runQueue: RunQueue;
   readonly inbound: ByteBudget;
-  readonly mailboxBytes: number;
+  readonly mailboxBytes: MemoryLimit;
   readonly nowMs: () => number;
   readonly #options: NodeProcessHostOptions;
 
   constructor(options: NodeProcessHostOptions) {
     this.callbacks = options.callbacks;
     this.runQueue = options.runQueue;
-    this.inbound = new ByteBudget("inboundBytes", options.limits.inboundBytes);
-    this.mailboxBytes = options.limits.mailboxBytes;
+    this.inbound = options.memory.inbound;
+    this.mailboxBytes = options.memory.mailbox;
     this.nowMs = () => monotonicNow(options.clock);
     this.#options = options;
   }

@@ -1,4 +1,4 @@
-import type { ByteBudget } from "../kernel/byte-budget.ts";
+import type { ByteBudget, MemoryLimit } from "../kernel/byte-budget.ts";
 import type { Clock } from "../kernel/clock.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Random } from "../kernel/random.ts";
@@ -72,7 +72,7 @@ export interface Cluster {
   readonly mailbox: number;
   readonly storeLimits: StoreLimits;
   readonly answerBytes: number;
-  readonly mailboxBytes: number;
+  readonly mailboxBytes: MemoryLimit;
   readonly maxWatches: number;
   /** Memory budget for this node's outgoing calls. */
   readonly pending: ByteBudget;
@@ -97,6 +97,8 @@ export interface Cluster {
   watch(group: string, changed: () => void): () => void;
   /** Calls `onChange` when a node comes up or goes down. Returns a function that unsubscribes. */
   watchNodes(onChange: (change: NodeChange) => void): () => void;
+  /** True if this node's process holds a name or a strict name, or is in a group. */
+  hasEntriesOf(pid: Pid): boolean;
   /** True if the node is draining and user handlers, `onNotice` functions or singletons are still running. */
   isFinishingWork(): boolean;
   /** True if this node is connected to the bus. */

@@ -1,7 +1,7 @@
-import { ByteBudget } from "../kernel/byte-budget.ts";
+import type { ByteBudget } from "../kernel/byte-budget.ts";
 import type { Cancel, Clock } from "../kernel/clock.ts";
-import { LimitExceededError } from "../kernel/errors.ts";
 import type { ObjectCounts } from "./counts.ts";
+import { type LruEntry, LruList } from "./lru-list.ts";
 import { FULL, type HostReply } from "./messages.ts";
 
 /** Thresholds, as fractions of `limits.objectBytes`. */
@@ -13,6 +13,10 @@ const SHARE = {
   storelessGrowth: 7 / 8,
   /** A handed-over state is lost if it is refused, so this limit fits the states of two full nodes. */
   handover: 3 / 2,
+} as const;
+
+/** Thresholds at which work only waits, as fractions of the option's value. They do not grow with a default. */
+const FIXED_SHARE = {
   /** Limit for the replies and effects that wait for the saves of one object. */
   backlog: 1 / 16,
   /** Limit for the states that are being loaded from one store. */
@@ -21,17 +25,32 @@ const SHARE = {
 
 /** Each eviction runs an `onStop`, so one turn of the event loop looks at only this many objects. */
 const EVICTIONS_PER_PASS = 128;
-/** When a pass has found nothing to evict, the next one comes after this long. */
+/** While objects have to be evicted or starts are waiting, a pass comes at least this often. */
 const RETRY_MS = 50;
-/** Starts wait for room until the node has been full for this long. From then on they are refused. */
-const MAX_START_WAIT_MS = 1_000;
+/** After this many retries in which no other object could go, objects with names or groups are evicted for waiting starts. */
+const MAX_STALLED_RETRIES = 20;
 
-/** An object with a store, as an entry of the LRU list. */
-export interface Evictable {
-  older: Evictable | undefined;
-  newer: Evictable | undefined;
-  /** Starts to stop the object if that loses nothing. @returns true if the object is stopping */
+/** An object with a store. */
+export interface Evictable extends LruEntry<Evictable> {
+  /** True if the object's process holds a name or is in a group. It loses those when it stops, and nothing starts it again. */
+  readonly hasEntries: boolean;
+  /** Starts to stop the object if it is idle. @returns true if the object is stopping */
   evict(): boolean;
+}
+
+/** The start of an object with a store. */
+export interface ObjectStart {
+  isAwaited(): boolean;
+  /**
+   * True if the start may use the memory of objects that are stopping. Their `onStop` may be waiting for this very start, and they
+   * hold their memory until it returns.
+   */
+  mayBorrow(): boolean;
+}
+
+interface WaitingStart {
+  readonly start: ObjectStart;
+  readonly resolve: (hasRoom: boolean) => void;
 }
 
 /** Counts the memory of all objects of a node against `limits.objectBytes`, and makes room by evicting idle ones. */
@@ -39,25 +58,21 @@ export class ObjectMemory {
   readonly #budget: ByteBudget;
   readonly #clock: Clock;
   readonly #counts: ObjectCounts;
-  /**
-   * Parts of the used bytes: held by objects without a store, released by pending saves, and held by evicted objects still
-   * stopping.
-   */
+  /** Parts of the used bytes: held by objects without a store, released by pending saves, and held by stopping objects with a store. */
   storelessBytes = 0;
   unsavedBytes = 0;
-  evictedBytes = 0;
-  #oldest: Evictable | undefined;
-  #newest: Evictable | undefined;
-  #waitingStarts: ((hasRoom: boolean) => void)[] = [];
+  stoppingBytes = 0;
+  readonly #recent = new LruList<Evictable>();
+  /** Objects that were due for eviction, but have names or groups. They go last. */
+  readonly #spared = new LruList<Evictable>();
+  #stalledRetries = 0;
+  #waitingStarts: WaitingStart[] = [];
   readonly #paused = new Set<() => void>();
-  /** Cancels the `MAX_START_WAIT_MS` timer. Set from the first start that has to wait until there is room again. */
-  #cancelStartTimeout: Cancel | undefined;
-  #refusesStarts = false;
   #isPassDue = false;
   #cancelRetry: Cancel | undefined;
 
-  constructor(allowed: number, clock: Clock, counts: ObjectCounts) {
-    this.#budget = new ByteBudget("objectBytes", allowed);
+  constructor(budget: ByteBudget, clock: Clock, counts: ObjectCounts) {
+    this.#budget = budget;
     this.#clock = clock;
     this.#counts = counts;
   }
@@ -66,48 +81,47 @@ export class ObjectMemory {
     return this.#budget.used;
   }
 
-  get isFull(): boolean {
-    return this.#effectiveBytes > this.#budget.allowed;
-  }
-
   /** True if calls that could add unsaved changes must wait until saves have released memory. */
   get pausesCalls(): boolean {
-    return this.unsavedBytes > 0 && this.isFull;
+    return this.unsavedBytes > 0 && this.#exceeds(0, 1);
   }
 
   get refusal(): HostReply {
-    return [FULL, this.#budget.limit, this.#budget.allowed];
+    return [FULL, this.#budget.limit, this.#budget.bytes];
   }
 
-  share(use: keyof typeof SHARE): number {
-    return this.#budget.allowed * SHARE[use];
+  share(use: keyof typeof FIXED_SHARE): number {
+    return this.#budget.bytes * FIXED_SHARE[use];
   }
 
   fitsStoreless(use: "storelessStart" | "storelessGrowth" | "handover", bytes: number): boolean {
-    return this.storelessBytes + bytes <= this.share(use);
+    const budget = this.#budget;
+    const neededBytes = (this.storelessBytes + bytes) / SHARE[use];
+    return neededBytes <= budget.bytes || neededBytes <= budget.allowedAt(budget.used + bytes);
   }
 
   /** @throws LimitExceededError */
   checkGrowth(bytes: number): void {
     if (this.fitsStoreless("storelessGrowth", bytes)) return;
-    const what = "The state cannot grow, because objects without a store take too much memory on this node";
-    throw new LimitExceededError(this.#budget.limit, this.#budget.allowed, what);
+    throw this.#budget.error(
+      "The state cannot grow, because objects without a store take too much memory on this node",
+    );
   }
 
   /** @param bytes negative to release them */
   add(bytes: number): void {
     this.#budget.take(bytes);
-    if (this.#mustEvict || this.#cancelStartTimeout !== undefined || this.#paused.size > 0) this.#passSoon();
+    if (this.#waitingStarts.length > 0 || this.#paused.size > 0 || this.#mustEvict) this.#passSoon();
   }
 
-  /** Waits for memory to start an object with a store. Resolves to false if the start must be refused. */
-  waitForRoom(): Promise<boolean> {
-    if (this.#refusesStarts) return Promise.resolve(false);
-    this.#cancelStartTimeout ??= this.#clock.after(MAX_START_WAIT_MS, () => {
-      this.#refusesStarts = true;
-      this.#resolveStarts(!this.isFull);
-    });
-    return new Promise((resolve) => this.#waitingStarts.push(resolve));
+  hasRoomFor(start: ObjectStart): boolean {
+    return !this.#exceeds(0, 1) || (!this.#exceeds(this.stoppingBytes, 1) && start.mayBorrow());
+  }
+
+  /** Resolves to true when there is room for the start, and to false once it is no longer awaited. */
+  waitForRoom(start: ObjectStart): Promise<boolean> {
+    this.#passSoon();
+    return new Promise((resolve) => this.#waitingStarts.push({ start, resolve }));
   }
 
   /** Calls `resume` once, when `pausesCalls` becomes false. */
@@ -120,31 +134,30 @@ export class ObjectMemory {
   }
 
   markUsed(entry: Evictable): void {
-    if (this.#newest === entry) return;
-    this.removeFromLru(entry);
-    entry.older = this.#newest;
-    if (this.#newest === undefined) this.#oldest = entry;
-    else this.#newest.newer = entry;
-    this.#newest = entry;
+    this.#recent.push(entry);
   }
 
-  removeFromLru(entry: Evictable): void {
-    const { newer, older } = entry;
-    if (older !== undefined) older.newer = newer;
-    else if (this.#oldest === entry) this.#oldest = newer;
-    if (newer !== undefined) newer.older = older;
-    else if (this.#newest === entry) this.#newest = older;
-    entry.older = undefined;
-    entry.newer = undefined;
-  }
-
-  /** Used bytes, without those by which handed-over states exceed their share. These must not crowd out objects with a store. */
-  get #effectiveBytes(): number {
-    return this.#budget.used - Math.max(0, this.storelessBytes - this.share("storelessStart"));
+  /** True if the used bytes, less `exceptBytes`, are above a share of the limit. */
+  #exceeds(exceptBytes: number, share: number): boolean {
+    const budget = this.#budget;
+    const usedBytes = budget.used - exceptBytes;
+    if (usedBytes <= budget.bytes * share) return false;
+    const { allowed } = budget;
+    // Handed-over states may exceed their share, but must not crowd out objects with a store.
+    return usedBytes - Math.max(0, this.storelessBytes - allowed * SHARE.storelessStart) > allowed * share;
   }
 
   get #mustEvict(): boolean {
-    return this.#effectiveBytes - this.evictedBytes > this.share("evict") && this.#oldest !== undefined;
+    return (
+      this.#exceeds(this.stoppingBytes, SHARE.evict) &&
+      (this.#recent.oldest ?? this.#spared.oldest) !== undefined
+    );
+  }
+
+  /** True if evicting all other objects would not be enough, or if they stay busy while starts are waiting. */
+  get #mustEvictSpared(): boolean {
+    if (this.#exceeds(this.stoppingBytes + this.#recent.bytes, SHARE.evict)) return true;
+    return this.#stalledRetries >= MAX_STALLED_RETRIES && this.#exceeds(this.stoppingBytes, 1);
   }
 
   #passSoon(): void {
@@ -157,37 +170,50 @@ export class ObjectMemory {
   }
 
   #pass(): void {
-    this.#evict();
+    this.#evict(this.#recent, () => this.#mustEvict);
+    this.#evict(this.#spared, () => this.#mustEvictSpared);
     // An object that pauses again is appended to the set, but `pausesCalls` then ends the loop.
     for (const resume of this.#paused) {
       if (this.pausesCalls) break;
       this.#paused.delete(resume);
       resume();
     }
-    if (this.isFull) return;
-    this.#cancelStartTimeout?.();
-    this.#cancelStartTimeout = undefined;
-    this.#refusesStarts = false;
-    this.#resolveStarts(true);
+    if (!this.#exceeds(0, 1)) {
+      this.#stalledRetries = 0;
+      for (const { resolve } of this.#waitingStarts.splice(0)) resolve(true);
+    }
+    if (this.#mustEvict || this.#waitingStarts.length > 0)
+      this.#cancelRetry ??= this.#clock.after(RETRY_MS, () => this.#retry());
   }
 
-  #evict(): void {
-    const last = this.#newest;
-    for (let scanned = 0; scanned < EVICTIONS_PER_PASS && this.#mustEvict; scanned += 1) {
-      const entry = this.#oldest as Evictable;
-      if (entry.evict()) this.#counts.evictions += 1;
+  #evict(list: LruList<Evictable>, isNeeded: () => boolean): void {
+    const last = list.newest;
+    for (
+      let scanned = 0;
+      scanned < EVICTIONS_PER_PASS && list.oldest !== undefined && isNeeded();
+      scanned += 1
+    ) {
+      const entry = list.oldest;
+      if (list === this.#recent && entry.hasEntries) {
+        this.#spared.push(entry);
+        this.#passSoon();
+      } else if (entry.evict()) this.#counts.evictions += 1;
       // The object is busy, which counts as a use.
-      else this.markUsed(entry);
+      else list.push(entry);
       if (entry === last) break;
     }
-    if (!this.#mustEvict) return;
-    this.#cancelRetry ??= this.#clock.after(RETRY_MS, () => {
-      this.#cancelRetry = undefined;
-      this.#pass();
-    });
   }
 
-  #resolveStarts(hasRoom: boolean): void {
-    for (const notify of this.#waitingStarts.splice(0)) notify(hasRoom);
+  #retry(): void {
+    this.#cancelRetry = undefined;
+    const isStalled = this.#waitingStarts.length > 0 && this.stoppingBytes + this.unsavedBytes === 0;
+    this.#stalledRetries = isStalled ? this.#stalledRetries + 1 : 0;
+    // Only here, and not in every pass, because thousands of starts may be waiting.
+    for (const waiting of this.#waitingStarts.splice(0)) {
+      if (!waiting.start.isAwaited()) waiting.resolve(false);
+      else if (this.hasRoomFor(waiting.start)) waiting.resolve(true);
+      else this.#waitingStarts.push(waiting);
+    }
+    this.#pass();
   }
 }

@@ -19,6 +19,8 @@ export interface Turn {
   readonly firstSentMs?: number | undefined;
   /** The size of the encoded arguments. */
   readonly bytes?: number;
+  /** True while the call must not start, because its store is probably too slow for it. */
+  readonly isHeld?: boolean;
   /** The objects that are waiting for this call's result. */
   readonly chain: readonly CallLink[];
   /** Undefined unless the call belongs to a trace. */
@@ -71,4 +73,9 @@ export function callbackName({ key, type }: ObjectId, name: string): CallbackNam
 
 export function* callersOf(turns: readonly Turn[]): Iterable<BlockedCall> {
   for (const { caller } of turns) if (caller !== undefined) yield caller;
+}
+
+/** True if the `onStop` of an object is waiting for this call. Serving it frees that object's memory. */
+export function isForOnStop({ chain }: Pick<Turn, "chain">): boolean {
+  return chain.some(([, , , , isStopping]) => isStopping === true);
 }

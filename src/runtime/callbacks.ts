@@ -1,8 +1,8 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { inEmptyContext, isInEmptyContext, isThenable } from "../kernel/user-code.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
-import type { CallDeadline } from "./load-shedder.ts";
 import type { TracingLogger } from "./logger.ts";
+import type { CallDeadline } from "./missed-deadlines.ts";
 import type { RunQueue } from "./run-queue.ts";
 import { spanOf } from "./span-context.ts";
 import type { Handler, HandlerContext } from "./types.ts";

@@ -1,8 +1,7 @@
-import type { Clock } from "../kernel/clock.ts";
 import { LimitExceededError, type RollcallError } from "../kernel/errors.ts";
 import type { AbortListeners } from "./abort-listeners.ts";
 import { EventStream } from "./event-stream.ts";
-import { WatchBudget } from "./watch-budget.ts";
+import type { WatchBudget } from "./watch-budget.ts";
 
 /** A subscriber to the changes of a table. */
 export interface Watcher<T> {
@@ -20,8 +19,8 @@ export class WatchQuota {
   /** How often a reader fell behind. */
   resyncs = 0;
 
-  constructor(aborts: AbortListeners, watches: number, watchBytes: number, clock: Clock) {
-    this.budget = new WatchBudget(watchBytes, clock);
+  constructor(aborts: AbortListeners, watches: number, budget: WatchBudget) {
+    this.budget = budget;
     this.aborts = aborts;
     this.allowed = watches;
   }

@@ -1,41 +1,35 @@
-/** The time limit of a call. */
-export interface CallDeadline {
-  /** When the caller times out, on the monotonic clock. */
-  readonly expiresAtMs: number;
-  readonly timeoutMs: number;
-}
+import { type CallDeadline, MissedDeadlines } from "./missed-deadlines.ts";
 
 /** The rate of a queue is measured in windows of at least this length. */
 const WINDOW_MS = 100;
-/** Until a call has timed out, an estimate is used only if it is based on at least this many items. */
+/** A shorter window counts only if it has at least this many items. */
 const MIN_SAMPLES = 8;
 /** A queue shorter than this accepts every call, because it would otherwise run empty between two arrivals. */
 const MIN_QUEUE = 4;
+/** A caller that gives up with less than this fraction of its timeout left has timed out: the two nodes' clocks differ slightly. */
+const TIMED_OUT_FRACTION = 0.01;
 
 /**
- * Refuses calls that a queue would answer too late, so that its time goes to calls that can still be answered. An estimate alone
- * never refuses a call, because slow items may be followed by fast ones. There are three states:
+ * Refuses calls that an overloaded queue would answer too late, so that its time goes to calls that can still be answered.
  *
- * 1. Normal: every call is accepted.
- * 2. Behind: a call has waited for half its timeout. New calls are refused if they would wait for their whole timeout.
- * 3. Overloaded: a call could not start in time. New calls are refused if they would wait for half their timeout.
+ * 1. Until a call has timed out in the queue, nothing is refused.
+ * 2. From then on, a call is refused at the front of the queue if it has waited so long that it could not finish in time.
+ * 3. If that happens to a call that arrived during the overload, it is no mere burst. New calls are then refused on arrival if they
+ *    would wait for half their timeout.
  *
- * Each state ends one timeout after its condition last occurred.
+ * `MissedDeadlines` says for which calls this holds, and for how long. The overload also ends when the queue has been idle.
  */
 export class LoadShedder {
   /** The time per item in the last two windows. The smaller value is used, so that one slow item has no effect. */
   #lastMs = 0;
   #previousMs = 0;
-  #samples = 0;
   /** Undefined if the queue has run empty. The next item then starts a new window. */
   #windowStartMs: number | undefined;
   #windowItems = 0;
-  /** When the queue last became non-empty. */
-  #busySinceMs: number | undefined;
-  #behindUntilMs = Number.NEGATIVE_INFINITY;
-  #overloadedUntilMs = Number.NEGATIVE_INFINITY;
-  /** The longest timeout that was missed. The queue does not count as overloaded for calls with a much longer timeout. */
-  #missedTimeoutMs = 0;
+  /** When the queue last became non-empty, and when it last ran empty. */
+  #busySinceMs = 0;
+  #emptiedAtMs = 0;
+  readonly #missed = new MissedDeadlines();
   /** The latest expiry of any queued call. No queued call starts after this time. */
   #lastExpiryMs = 0;
 
@@ -51,7 +45,6 @@ export class LoadShedder {
     if (elapsedMs < WINDOW_MS || this.#windowItems < parallel) return;
     this.#previousMs = this.#lastMs;
     this.#lastMs = elapsedMs / this.#windowItems;
-    this.#samples += this.#windowItems;
     this.#windowStartMs = nowMs;
     this.#windowItems = 0;
   }
@@ -62,29 +55,26 @@ export class LoadShedder {
     if (this.#windowStartMs !== undefined && this.#windowItems >= MIN_SAMPLES)
       this.#lastMs = Math.min(this.#lastMs, (nowMs - this.#windowStartMs) / this.#windowItems);
     this.#windowStartMs = undefined;
-    this.#busySinceMs = undefined;
-    if (nowMs < this.#overloadedUntilMs) return;
+    this.#emptiedAtMs = nowMs;
+    if (this.isOverloadedAt(nowMs)) return;
     this.#lastMs = 0;
     this.#previousMs = 0;
-    this.#samples = 0;
-    this.#behindUntilMs = Number.NEGATIVE_INFINITY;
+  }
+
+  /** Records that an item has to wait in a queue that was empty. */
+  filled(nowMs: number): void {
+    this.#busySinceMs = nowMs;
+    if (nowMs - this.#emptiedAtMs > WINDOW_MS + this.#itemMs) this.#missed.clear();
   }
 
   /** Decides whether to queue a call behind `calls` other calls and `others` items that never expire. */
   admits(call: CallDeadline, nowMs: number, calls: number, others: number): boolean {
-    const isOverloaded = this.#isOverloaded(call, nowMs);
-    const isBehind = nowMs < this.#behindUntilMs && this.#samples >= MIN_SAMPLES;
-    this.#busySinceMs ??= nowMs;
     // Accept a burst into an empty queue: the estimate comes from earlier items, which may have been slower.
     const hasBacklog = calls + others >= MIN_QUEUE && nowMs - this.#busySinceMs >= WINDOW_MS;
-    if ((isOverloaded || isBehind) && hasBacklog) {
-      const itemMs = this.#itemMs;
-      const waitMs = others * itemMs + Math.min(calls * itemMs, Math.max(0, this.#lastExpiryMs - nowMs));
-      const leftMs = call.expiresAtMs - nowMs;
-      // 0.95 rather than 1, so that a queue as long as the timeout refuses calls, although its last call expires slightly
-      // earlier.
-      if (waitMs > leftMs * (isOverloaded ? 0.5 : 0.95)) {
-        this.#markOverloaded(call, nowMs);
+    if (hasBacklog && this.#missed.isSustained(call.timeoutMs, nowMs)) {
+      const callsMs = Math.min(this.waitMs(calls), Math.max(0, this.#lastExpiryMs - nowMs));
+      if (this.waitMs(others) + callsMs > (call.expiresAtMs - nowMs) / 2) {
+        this.#missed.record(call, nowMs);
         return false;
       }
     }
@@ -95,40 +85,31 @@ export class LoadShedder {
   /** Whether a call that has reached the front of the queue has enough time left. */
   mayBegin(call: CallDeadline, nowMs: number, parallel: number): boolean {
     const { expiresAtMs, timeoutMs } = call;
-    const leftMs = expiresAtMs - nowMs;
-    if (leftMs < timeoutMs / 2) this.#behindUntilMs = Math.max(this.#behindUntilMs, nowMs + timeoutMs);
-    const isOverloaded = this.#isOverloaded(call, nowMs);
-    if (!isOverloaded && this.#samples < MIN_SAMPLES) return true;
+    if (!this.#missed.covers(timeoutMs, nowMs)) return true;
     // The margin covers the reply's trip back, a save, and handlers that are slower than average.
-    const marginMs = timeoutMs * (isOverloaded ? 0.15 : 0.06);
-    const neededMs = 1.25 * this.#itemMs * parallel + marginMs;
+    const neededMs = 1.25 * this.#itemMs * parallel + 0.15 * timeoutMs;
     // A call that has barely waited always starts, so that a stale estimate corrects itself.
-    // Until a call has been late, the estimate refuses only calls that are about to time out.
-    if (leftMs >= Math.min(neededMs, timeoutMs * (isOverloaded ? 0.9 : 0.1))) return true;
-    this.#markOverloaded(call, nowMs);
+    if (expiresAtMs - nowMs >= Math.min(neededMs, 0.9 * timeoutMs)) return true;
+    this.#missed.record(call, nowMs);
     return false;
   }
 
   /** Records that the caller of a queued call gave up. This indicates overload only if it happened at the call's timeout. */
   expired(call: CallDeadline, nowMs: number): void {
-    if (call.expiresAtMs - nowMs < call.timeoutMs / 10) this.#markOverloaded(call, nowMs);
+    if (call.expiresAtMs - nowMs < call.timeoutMs * TIMED_OUT_FRACTION) this.#missed.record(call, nowMs);
   }
 
+  /** True if the queue is overloaded for any calls. */
   isOverloadedAt(nowMs: number): boolean {
-    return nowMs < this.#overloadedUntilMs;
+    return this.#missed.covers(0, nowMs);
   }
 
-  #markOverloaded({ timeoutMs }: CallDeadline, nowMs: number): void {
-    if (nowMs >= this.#overloadedUntilMs) this.#missedTimeoutMs = 0;
-    this.#missedTimeoutMs = Math.max(this.#missedTimeoutMs, timeoutMs);
-    this.#overloadedUntilMs = Math.max(this.#overloadedUntilMs, nowMs + timeoutMs);
+  /** The estimated wait behind this many items. */
+  waitMs(items: number): number {
+    return items * this.#itemMs;
   }
 
   get #itemMs(): number {
     return Math.min(this.#lastMs, this.#previousMs);
-  }
-
-  #isOverloaded({ timeoutMs }: CallDeadline, nowMs: number): boolean {
-    return nowMs < this.#overloadedUntilMs && timeoutMs <= 1.5 * this.#missedTimeoutMs;
   }
 }

@@ -1,3 +1,4 @@
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { InvariantError, LimitExceededError } from "../kernel/errors.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
@@ -6,6 +7,7 @@ import { Value } from "../kernel/value.ts";
 import type { Answer, NodeEffect, NodeInput, NodeMachinePort, RequestId } from "../machine/types.ts";
 import type { Registration } from "../resolve/types.ts";
 import type { LimitErrorCache } from "./limit-error-cache.ts";
+import { MissedDeadlines } from "./missed-deadlines.ts";
 import type { Pump } from "./pump.ts";
 import { type Queueable, REQUEST_WEIGHT, type RequestQueue } from "./request-queue.ts";
 import { WAIT_BYTES, Wait, type WaitOptions, type Waits } from "./waits.ts";
@@ -17,10 +19,10 @@ type SuccessAnswer = Exclude<Answer, { kind: "error" }>;
 const QUEUED_BYTES = 768;
 const STARTED_BYTES = 1_024;
 
-/** A command is refused if it would be queued for more than this fraction of its timeout. */
+/** While the queue is overloaded, a command is refused if it would be queued for more than this fraction of its timeout. */
 const MAX_QUEUED_FRACTION = 1 / 3;
 
-/** A queued command starts only if it has this fraction of its timeout left, or this many milliseconds, whichever is less. */
+/** A queued command then starts only if it has this fraction of its timeout left, or this many milliseconds, whichever is less. */
 const MIN_REMAINING = { part: 1 / 4, ms: 2_000 } as const;
 
 /** The fraction of `limits.pendingBytes` that is reserved for calls, so that a burst of name operations cannot use it. */
@@ -46,6 +48,8 @@ class Request extends Wait<SuccessAnswer> implements Queueable {
   readonly #input: NodeInput;
   readonly #timeoutMs: number;
   #hasBegun = false;
+  /** True if the request was queued for so long that little of its time was left. */
+  #isLate = false;
 
   constructor(context: RequestContext, id: RequestId, options: WaitOptions, input: NodeInput) {
     super(context.waits, options);
@@ -65,14 +69,19 @@ class Request extends Wait<SuccessAnswer> implements Queueable {
   }
 
   dequeued(nowMs: number): void {
-    const isLate = this.dueAtMs - nowMs < Math.min(MIN_REMAINING.ms, this.#timeoutMs * MIN_REMAINING.part);
-    if (isLate && this.weight > 0) this.expire();
+    const neededMs = Math.min(MIN_REMAINING.ms, this.#timeoutMs * MIN_REMAINING.part);
+    this.#isLate = this.weight > 0 && this.dueAtMs - nowMs < neededMs;
+    if (this.#isLate && this.#context.missed.covers(this.#timeoutMs, nowMs)) this.expire();
     else this.begin();
   }
 
   override expire(): void {
-    if (this.#hasBegun || this.weight === 0) super.expire();
-    else this.reject(this.#context.tooSlow());
+    const { clock, missed, tooSlow } = this.#context;
+    const isQueued = !this.#hasBegun && this.weight > 0;
+    if (isQueued || this.#isLate)
+      missed.record({ expiresAtMs: this.dueAtMs, timeoutMs: this.#timeoutMs }, monotonicNow(clock));
+    if (isQueued) this.reject(tooSlow());
+    else super.expire();
   }
 
   protected override onSettled(): void {
@@ -90,6 +99,7 @@ class Request extends Wait<SuccessAnswer> implements Queueable {
 }
 
 interface RequestOptions {
+  readonly clock: Clock;
   readonly waits: Waits;
   readonly machine: NodeMachinePort;
   readonly pump: Pump<NodeInput, NodeEffect>;
@@ -100,6 +110,7 @@ interface RequestOptions {
 
 interface RequestContext extends RequestOptions {
   readonly open: HashTable<RequestId, Request>;
+  readonly missed: MissedDeadlines;
   tooSlow(): LimitExceededError;
 }
 
@@ -112,20 +123,24 @@ export class MachineRequests {
   constructor(options: RequestOptions) {
     const make = () => new LimitExceededError("registerMs", options.registerMs, TOO_SLOW);
     const tooSlow = () => options.limitErrors.error("registerMs", make);
-    this.#context = { ...options, open: new HashTable(), tooSlow };
+    this.#context = { ...options, open: new HashTable(), missed: new MissedDeadlines(), tooSlow };
   }
 
   /**
    * Returns a rejected promise if no more requests are allowed now. It is cheap, so callers check before they encode anything.
    *
-   * @param queued the options of a command, which is also refused if the queue is too long for its timeout
+   * @param queued the options of a command, which is also refused if the queue is overloaded and too long for its timeout
    */
   rejectIfFull(queued?: WaitOptions): Promise<never> | undefined {
-    const { queue, limitErrors, waits } = this.#context;
-    if (!waits.hasRoom(waits.budget.allowed * RESERVED_FRACTION + WAIT_BYTES))
+    const { clock, limitErrors, missed, queue, waits } = this.#context;
+    if (!waits.hasRoom(WAIT_BYTES, 1 - RESERVED_FRACTION))
       return this.#rejected(limitErrors.error("waits", () => waits.limitError()));
     if (queued === undefined || queue.expectedWaitMs <= queued.timeoutMs * MAX_QUEUED_FRACTION)
       return undefined;
+    const { timeoutMs } = queued;
+    const nowMs = monotonicNow(clock);
+    if (!missed.covers(timeoutMs, nowMs)) return undefined;
+    missed.record({ expiresAtMs: nowMs + timeoutMs, timeoutMs }, nowMs);
     return this.#rejected(this.#context.tooSlow());
   }
 

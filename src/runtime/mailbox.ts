@@ -1,5 +1,5 @@
 import { BoundedQueue } from "../kernel/bounded-queue.ts";
-import type { ByteBudget } from "../kernel/byte-budget.ts";
+import type { ByteBudget, MemoryLimit } from "../kernel/byte-budget.ts";
 import { Delivery } from "./delivery.ts";
 
 /** A placeholder for a call that has expired in the middle of the queue. */
@@ -44,24 +44,25 @@ export class Mailbox {
   }
 
   /** Fast path for most messages: true if the mailbox uses less than a sixteenth of each limit, and the node less than half. */
-  hasAmpleRoom({ bytes }: Delivery, mailboxBytes: number): boolean {
-    const { allowed, used } = this.#inbound;
+  hasAmpleRoom({ bytes }: Delivery, mailboxBytes: MemoryLimit): boolean {
+    const inbound = this.#inbound;
     return (
       this.#queue.length * 16 < this.#queue.capacity &&
-      (this.queuedBytes + bytes) * 16 < mailboxBytes &&
-      used + bytes < allowed / 2
+      (this.queuedBytes + bytes) * 16 < mailboxBytes.bytes &&
+      inbound.used + bytes < inbound.bytes / 2
     );
   }
 
   /** Returns the limit that this message would exceed, if any. */
   limitReached(
     { bytes }: Delivery,
-    mailboxBytes: number,
+    mailboxBytes: MemoryLimit,
   ): "mailbox" | "mailboxBytes" | "inboundBytes" | undefined {
     if (this.#queue.length === this.#queue.capacity) return "mailbox";
-    if (this.queuedBytes + bytes > mailboxBytes && this.queuedBytes > 0) return "mailboxBytes";
+    if (!mailboxBytes.allows(this.queuedBytes + bytes) && this.queuedBytes > 0) return "mailboxBytes";
     // A process may hold at most twice the free memory. So any number of slow processes still leave room for those that keep up.
-    const freeBytes = this.#inbound.allowed - this.#inbound.used;
+    const { used } = this.#inbound;
+    const freeBytes = this.#inbound.allowedAt(used + bytes) - used;
     const fits = this.#heldBytes === 0 ? freeBytes > 0 : this.#heldBytes + bytes <= 2 * freeBytes;
     return fits ? undefined : "inboundBytes";
   }

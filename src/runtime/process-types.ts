@@ -1,5 +1,5 @@
 import type { Notice } from "../global/types.ts";
-import type { ByteBudget } from "../kernel/byte-budget.ts";
+import type { ByteBudget, MemoryLimit } from "../kernel/byte-budget.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { CallbackName, Callbacks } from "./callbacks.ts";
 import type { Delivery } from "./delivery.ts";
@@ -25,7 +25,7 @@ export interface ProcessSettings {
 export interface ProcessHost<P> {
   readonly runQueue: RunQueue;
   readonly inbound: ByteBudget;
-  readonly mailboxBytes: number;
+  readonly mailboxBytes: MemoryLimit;
   readonly callbacks: Callbacks;
   nowMs(): number;
   after(delayMs: number, run: () => void): void;

@@ -274,7 +274,8 @@ export class LocalProcess implements Process, Runnable {
     if (mailbox.first?.reply?.isAbandoned(this.#host.nowMs()) === true) this.#removeExpired(mailbox);
     const limit = mailbox.limitReached(delivery, mailboxBytes);
     if (limit === undefined) return true;
-    const allowed = { mailbox: this.#settings.mailbox, mailboxBytes, inboundBytes: inbound.allowed }[limit];
+    const allowed =
+      limit === "mailbox" ? this.#settings.mailbox : { mailboxBytes, inboundBytes: inbound }[limit].bytes;
     mailbox.noteDropped();
     delivery.reply?.fail({ cause: "mailboxFull", limit, allowed });
     this.#host.mailboxFull(this, limit, allowed, delivery);
@@ -288,6 +289,7 @@ export class LocalProcess implements Process, Runnable {
     const { calls, length } = mailbox;
     const isBusy = length > 0 || this.#handling >= this.#settings.concurrency;
     if (isBusy) this.#shedder ??= new LoadShedder();
+    if (length === 0) this.#shedder?.filled(this.#host.nowMs());
     const isAdmitted =
       this.#host.runQueue.admits(reply) &&
       (!isBusy || this.#shedder?.admits(reply, this.#host.nowMs(), calls, length - calls) === true);
@@ -304,7 +306,10 @@ export class LocalProcess implements Process, Runnable {
     let mayBegin = !this.#expire(reply, nowMs);
     if (mayBegin && !this.isInternal) {
       mayBegin = shedder?.mayBegin(reply, nowMs, parallel) !== false && this.#host.runQueue.mayBegin(reply);
-      if (!mayBegin) this.#shed(reply);
+      if (!mayBegin) {
+        this.#host.runQueue.skipped(reply);
+        this.#shed(reply);
+      }
     }
     if (mayBegin || mailbox.calls === 0) this.#measure(mailbox, nowMs);
     return mayBegin;
@@ -325,6 +330,7 @@ export class LocalProcess implements Process, Runnable {
   #expire(reply: ReplyTo, nowMs: number): boolean {
     if (reply.begin(nowMs)) return false;
     this.#shedder?.expired(reply, nowMs);
+    this.#host.runQueue.skipped(reply);
     this.#host.expired();
     return true;
   }

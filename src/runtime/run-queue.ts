@@ -1,7 +1,8 @@
 import { BoundedQueue } from "../kernel/bounded-queue.ts";
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { inEmptyContext } from "../kernel/user-code.ts";
-import { type CallDeadline, LoadShedder } from "./load-shedder.ts";
+import { LoadShedder } from "./load-shedder.ts";
+import type { CallDeadline } from "./missed-deadlines.ts";
 
 /** A process, an object or a single task that has callbacks to run. */
 export interface Runnable {
@@ -223,6 +224,13 @@ export class RunQueue {
     return mayBegin;
   }
 
+  /** Records that a call has left its queue without starting. A timeout counts against the CPU if that explains much of the wait. */
+  skipped(call: CallDeadline): void {
+    if (!this.#isBacklogged) return;
+    this.#hasBegun ??= false;
+    if (this.#shedder.waitMs(this.#waiting) > call.timeoutMs / 4) this.#shedder.expired(call, this.#now());
+  }
+
   /** Runs a function at the end of this turn, after all of the turn's messages have arrived. */
   atEndOfTurn(run: () => void): void {
     this.#atEndOfTurn.push(run);
@@ -241,6 +249,7 @@ export class RunQueue {
   renew(): void {
     this.#budget.renew();
     if (this.#waiting === 0) return;
+    if (!this.#isBacklogged) this.#shedder.filled(this.#now());
     this.#isBacklogged = true;
     this.#scheduleTurn();
   }

@@ -176,8 +176,8 @@ export class Waits {
     if (!this.hasRoom(bytes)) throw this.limitError();
   }
 
-  hasRoom(bytes = WAIT_BYTES): boolean {
-    return !this.#isFull && this.budget.hasRoom(bytes);
+  hasRoom(bytes = WAIT_BYTES, share = 1): boolean {
+    return !this.#isFull && this.budget.hasRoom(bytes, share);
   }
 
   /** Returns the error for the limit that has been reached. */

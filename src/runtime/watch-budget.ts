@@ -1,6 +1,7 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { EvictingBudget } from "../kernel/evicting-budget.ts";
 import { memoryOfEvent } from "../kernel/memory-estimate.ts";
+import type { MemoryGauge } from "../kernel/memory-gauge.ts";
 import { TimeBudget } from "./run-queue.ts";
 import { deferred } from "./waits.ts";
 
@@ -20,8 +21,8 @@ export class WatchBudget extends EvictingBudget {
   readonly #time: TimeBudget;
   #nextTurn: Promise<void> | undefined;
 
-  constructor(watchBytes: number, clock: Clock) {
-    super("watchBytes", watchBytes);
+  constructor(watchBytes: number, clock: Clock, gauge?: MemoryGauge) {
+    super("watchBytes", watchBytes, gauge);
     this.#time = new TimeBudget(
       () => monotonicNow(clock),
       () => {

@@ -9,8 +9,8 @@ const UNITS: ReadonlyMap<string, number> = new Map([
 /** The settings of a table of the docs whose rows begin with a name and a number. */
 export function defaultsIn(text: string): Record<string, number> {
   const rows = text.matchAll(/^\| `(\w+)` \| ([\d,]+)( \w+)? \|/gm);
-  const shares = text.matchAll(/^\| `(\w+)` \| 1\/(\d+) of the heap \|/gm);
   const unset = text.matchAll(/^\| `(\w+)` \| none \|/gm);
+  const shares = text.matchAll(/^\| `(\w+)` \| 1\/(\d+) of the heap (?:\+ )?\|/gm);
   return Object.fromEntries([
     ...[...unset].map(([, name]) => [name, 0]),
     ...[...rows].map(([, name = "", digits = "", unit = ""]) => [

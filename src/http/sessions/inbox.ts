@@ -151,7 +151,7 @@ export class Inbox {
     const { budget, shareBytes } = this.#shared;
     while (
       this.#bytes > shareBytes &&
-      budget.used > budget.allowed / 2 &&
+      budget.used > budget.bytes / 2 &&
       this.#events[0]?.isEssential !== true
     )
       this.#dropOldest();

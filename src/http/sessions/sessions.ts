@@ -2,6 +2,7 @@ import { ByteBudget } from "../../kernel/byte-budget.ts";
 import type { Clock } from "../../kernel/clock.ts";
 import { LimitExceededError } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
+import type { MemoryGauge } from "../../kernel/memory-gauge.ts";
 import type { Random } from "../../kernel/random.ts";
 import type { ClusterNode, Scope } from "../../node/types.ts";
 import type { ServiceLimits } from "../limits.ts";
@@ -18,6 +19,8 @@ interface SessionsOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly limits: ServiceLimits;
+  /** Given if `limits.totalInboxBytes` is the default. */
+  readonly gauge?: MemoryGauge | undefined;
   readonly internals: Internals;
   /** The pid at which other servers of the cluster reach this service. */
   readonly home: Pid;
@@ -37,7 +40,7 @@ export class Sessions {
     this.#options = options;
     const { sessions, totalInboxBytes } = options.limits;
     this.#inboxBudget = {
-      budget: new ByteBudget("totalInboxBytes", totalInboxBytes),
+      budget: new ByteBudget("totalInboxBytes", totalInboxBytes, options.gauge),
       shareBytes: totalInboxBytes / sessions,
     };
   }

@@ -165,6 +165,10 @@ export class Leases implements LeaseHost, CommandTable {
     return this.#release([lease], "The lease was released.");
   }
 
+  isHolder(pid: Pid): boolean {
+    return this.#byPid.get(pid).size > 0;
+  }
+
   /** Releases the process's leases immediately, and cancels its pending registrations. */
   processExited(pid: Pid): void {
     this.#abandon([...this.#requestsByPid.get(pid)]);

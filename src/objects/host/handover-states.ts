@@ -61,12 +61,18 @@ export class HandoverStates {
     return shardStates.flatMap(([text, { records }]) => records.map((record) => [text, record] as const));
   }
 
-  /** Removes the states that arrived at or before `beforeMs`. */
-  expire(beforeMs: number, isKept: (shard: number) => boolean): void {
+  /** Removes the states that arrived at or before `beforeMs`, and returns their number. */
+  expire(beforeMs: number, isKept: (shard: number) => boolean): number {
+    let expired = 0;
     for (const [shard, shardStates] of this.#shards) {
       if (isKept(shard)) continue;
-      for (const [text, { atMs }] of shardStates) if (atMs <= beforeMs) this.delete(shard, text);
+      for (const [text, { atMs }] of shardStates) {
+        if (atMs > beforeMs) continue;
+        this.delete(shard, text);
+        expired += 1;
+      }
     }
+    return expired;
   }
 
   clear(): void {

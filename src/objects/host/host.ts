@@ -145,6 +145,10 @@ export class TypeHost
     }
   }
 
+  get type(): string {
+    return this.#settings.type;
+  }
+
   get owned(): readonly number[] {
     return this.#ownership.owned;
   }

@@ -56,6 +56,7 @@ export class IncomingCall implements PendingRequest, Turn {
   /** Resolves with the reply, or rejects with the error that the call threw. */
   readonly answered: Promise<HostReply | Envelope<HostReply>>;
   readonly span: Span | undefined;
+  isHeld = false;
   readonly #metrics: TypeMetrics;
   /** When the call arrived. For a watch, when its read began: the wait for a change is not latency. */
   #sinceMs: number;
@@ -108,6 +109,11 @@ export class IncomingCall implements PendingRequest, Turn {
 
   get bytes(): number {
     return this.#args.length;
+  }
+
+  /** True until the call starts or is replied to. */
+  get isWaiting(): boolean {
+    return this.#phase === "waiting";
   }
 
   perform(activation: Activation): void {
@@ -258,6 +264,7 @@ export class IncomingCall implements PendingRequest, Turn {
   /** Runs a read that had to wait in the run queue. */
   #readLater(activation: Activation): void {
     const { caller } = this;
+    if (caller !== undefined && !this.isAwaited()) this.#cluster.runQueue.skipped(caller);
     if (!this.isAwaited() || (caller !== undefined && !this.#cluster.runQueue.mayBegin(caller)))
       this.refuse(timeoutRefusal(this));
     else if (activation.isCurrent && !activation.state.isDeleted) this.#read(activation);

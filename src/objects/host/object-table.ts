@@ -1,4 +1,4 @@
-import { type Cancel, monotonicNow } from "../../kernel/clock.ts";
+import { monotonicNow } from "../../kernel/clock.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import type { FailingObject } from "../host-report.ts";
 import { type CallLink, FULL, type HostReply, NOT_OWNER, NOT_STARTED } from "../messages.ts";
@@ -19,15 +19,13 @@ import { timeoutRefusal } from "./activation/turn-backlog.ts";
 import { AlarmStarts } from "./alarm-starts.ts";
 import { FailedStarts } from "./failed-starts.ts";
 import { type HandoverRecords, HandoverStates } from "./handover-states.ts";
+import { IdleSweeper } from "./idle-sweeper.ts";
 import { IncomingCall } from "./incoming-call.ts";
 import { mergeState } from "./merge-state.ts";
 import { type PendingRequest, StartingObject } from "./starting-object.ts";
 import { StateChange } from "./states/state-change.ts";
 import { StoreAdmission } from "./store-admission.ts";
 import type { StoreProbe } from "./store-probe.ts";
-
-/** The search for idle objects is spread over this many steps, so that thousands do not stop at once. */
-const SWEEPS = 32;
 
 /** An object that is running or starting. */
 export type Slot = Activation | StartingObject;
@@ -39,6 +37,7 @@ export interface ObjectTableHost extends ActivationHost<Activation> {
   isWithdrawn(shard: number): boolean;
   accepts(shard: number, chain: readonly CallLink[]): boolean;
   tokenOf(shard: number): bigint | undefined;
+  readonly type: string;
   readonly maxObjects: number;
   readonly storeProbe: StoreProbe | undefined;
 }
@@ -55,8 +54,7 @@ export class ObjectTable {
   readonly #admission: StoreAdmission | undefined;
   #size = 0;
   #active = 0;
-  #cancelSweep: Cancel | undefined;
-  #sweepOffset = 0;
+  readonly #sweeper: IdleSweeper;
 
   constructor(host: ObjectTableHost) {
     this.#host = host;
@@ -67,8 +65,11 @@ export class ObjectTable {
       deliver: (id, request) => this.deliver(id, request),
     });
     this.#handed = new HandoverStates(host.cluster.memory);
+    this.#sweeper = new IdleSweeper(host, this);
     this.#loader = host.store && new Loader(host.cluster, host.store);
-    this.#admission = host.store && new StoreAdmission(host.store, host.cluster.clock, host.definition.calls);
+    this.#admission =
+      host.store &&
+      new StoreAdmission(host.store, host.cluster.clock, host.definition.calls, (id) => this.slotOf(id));
   }
 
   get size(): number {
@@ -102,7 +103,7 @@ export class ObjectTable {
     const text = textOfKey(id.key);
     const found = this.#shards[id.shard]?.get(text);
     // A starting object is already in the store's queue. Its calls go through admission control once it is running.
-    if (!(found instanceof StartingObject) && this.#admission?.refuses(request, found) === true) return;
+    if (!(found instanceof StartingObject) && this.#admission?.refuses(id, request, found) === true) return;
     if (found instanceof Activation) request.perform(found);
     else if (found === undefined && request instanceof StateChange) this.#change(id, text, request);
     else if (found === undefined) this.#begin(id, text, request);
@@ -144,7 +145,7 @@ export class ObjectTable {
     }
     const before = this.#host.definition.merge === undefined ? [] : this.#handed.get(id.shard, text);
     this.#handed.set(id.shard, text, [...before, record], monotonicNow(this.#host.cluster.clock));
-    this.#sweepLater();
+    this.#sweeper.start();
   }
 
   /**
@@ -233,13 +234,13 @@ export class ObjectTable {
 
   /** Stops all objects of a shard, so that their next calls reload them from the store. */
   reload(shard: number): void {
-    for (const activation of this.#activationsIn(shard)) void this.end(activation, "moved");
+    for (const activation of this.activationsIn(shard)) void this.end(activation, "moved");
     for (const id of this.#alarmStarts.cancelTimers(shard)) this.wake(id);
   }
 
   /** Aborts `self.signal` of all objects in a shard. */
   abort(shard: number): void {
-    for (const activation of this.#activationsIn(shard)) activation.abort();
+    for (const activation of this.activationsIn(shard)) activation.abort();
   }
 
   /** Stops all objects immediately, because the node has stopped. */
@@ -252,11 +253,11 @@ export class ObjectTable {
     this.#alarmStarts.close();
     this.#size = 0;
     this.#active = 0;
-    this.#cancelSweep?.();
+    this.#sweeper.stop();
   }
 
   *[Symbol.iterator](): IterableIterator<Activation> {
-    for (let shard = 0; shard < SHARDS; shard += 1) yield* this.#activationsIn(shard);
+    for (let shard = 0; shard < SHARDS; shard += 1) yield* this.activationsIn(shard);
   }
 
   #countStop(): void {
@@ -264,7 +265,7 @@ export class ObjectTable {
     this.#host.cluster.counts.ends += 1;
   }
 
-  #activationsIn(shard: number): readonly Activation[] {
+  activationsIn(shard: number): readonly Activation[] {
     return this.slotsOf(shard).filter((slot): slot is Activation => slot instanceof Activation);
   }
 
@@ -289,7 +290,7 @@ export class ObjectTable {
     const objects = this.#shards[id.shard] ?? new Map<string, Slot>();
     this.#shards[id.shard] = objects;
     objects.set(text, starting);
-    this.#sweepLater();
+    this.#sweeper.start();
     return starting;
   }
 
@@ -324,9 +325,8 @@ export class ObjectTable {
       const token = this.#host.tokenOf(id.shard);
       const claimed = await this.#claim(id, text, token, starting);
       const isWanted = (): boolean => this.#shards[id.shard]?.get(text) === starting;
-      const loaded =
-        claimed && claimed !== "full" && isWanted() && (await this.#load(starting, claimed.record));
-      if (claimed === "full" || (claimed && loaded && !this.#fits(claimed, loaded))) {
+      const loaded = claimed && isWanted() && (await this.#load(starting, claimed.record));
+      if (starting.noRoom !== undefined || (claimed && loaded && !this.#fits(claimed, loaded))) {
         refusal = this.#host.cluster.memory.refusal;
         this.#host.cluster.counts.refusedStarts += 1;
       } else if (claimed === undefined || !loaded || !isWanted()) refusal = [NOT_OWNER, id.shard];
@@ -373,7 +373,7 @@ export class ObjectTable {
     }
     for (const request of starting.turns.splice(0)) {
       if (activation === undefined) request.refuse(refusal ?? [NOT_OWNER, id.shard]);
-      else if (this.#admission?.refuses(request, activation, true) !== true) request.perform(activation);
+      else if (this.#admission?.refuses(id, request, activation, true) !== true) request.perform(activation);
     }
   }
 
@@ -411,7 +411,7 @@ export class ObjectTable {
     text: string,
     token: bigint | undefined,
     starting: StartingObject,
-  ): Promise<Claimed | "full" | undefined> {
+  ): Promise<Claimed | undefined> {
     if (this.#loader === undefined) {
       // Yield once: if a call was waiting for the shard, the handed-over state is delivered right after that call.
       await Promise.resolve();
@@ -422,6 +422,10 @@ export class ObjectTable {
       const loading = this.#loader.load(id, token, {
         span: this.#host.observer.startLoad(id),
         isAwaited: () => starting.turns.some((request) => request.isAwaited()),
+        mayBorrow: () => starting.mayBorrow(this.#host.definition.onStop !== undefined),
+        onFull: (isFull) => {
+          starting.noRoom = isFull ? this.#host.cluster.memory.refusal : undefined;
+        },
         onFailed: (error) => {
           starting.failure = error;
           this.#host.storeProbe?.onLoadFailed(error);
@@ -431,8 +435,8 @@ export class ObjectTable {
         },
       });
       const claimed = await loading;
-      if (typeof claimed === "object") this.#host.storeProbe?.onLoaded();
-      if (claimed === "full" || claimed?.record === undefined) return claimed;
+      if (claimed !== undefined) this.#host.storeProbe?.onLoaded();
+      if (claimed?.record === undefined) return claimed;
       return { turn: claimed.turn, record: ownCopy(claimed.record) };
     } finally {
       this.#alarmStarts.loaded(text);
@@ -443,31 +447,6 @@ export class ObjectTable {
   #fits(claimed: Claimed, loaded: LoadedState): boolean {
     if (this.#host.store !== undefined || claimed.record !== undefined) return true;
     return this.#host.cluster.memory.fitsStoreless("storelessStart", OBJECT_BYTES + loaded.state.length);
-  }
-
-  #sweepLater(): void {
-    if (this.#cancelSweep !== undefined) return;
-    const { idleMs = 60_000 } = this.#host.definition;
-    const everyMs = Math.min(idleMs / SWEEPS, 60_000);
-    this.#cancelSweep = this.#host.cluster.clock.after(Math.max(10, everyMs), () => {
-      this.#cancelSweep = undefined;
-      this.#sweep(idleMs);
-      if (this.#size > 0 || !this.#handed.isEmpty) this.#sweepLater();
-    });
-  }
-
-  #sweep(idleMs: number): void {
-    const beforeMs = monotonicNow(this.#host.cluster.clock) - idleMs;
-    for (let shard = this.#sweepOffset; shard < SHARDS; shard += SWEEPS)
-      for (const activation of this.#activationsIn(shard)) {
-        // Without a store the alarm would be lost with the object.
-        const isFar = this.#host.store !== undefined && !activation.alarm.isNear;
-        const isNeeded = activation.hasOnAlarm && activation.alarm.atMs !== undefined && !isFar;
-        if (activation.usedAtMs <= beforeMs && activation.isIdle && !isNeeded)
-          void this.end(activation, "idle");
-      }
-    this.#sweepOffset = (this.#sweepOffset + 1) % SWEEPS;
-    this.#handed.expire(beforeMs, (shard) => this.#host.isClosing(shard));
   }
 }
 

@@ -7,9 +7,9 @@ import {
   type QueuedCall,
   type WaitGraphNode,
 } from "../deadlock-detector.ts";
-import { NOT_STARTED } from "../messages.ts";
+import { type HostReply, NOT_STARTED } from "../messages.ts";
 import type { ObjectId } from "../store.ts";
-import { callbackName } from "../turn.ts";
+import { callbackName, isForOnStop } from "../turn.ts";
 import type { Activation } from "./activation/activation.ts";
 
 /**
@@ -18,6 +18,9 @@ import type { Activation } from "./activation/activation.ts";
  */
 const REPLY_MARGIN_MS = 500;
 const REPLY_MARGIN_SHARE = 0.2;
+
+/** After waiting for memory this long, a start may be one that an `onStop` needs without saying so. */
+const BORROW_AFTER_MS = 250;
 
 /** Returns the latest time to reply to a caller that times out at `expiresAtMs`, on the monotonic clock. */
 export function replyDeadline(expiresAtMs: number, nowMs: number): number {
@@ -46,6 +49,8 @@ export class StartingObject implements WaitGraphNode {
   completion: Promise<void> = Promise.resolve();
   /** The store's last error while loading the object. */
   failure: unknown;
+  /** Set while the start waits for memory: the reply for callers that cannot wait any longer. */
+  noRoom: HostReply | undefined;
   /** Set while `onStart` runs. */
   activation: Activation | undefined;
   readonly #clock: Clock;
@@ -54,6 +59,7 @@ export class StartingObject implements WaitGraphNode {
   #deadlocks: DeadlockDetector | undefined;
   #nextExpiryMs = Number.POSITIVE_INFINITY;
   #cancel: Cancel | undefined;
+  #fullSinceMs: number | undefined;
 
   constructor(id: ObjectId, clock: Clock, probe: CycleProbe) {
     this.id = id;
@@ -71,6 +77,16 @@ export class StartingObject implements WaitGraphNode {
 
   settled(): Promise<void> {
     return this.completion;
+  }
+
+  /**
+   * True if a stopping object may be waiting for this start. A call through `node.object()` does not tell who makes it. Such calls
+   * borrow only for types without an `onStop`, because only those are sure to return the memory at once.
+   */
+  mayBorrow(hasOnStop: boolean): boolean {
+    if (this.turns.some(isForOnStop)) return true;
+    this.#fullSinceMs ??= this.#nowMs;
+    return !hasOnStop && this.#nowMs - this.#fullSinceMs >= BORROW_AFTER_MS;
   }
 
   /** Records which hook of the definition the start is waiting for, now that the store has replied. */
@@ -107,7 +123,7 @@ export class StartingObject implements WaitGraphNode {
     const cause = hook === undefined ? (this.failure ?? slow) : slow;
     for (const request of this.turns.splice(0)) {
       if (request.answerByMs !== undefined && request.answerByMs <= nowMs)
-        request.refuse([NOT_STARTED, cause]);
+        request.refuse(this.noRoom ?? [NOT_STARTED, cause]);
       else this.add(request);
     }
   }

@@ -4,10 +4,11 @@ import type { NameLimits } from "../../../src/global/context.ts";
 import type { NameCommand } from "../../../src/global/local-commands.ts";
 import type { NameMessage } from "../../../src/global/messages.ts";
 import type { NameAnswer, NameEvent, Notice } from "../../../src/global/types.ts";
+import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import type { ExitReason } from "../../../src/kernel/exit-reason.ts";
 import { HybridClock } from "../../../src/kernel/hlc.ts";
 import { makePid, type NodeId, type Pid, serialOfPid } from "../../../src/kernel/ids.ts";
-import { type MemoryLimits, ScopeBudgets } from "../../../src/machine/budgets.ts";
+import { ScopeBudgets } from "../../../src/machine/budgets.ts";
 import type { ClusterMessage } from "../../../src/machine/protocol.ts";
 import { type ScopeEffect, ScopeMachine } from "../../../src/machine/scope-machine.ts";
 import type { Clash } from "../../../src/resolve/types.ts";
@@ -16,7 +17,9 @@ import { metaOf } from "./entries.ts";
 export const ARBITER_TIMEOUT_MS = 3_000;
 export const RESOLVER_MS = 5_000;
 
-export interface NodeOptions extends Partial<NameLimits>, MemoryLimits {
+export interface NodeOptions extends Partial<NameLimits> {
+  readonly tableBytes?: number;
+  readonly inboundBytes?: number;
   readonly scope?: string;
 }
 
@@ -75,7 +78,10 @@ export class NameNode {
   ) {
     const clock = new HybridClock();
     this.#network = network;
-    this.budgets = new ScopeBudgets(options);
+    this.budgets = new ScopeBudgets({
+      tables: new ByteBudget("tableBytes", options.tableBytes ?? Number.POSITIVE_INFINITY),
+      served: new ByteBudget("inboundBytes", options.inboundBytes ?? Number.POSITIVE_INFINITY),
+    });
     this.scope = new ScopeMachine(options.scope ?? "default", {
       node: {
         self: id,

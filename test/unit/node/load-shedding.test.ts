@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { type ClusterNode, defineObject, LimitExceededError } from "../../../src/index.ts";
 import { pause } from "../../../src/kernel/clock.ts";
+import { fraction, SeededRandom } from "../../../src/kernel/random.ts";
 import { BusyClock } from "../../support/busy-clock.ts";
 import { Shells } from "../../support/shells.ts";
 import { useShortStacks } from "../short-stacks.ts";
@@ -73,14 +74,14 @@ describe.each([3, 10])("at %i times its capacity", (load) => {
     ["an object with reads that use the CPU", objects(1, "read"), 20, 50, true],
   ])("%s keeps answering, and refuses the rest early", async (name, callee, costMs, perSecond, usesCpu) => {
     const { begun, ended, send, server, shells } = await setUp(callee, () => costMs, usesCpu);
-    for (let tick = 0; tick < 125; tick += 1) {
+    for (let tick = 0; tick < 150; tick += 1) {
       void send((load * perSecond) / 25, 1_000);
       await shells.run(40);
     }
     await shells.run(2_000);
-    const steady = ended.filter(({ atMs }) => atMs >= 3_000 && atMs < 5_000);
+    const steady = ended.filter(({ atMs }) => atMs >= 4_500 && atMs < 6_000);
     const failed = steady.filter(({ error }) => error !== undefined);
-    expect(steady.length - failed.length).toBeGreaterThanOrEqual(0.9 * 2 * perSecond);
+    expect(steady.length - failed.length).toBeGreaterThanOrEqual(0.9 * 1.5 * perSecond);
     expect(failed.filter(({ error }) => !isRefusal(error))).toEqual([]);
     expect(failed.filter(({ tookMs }) => tookMs < 100).length).toBeGreaterThan(0.7 * failed.length);
     const refused = ended.filter(({ error }) => isRefusal(error));
@@ -98,11 +99,34 @@ describe.each([
   ["a process", processes(1)],
   ["an object", objects(1)],
 ])("%s", (_name, callee) => {
-  test("refuses the rest of a burst before it times out", async () => {
-    const { ended, send, shells } = await setUp(callee, () => 40);
+  test("answers as much of a burst as fits, and never starts the rest", async () => {
+    const { begun, ended, send, shells } = await setUp(callee, () => 40);
     await shells.until(send(300, 5_000));
-    expect(ended.filter(({ error }) => error === undefined).length).toBeGreaterThan(115);
-    expect(ended.filter(({ error }) => error !== undefined && !isRefusal(error))).toEqual([]);
+    await shells.run(1_000);
+    expect(ended.filter(({ error }) => error === undefined)).toHaveLength(124);
+    expect(begun).toHaveLength(125);
+  });
+
+  test("refuses no patient call while impatient ones time out", async () => {
+    const { ended, send, shells } = await setUp(callee, () => 40);
+    const patient = new Set<number>();
+    for (let tick = 0; tick < 100; tick += 1) {
+      void send(4, 700);
+      patient.add(5 * tick + 4);
+      void send(1, 1_000);
+      await shells.run(60);
+    }
+    await shells.run(1_000);
+    expect(ended.filter(({ error }) => isRefusal(error)).length).toBeGreaterThan(200);
+    expect(ended.filter(({ error, number }) => patient.has(number) && error !== undefined)).toEqual([]);
+  });
+
+  test("after a burst that timed out, answers the next one up to the end of its timeout", async () => {
+    const { ended, send, shells } = await setUp(callee, () => 40);
+    await shells.until(send(50, 1_000));
+    await shells.run(300);
+    await shells.until(send(24, 1_000));
+    expect(ended.filter(({ error, number }) => number >= 50 && error !== undefined)).toEqual([]);
   });
 
   test.each([
@@ -160,6 +184,46 @@ describe.each([
   });
 });
 
+describe.each([
+  ["a process", processes(1), false],
+  ["a process with concurrency", processes(1, 3), false],
+  ["many processes that use the CPU", processes(30), true],
+  ["an object", objects(1), false],
+  ["many objects that use the CPU", objects(30), true],
+  ["an object with reads that use the CPU", objects(1, "read"), true],
+])("%s", (name, callee, usesCpu) => {
+  /** Bursts of instant, quick or slow calls. The seed decides their sizes, their mix and the pauses between them. */
+  async function play(seed: number, timeoutMs: number) {
+    const random = new SeededRandom(`${name} ${seed}`);
+    const upTo = (most: number) => Math.floor(fraction(random) * most);
+    const costs: number[] = [];
+    const { ended, send, shells } = await setUp(callee, (number) => costs[number] ?? 0, usesCpu);
+    const sent: Promise<unknown>[] = [];
+    for (let burst = 0; burst < 8; burst += 1) {
+      const [count, mostMs] = [
+        [12, 100],
+        [40, 10],
+        [100, 0],
+      ][upTo(3)] as [number, number];
+      const added = Array.from({ length: 1 + upTo(count) }, () => upTo(mostMs));
+      costs.push(...added);
+      sent.push(send(added.length, timeoutMs));
+      await shells.run(upTo(200));
+    }
+    await shells.until(Promise.all(sent));
+    return ended;
+  }
+
+  test.each([1, 2, 3, 4])("a workload in which no call is late has no refusal (seed %i)", async (seed) => {
+    // Nothing is shed with a timeout of an hour. The same calls then get barely more time than the slowest one took.
+    const slowestMs = Math.max(...(await play(seed, 3_600_000)).map(({ tookMs }) => tookMs));
+    // A busy clock runs ahead of the caller's by up to one turn.
+    const slackMs = usesCpu ? 120 : 1;
+    const ended = await play(seed, Math.ceil(slowestMs) + slackMs);
+    expect(ended.filter(({ error }) => error !== undefined)).toEqual([]);
+  });
+});
+
 test("calls behind a long queue of plain messages are refused at once", async () => {
   const flooded: Callee = (server, client, job) => {
     const { pid } = server.spawn(job);
@@ -167,9 +231,9 @@ test("calls behind a long queue of plain messages are refused at once", async ()
     return (number, timeoutMs) => client.call(pid, number, { timeoutMs });
   };
   const { ended, send, shells } = await setUp(flooded, () => 40);
-  for (let tick = 0; tick < 30; tick += 1) {
+  for (let tick = 0; tick < 45; tick += 1) {
     void send(1, 1_000);
     await shells.run(100);
   }
-  expect(ended.at(-1)).toMatchObject({ number: 29, error: { limit: "timeoutMs" } });
+  expect(ended.at(-1)).toMatchObject({ number: 44, error: { limit: "timeoutMs" } });
 });

@@ -206,22 +206,24 @@ describe("bursts of name operations", () => {
       await shells.until(a.names.register(`later ${index}`, pid, { meta: large(index) }));
   });
 
-  test("behind a node that hangs, the queue moves on and refuses what would be late", async () => {
+  test("behind a node that hangs, the queue moves on, and refuses at once after a request was late", async () => {
     const { shells, a, b } = await cluster();
     const [there, here] = [b.spawn().pid, a.spawn().pid];
     shells.network.pause("b");
     const register = (index: number) =>
       a.names.register(`n${index}`, there, {
         meta: large(index),
-        timeoutMs: index < 4 * AT_ONCE ? 2_000 : 600,
+        timeoutMs: index < 8 * AT_ONCE ? 4_000 : 600,
       });
-    const ended = outcomes(times(4 * AT_ONCE + 10, register));
+    const ended = outcomes(times(8 * AT_ONCE + 10, register));
     await shells.run(300);
-    await expect(a.names.register("hurried", here, { timeoutMs: 300 })).rejects.toMatchObject(
-      over("registerMs"),
-    );
+    const first = outcomes([a.names.register("first", here, { timeoutMs: 200 })]);
+    await shells.run(150);
+    expect(await Promise.race([first, "waiting"])).toBe("waiting");
+    expect(await shells.until(first, 60)).toEqual({ registerMs: 1 });
+    expect(await outcomes([a.names.register("second", here, { timeoutMs: 200 })])).toEqual({ registerMs: 1 });
     const patient = a.names.unregister("nobody");
-    expect(await shells.until(patient, 1_000)).toBe(false);
-    expect(await shells.until(ended)).toEqual({ TIMEOUT: 4 * AT_ONCE, registerMs: 10 });
+    expect(await shells.until(patient, 2_000)).toBe(false);
+    expect(await shells.until(ended)).toEqual({ TIMEOUT: 8 * AT_ONCE, registerMs: 10 });
   });
 });

@@ -2,13 +2,18 @@ import { describe, expect, test } from "vitest";
 import { BusClosedError, LimitExceededError } from "../../../src/kernel/errors.ts";
 import { AbortListeners } from "../../../src/runtime/abort-listeners.ts";
 import { EventStreams, type Watcher, WatchQuota } from "../../../src/runtime/event-streams.ts";
+import { WatchBudget } from "../../../src/runtime/watch-budget.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 /** A table that is one number, and the streams of those who watch it. */
 function setUp(options: { watchQueue?: number; watches?: number } = {}) {
   let value = 0;
   const interest: boolean[] = [];
-  const quota = new WatchQuota(new AbortListeners(), options.watches ?? 100, 1_000_000, new VirtualClock());
+  const quota = new WatchQuota(
+    new AbortListeners(),
+    options.watches ?? 100,
+    new WatchBudget(1_000_000, new VirtualClock()),
+  );
   const streams = new EventStreams<string>({
     quota,
     watchQueue: options.watchQueue ?? 3,

@@ -66,7 +66,7 @@ async function start(objectBytes = LIMIT) {
   const [Stored, Storeless] = [typeNamed("stored"), typeNamed("storeless")];
   const hosts = [node.host(Stored, { store }), node.host(Storeless)];
   const close = () => shells.until(Promise.all(hosts.map((host) => host.close())));
-  const stored = (key: number) => node.object(Stored, String(key));
+  const stored = (key: number, timeoutMs = 5_000) => node.object(Stored, String(key), { timeoutMs });
   const storeless = (key: number) => node.object(Storeless, String(key));
   const stats = () => node.stats().objects;
   return { shells, node, close, seen, loads, holdSaves, stored, storeless, stats, Storeless };
@@ -191,7 +191,7 @@ test("calls wait while effects or answers pile up behind a save, and then run in
   expect(stats().bytes).toBe(before);
 });
 
-test("unsaved changes that fill the node pause calls and refuse starts, until the store answers", async () => {
+test("unsaved changes that fill the node pause calls and hold starts back, until the store answers", async () => {
   const { holdSaves, seen, shells, stats, stored } = await start();
   for (const key of upTo(40)) await shells.until(stored(key).fill(0));
   const open = holdSaves();
@@ -200,13 +200,13 @@ test("unsaved changes that fill the node pause calls and refuse starts, until th
   await shells.run(100);
   expect(seen.runs).toBe(10);
   expect(stats().bytes).toBeLessThan(1.1 * LIMIT);
-  expect(await shells.until(failureOf(stored(40).size()), 1_100)).toMatchObject({
-    ...REFUSAL,
-    outcome: "none",
-  });
+  const [hurried, patient] = [stored(40, 2_000).size(), stored(41).size()];
+  expect(await shells.until(failureOf(hurried))).toMatchObject({ ...REFUSAL, outcome: "none" });
+  await shells.run(2_000);
   open();
   await shells.until(Promise.all(calls));
-  await shells.until(stored(40).size());
+  expect(await shells.until(patient)).toBe(0);
+  expect(stats().refusedStarts).toBe(1);
 });
 
 test("an idle object that was changed and read takes at most twice its state plus 2 KiB", async () => {

@@ -168,9 +168,24 @@ test("loads do not wait behind a burst of saves, nor calls that change nothing",
   store.behaviour = pool(1, 10);
   const saves = burst(1_000, 30_000);
   await shells.run(2_000);
-  const others = [counter(1_001, 3_000).count(), counter(1_000, 100).get(), counter(1_000, 3_000).add()];
-  expect(await tally(others)).toEqual({ answered: 2, [REFUSED]: 1 });
+  const others = [counter(1_001, 3_000).count(), counter(1_000, 100).get()];
+  expect(await tally(others)).toEqual({ answered: 2 });
   expect(await tally(saves)).toEqual({ answered: 1_000 });
+});
+
+test("a saturated store refuses calls only after one has timed out, and none with a longer timeout", async () => {
+  const { burst, counter, pool, seen, shells, store, tally } = await start(500);
+  store.behaviour = pool(1, 20);
+  const saves = burst(400, 30_000);
+  await shells.run(1_000);
+  expect(await tally([counter(400, 1_000).add()])).toEqual({ "TIMEOUT unknown": 1 });
+  await shells.run(60);
+  expect(await tally([counter(401, 1_000).add()])).toEqual({ [REFUSED]: 1 });
+  const patient = counter(402, 2_000).add();
+  await shells.run(100);
+  store.behaviour = pool(100, 1);
+  expect(await tally([patient, ...saves])).toEqual({ answered: 401 });
+  expect(seen.ran).toBe(401);
 });
 
 test("saves do not wait behind a burst of loads, and abandoned loads are not sent", async () => {
@@ -265,7 +280,8 @@ test.each([
     expect(answered).toBeGreaterThan(perSecond * 20 * 0.9);
     expect(refused).toBeGreaterThan(calls.length * 0.8);
     expect(seen.ran).toBeLessThanOrEqual(calls.length - refused);
-    await shells.run(5_000);
+    // The changes that were made before the overload was noticed still have to be saved.
+    await shells.run(10_000);
     expect(await tally([counter(-1, 1_000).add()])).toEqual({ answered: 1 });
   },
 );

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
+import { ByteBudget, MemoryLimit } from "../../../src/kernel/byte-budget.ts";
 import type { ExitReason } from "../../../src/kernel/exit-reason.ts";
 import { makeIncarnation, makeNodeId, makePid } from "../../../src/kernel/ids.ts";
 import { checkReason } from "../../../src/node/process-host.ts";
@@ -50,7 +50,7 @@ function setUp() {
   const host: ProcessHost<LocalProcess> = {
     runQueue: queue,
     inbound: new ByteBudget("inboundBytes", 2 ** 30),
-    mailboxBytes: 2 ** 30,
+    mailboxBytes: new MemoryLimit("mailboxBytes", 2 ** 30),
     shed: () => {},
     callbacks: new Callbacks(clock, new Deadlines(clock), warningsToStderr, 10_000, queue),
     nowMs: () => clock.now().monotonicMs,

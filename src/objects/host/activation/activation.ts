@@ -2,7 +2,7 @@ import { type Clock, monotonicNow } from "../../../kernel/clock.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { abortInEmptyContext } from "../../../kernel/user-code.ts";
 import { Value } from "../../../kernel/value.ts";
-import type { BlockedCall, CallbackSite } from "../../../runtime/callbacks.ts";
+import type { BlockedCall } from "../../../runtime/callbacks.ts";
 import type { Runnable, RunQueue, TimeBudget } from "../../../runtime/run-queue.ts";
 import type { TracePosition } from "../../../runtime/span-context.ts";
 import type { Process } from "../../../runtime/types.ts";
@@ -25,24 +25,16 @@ import { type AccountOwner, MemoryAccount } from "./memory-account.ts";
 import { ObjectState } from "./object-state.ts";
 import { callerFor } from "./outgoing-calls.ts";
 import { NotSavedError, Saver, type SaverOwner } from "./saver.ts";
-import { ObjectSelf } from "./self.ts";
+import { ObjectSelf, type RunningTurn } from "./self.ts";
 import { nextTurn, type TurnBacklog } from "./turn-backlog.ts";
 import type { WaitingReads } from "./waiting-reads.ts";
-import { ABANDONED, DAMAGED, NO_ON_ALARM } from "./warnings.ts";
+import { ABANDONED, DAMAGED, EVICTED_WITH_ENTRIES, NO_ON_ALARM } from "./warnings.ts";
 
 /** How long a stopping object waits for its running call, and how much longer after aborting `self.signal`. */
 export const FINISH_MS = 10_000;
 const ABORT_GRACE_MS = 1_000;
 /** How long a stopping object waits for its last save. */
 const LAST_SAVE_MS = 10_000;
-
-/** The call or hook that is currently running. */
-interface RunningTurn extends CallbackSite {
-  readonly self: ObjectSelf;
-  readonly turn: Turn;
-  /** True if the call has saved changes with `self.save()`. */
-  hasSaved: boolean;
-}
 
 /**
  * A running instance of an object on this node. It runs one call or hook (a turn) at a time, and replies once the changes are
@@ -125,12 +117,17 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
 
   onSaved(): void {
     this.state.onSaved();
-    this.account.onSaved();
+    this.account.resume();
     this.waitingReads?.onSaved();
+  }
+
+  get hasEntries(): boolean {
+    return this.#process !== undefined && this.#host.cluster.hasEntriesOf(this.#process.pid);
   }
 
   evict(): boolean {
     if (!this.isIdle || (this.hasOnAlarm && this.alarm.isImminent)) return false;
+    if (this.hasEntries) this.warn(EVICTED_WITH_ENTRIES, "limits.objectBytes is reached");
     this.#host.deactivate(this, "idle");
     return true;
   }
@@ -274,6 +271,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     const { drainDeadline, runQueue } = this.#host.cluster;
     const isStored = this.store !== undefined;
     this.#phase = "stopping";
+    this.account.markStopping();
     this.alarm.stop();
     if (this.#running !== undefined) await drainDeadline.wait("calls", finishMs, this.#turnFinished());
     if (this.#running !== undefined) {
@@ -340,7 +338,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
         this.#host.deactivate(this, this.#ending === undefined ? "moved" : "ended");
         return false;
       }
-      if (!this.account.mayRun()) return false;
+      if (!this.account.mayRun(this.turns[0])) return false;
       if (!budget.take()) return true;
       const turn = this.#mustStart
         ? deferredStartTurn(this, this.#host.definition)

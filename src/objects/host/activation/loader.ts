@@ -24,6 +24,10 @@ interface LoadCallbacks {
   /** The span of the load, which the loader ends. */
   readonly span?: Span | undefined;
   isAwaited(): boolean;
+  /** See `ObjectStart`. Default: never. */
+  readonly mayBorrow?: () => boolean;
+  /** Called when a wait for memory begins, and when it ends with room. */
+  readonly onFull?: (isFull: boolean) => void;
   /** Called when an attempt fails. A retry may follow. */
   onFailed(error: unknown): void;
 }
@@ -43,16 +47,12 @@ export class Loader {
   }
 
   /**
-   * Returns undefined if another node now owns the object or no caller is waiting any more, and `full` if the node has no memory
-   * for it.
+   * Returns undefined if another node now owns the object or no caller is waiting any more. Waits while the node has no memory
+   * for the object.
    *
    * @throws InvalidArgumentError if the store rejects the id, which no retry can fix
    */
-  load(
-    id: ObjectId,
-    token: bigint | undefined,
-    callbacks: LoadCallbacks,
-  ): Promise<Claimed | "full" | undefined> {
+  load(id: ObjectId, token: bigint | undefined, callbacks: LoadCallbacks): Promise<Claimed | undefined> {
     const { span } = callbacks;
     if (span === undefined) return this.#load(id, token, callbacks);
     let failure: unknown;
@@ -72,21 +72,26 @@ export class Loader {
   async #load(
     id: ObjectId,
     token: bigint | undefined,
-    { isAwaited, onFailed, span }: LoadCallbacks,
-  ): Promise<Claimed | "full" | undefined> {
+    { isAwaited, mayBorrow = () => false, onFailed, onFull, span }: LoadCallbacks,
+  ): Promise<Claimed | undefined> {
     const { clock, logger, memory } = this.#cluster;
     const client = this.#client;
     const text = textOfKey(id.key);
     const late = new LateReply<Claimed | "superseded">();
+    const start = { isAwaited, mayBorrow };
     let sent = 0;
     let failures = 0;
     while (isAwaited()) {
-      if (memory.isFull && !(await memory.waitForRoom())) return "full";
+      if (!memory.hasRoomFor(start)) {
+        onFull?.(true);
+        if (!(await memory.waitForRoom(start))) continue;
+      }
+      onFull?.(false);
       const timeouts = this.#timeouts.get(text) ?? 0;
       const pending = client.loads.submit({
         isRetry: failures > 0 || timeouts > 0,
         // The object may have moved while the load was queued. Sending the claim then would take it from its new owner.
-        isWanted: () => late.reply === undefined && !memory.isFull && isAwaited(),
+        isWanted: () => late.reply === undefined && memory.hasRoomFor(start) && isAwaited(),
         bytes: () => Math.ceil(this.#estimateBytes),
         timeoutMs: () => readTimeoutMs(timeouts),
         send: (request) => {

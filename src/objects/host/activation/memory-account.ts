@@ -1,13 +1,13 @@
+import type { LruList } from "../../lru-list.ts";
 import type { Evictable, ObjectMemory } from "../../memory.ts";
 import { textOfKey } from "../../shards.ts";
 import type { Key } from "../../store.ts";
+import { isForOnStop, type Turn } from "../../turn.ts";
 
 /** The memory of an idle object besides its key and state, as the benchmark `object-memory-1k` measures it. */
 export const OBJECT_BYTES = 1_536;
 
-export interface AccountOwner {
-  /** Starts to stop the object if that loses nothing. @returns true if the object is stopping */
-  evict(): boolean;
+export interface AccountOwner extends Pick<Evictable, "evict" | "hasEntries"> {
   /** Called when queued calls may run again. */
   resume(): void;
 }
@@ -16,6 +16,7 @@ export interface AccountOwner {
 export class MemoryAccount implements Evictable {
   older: Evictable | undefined;
   newer: Evictable | undefined;
+  list: LruList<Evictable> | undefined;
   readonly #memory: ObjectMemory;
   readonly #owner: AccountOwner;
   readonly #isStored: boolean;
@@ -24,7 +25,7 @@ export class MemoryAccount implements Evictable {
   #bytes = 0;
   #unsavedBytes = 0;
   #backlogBytes = 0;
-  #phase: "open" | "evicted" | "closed" = "open";
+  #phase: "open" | "stopping" | "closed" = "open";
   #hasAdmittedCall = false;
   /** Callback that resumes the object's queue. Set while queued calls are paused until saves release memory. */
   #resume: (() => void) | undefined;
@@ -35,6 +36,14 @@ export class MemoryAccount implements Evictable {
     this.#isStored = isStored;
     this.#fixedBytes = OBJECT_BYTES + 2 * textOfKey(key).length;
     this.markUsed();
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  get hasEntries(): boolean {
+    return this.#owner.hasEntries;
   }
 
   get isPaused(): boolean {
@@ -60,7 +69,7 @@ export class MemoryAccount implements Evictable {
   releaseBacklog(bytes: number): void {
     this.addBacklog(-bytes);
     // Effects that had to wait in the run queue release their memory only after the save, so resume paused calls here.
-    if (this.#backlogBytes === 0 && this.isPaused) this.onSaved();
+    if (this.#backlogBytes === 0 && this.isPaused) this.resume();
   }
 
   /** Objects with a store may always grow: others are evicted, or calls wait for saves. @throws LimitExceededError */
@@ -78,10 +87,10 @@ export class MemoryAccount implements Evictable {
   }
 
   /** True if the next call may start. Otherwise the owner's `resume` is called later. */
-  mayRun(): boolean {
+  mayRun(next: Turn | undefined): boolean {
     if (!this.#isStored) return true;
-    const isBehind = this.#backlogBytes > this.#memory.share("backlog");
-    if (!isBehind && !this.#memory.pausesCalls) return true;
+    const isBehind = next?.isHeld === true || this.#backlogBytes > this.#memory.share("backlog");
+    if (!isBehind && (!this.#memory.pausesCalls || (next !== undefined && isForOnStop(next)))) return true;
     this.#resume ??= () => {
       this.#resume = undefined;
       this.#owner.resume();
@@ -90,23 +99,27 @@ export class MemoryAccount implements Evictable {
     return false;
   }
 
-  onSaved(): void {
+  /** Lets a paused queue check again whether its next call may start. */
+  resume(): void {
     if (this.#resume === undefined) return;
     this.#memory.unpause(this.#resume);
     this.#resume();
   }
 
   evict(): boolean {
-    if (!this.#owner.evict()) return false;
-    this.#phase = "evicted";
-    this.#memory.evictedBytes += this.#bytes;
-    this.#memory.removeFromLru(this);
-    return true;
+    return this.#owner.evict();
+  }
+
+  markStopping(): void {
+    if (!this.#isStored || this.#phase !== "open") return;
+    this.#phase = "stopping";
+    this.#memory.stoppingBytes += this.#bytes;
+    this.list?.remove(this);
   }
 
   close(): void {
     if (this.#resume !== undefined) this.#memory.unpause(this.#resume);
-    this.#memory.removeFromLru(this);
+    this.list?.remove(this);
     this.#add(-this.#bytes, -this.#unsavedBytes);
     this.#phase = "closed";
   }
@@ -118,7 +131,8 @@ export class MemoryAccount implements Evictable {
     this.#unsavedBytes += unsavedBytes;
     memory.unsavedBytes += unsavedBytes;
     if (!this.#isStored) memory.storelessBytes += bytes;
-    if (this.#phase === "evicted") memory.evictedBytes += bytes;
+    if (this.list !== undefined) this.list.bytes += bytes;
+    if (this.#phase === "stopping") memory.stoppingBytes += bytes;
     memory.add(bytes);
   }
 }

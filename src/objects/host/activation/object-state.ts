@@ -43,6 +43,8 @@ export class ObjectState {
   readonly isNew: boolean;
   /** The digest of the running call's arguments, if it has an `id`. It is saved with the answer. */
   argumentsDigest: number | undefined;
+  /** False while the state is the one that `state()` returned. */
+  isChanged: boolean;
   readonly #host: StateHost;
   readonly #saver: Saver;
   readonly #account: MemoryAccount;
@@ -63,6 +65,7 @@ export class ObjectState {
   constructor(host: StateHost, saver: Saver, account: MemoryAccount, loaded: LoadedState) {
     const { answers, isUnsaved, schemaError, state } = loaded;
     this.isNew = saver.saved === undefined;
+    this.isChanged = !this.isNew;
     this.#host = host;
     this.#saver = saver;
     this.#committed = new Snapshot(state);
@@ -140,6 +143,7 @@ export class ObjectState {
     if (encoded === undefined && error !== undefined) throw error;
     if (saves) this.#save(alarmMs, answer, changed);
     if (encoded !== undefined) this.#schemaError = undefined;
+    this.isChanged ||= changed !== undefined;
     return saves;
   }
 

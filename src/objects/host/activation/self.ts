@@ -2,9 +2,19 @@ import type { Clock } from "../../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../../kernel/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { printAs } from "../../../kernel/print.ts";
+import type { CallbackSite } from "../../../runtime/callbacks.ts";
 import type { Key } from "../../store.ts";
+import type { Turn } from "../../turn.ts";
 import type { AnyObjectType, EndOptions, ObjectCallOptions, Remote, Self } from "../../types.ts";
 import type { Activation } from "./activation.ts";
+
+/** The call or hook that an activation is currently running. */
+export interface RunningTurn extends CallbackSite {
+  readonly self: ObjectSelf;
+  readonly turn: Turn;
+  /** True if the call has saved changes with `self.save()`. */
+  hasSaved: boolean;
+}
 
 /** The `self` argument of one call. Members that could change the object throw once the call has ended. */
 export class ObjectSelf implements Self<unknown> {

@@ -34,6 +34,7 @@ export function nextTurn({ backlog, turns }: TurnQueue, { runQueue }: Cluster): 
   const mayBegin = backlog?.mayBegin(turn) ?? turn.isAwaited();
   if (turn.caller === undefined) return mayBegin ? turn : undefined;
   if (mayBegin && runQueue.mayBegin(turn.caller)) return turn;
+  runQueue.skipped(turn.caller);
   turn.refuse(timeoutRefusal(turn));
   return undefined;
 }
@@ -70,6 +71,7 @@ export class TurnBacklog {
       refusal = this.#limitReached(turn, saving);
     }
     if (refusal !== undefined) return refusal;
+    if (turns.length === 0) this.#shedder.filled(this.#now());
     if (turn.caller !== undefined && !this.#shedder.admits(turn.caller, this.#now(), turns.length, 0))
       return timeoutRefusal(turn);
     this.#count(turn, 1);
@@ -96,8 +98,8 @@ export class TurnBacklog {
       this.#counted = turns.length;
       this.#bytes = turns.reduce((sum, turn) => sum + (turn.bytes ?? 0), 0);
     }
-    const isFull = this.#bytes > 0 && this.#bytes + bytes > mailboxBytes;
-    return isFull ? [FULL, "mailboxBytes", mailboxBytes] : undefined;
+    const isFull = this.#bytes > 0 && !mailboxBytes.allows(this.#bytes + bytes);
+    return isFull ? [FULL, "mailboxBytes", mailboxBytes.bytes] : undefined;
   }
 
   #count({ bytes = 0 }: Turn, sign: 1 | -1): void {
@@ -112,11 +114,15 @@ export class TurnBacklog {
   }
 
   #removeExpired(): void {
+    if (this.#turns.length === 0) return;
     const nowMs = this.#now();
     for (const turn of this.#turns.splice(0)) {
-      if (turn.caller !== undefined && this.#isExpired(turn, nowMs)) turn.refuse(timeoutRefusal(turn));
-      else this.#turns.push(turn);
+      if (turn.caller !== undefined && this.#isExpired(turn, nowMs)) {
+        this.#cluster.runQueue.skipped(turn.caller);
+        turn.refuse(timeoutRefusal(turn));
+      } else this.#turns.push(turn);
     }
+    if (this.#turns.length === 0) this.#shedder.emptied(nowMs);
   }
 
   #sweepLater(): void {

@@ -156,7 +156,7 @@ export class StateChange implements PendingRequest, Turn {
       onFailed: (error) => failures.push(error),
     });
     if (failures.length > 0) throw failures[0];
-    if (claimed === undefined || claimed === "full") return undefined;
+    if (claimed === undefined) return undefined;
     const result = this.#resultFor(claimed.record);
     // For `absent`, the deletion lets the store forget the claim.
     if (result === "unchanged" || result === "skipped") return result;

@@ -1,5 +1,6 @@
 import type { Clock } from "../../../kernel/clock.ts";
 import { type BackoffRange, exponentialBackoff, fraction, type Random } from "../../../kernel/random.ts";
+import { MissedDeadlines } from "../../../runtime/missed-deadlines.ts";
 import type { ObjectStore } from "../../store.ts";
 import { StoreProgress } from "./progress.ts";
 import { type StoreLimits, StoreQueue } from "./queue.ts";
@@ -26,6 +27,8 @@ export class StoreClient {
   readonly loads: StoreQueue;
   readonly saves: StoreQueue;
   readonly searches: StoreQueue;
+  /** The calls that have timed out while they waited for this store. */
+  readonly missed = new MissedDeadlines();
   readonly #random: Random;
 
   /** @param loadBytes the part of the object memory that loads in flight may use */
@@ -62,15 +65,17 @@ export class StoreClient {
     return (exponentialBackoff(times, failures) * (1 + fraction(this.#random))) / 2;
   }
 
-  /** True if a new call can be answered before its caller times out. Otherwise the call is counted as refused. */
-  admit(remainingMs: number, { hasWaited, load, save, savePlace }: StoreNeeds): boolean {
+  /** True if the estimate says that a new call would be answered before its caller times out. */
+  isInTime(remainingMs: number, { hasWaited, load, save, savePlace }: StoreNeeds): boolean {
     const { loads, saves } = this;
     const delayMs = (load ? loads.delayMs() : 0) + (save ? saves.delayMs(savePlace) : 0);
     const spareMs = remainingMs - (load ? loads.baseMs : 0) - (save ? saves.baseMs : 0);
     const isOverloaded = !hasWaited && (loads.rate.isOverloaded || saves.rate.isOverloaded);
-    if (delayMs === 0 || delayMs <= spareMs * QUEUE_SHARE[isOverloaded ? "overload" : "burst"]) return true;
-    if (load) loads.rate.refused();
-    if (save) saves.rate.refused();
-    return false;
+    return delayMs === 0 || delayMs <= spareMs * QUEUE_SHARE[isOverloaded ? "overload" : "burst"];
+  }
+
+  countRefusal({ load, save }: StoreNeeds): void {
+    if (load) this.loads.rate.refused();
+    if (save) this.saves.rate.refused();
   }
 }

@@ -1,0 +1,73 @@
+/** A reading of one kind of memory. `usedBytes` includes garbage that has not been collected yet. */
+export interface MemoryUse {
+  readonly usedBytes: number;
+  readonly limitBytes: number;
+}
+
+/** The memory of the OS process: real in production, and scripted in tests. */
+export interface MemorySource {
+  /** Returns one entry for each kind of memory that can run out, always in the same order. May return a recent reading again. */
+  read(): readonly MemoryUse[];
+  /** Calls `run` once, with a new reading, after the next full garbage collection. */
+  afterCollection(run: (reading: readonly MemoryUse[]) => void): void;
+}
+
+/** The fraction of a limit at which memory is full. V8 gives up from 80 % on, if its collections take most of the time. */
+const FULL = 0.75;
+
+/**
+ * The pressure rises this much faster than the memory in use. A budget's own thresholds, such as evicting at 7/8, then all lie
+ * between two thirds and three quarters of the memory.
+ */
+const STEEPNESS = 3;
+
+/** Tells the default byte limits how short memory really is. */
+export class MemoryGauge {
+  readonly #source: MemorySource;
+  readonly #budgets: { readonly used: number }[] = [];
+  #last: readonly MemoryUse[];
+  /** For each kind of memory, what was live at the last collection besides the bytes that the budgets count. */
+  readonly #uncountedBytes: number[];
+
+  constructor(source: MemorySource) {
+    this.#source = source;
+    this.#last = source.read();
+    this.#uncountedBytes = this.#last.map(({ usedBytes }) => usedBytes);
+    const follow = (reading: readonly MemoryUse[]): void => {
+      this.#update(reading, true);
+      source.afterCollection(follow);
+    };
+    source.afterCollection(follow);
+  }
+
+  /** Adds a budget whose changes show how memory has changed since the last collection. */
+  track(budget: { readonly used: number }): void {
+    this.#budgets.push(budget);
+  }
+
+  /** Near 0 while memory is plentiful, and 1 or more when it is full. */
+  get pressure(): number {
+    const reading = this.#source.read();
+    if (reading !== this.#last) this.#update(reading, false);
+    const countedBytes = this.#countedBytes;
+    let fraction = 0;
+    for (const [index, { limitBytes, usedBytes }] of reading.entries()) {
+      const estimatedBytes = Math.min(usedBytes, (this.#uncountedBytes[index] ?? 0) + countedBytes);
+      // V8 collects before garbage has filled half of the free memory, so at least this much is live, whatever the estimate says.
+      fraction = Math.max(fraction, Math.max(estimatedBytes, 2 * usedBytes - limitBytes) / limitBytes);
+    }
+    return (fraction / FULL) ** STEEPNESS;
+  }
+
+  get #countedBytes(): number {
+    return this.#budgets.reduce((sum, { used }) => sum + used, 0);
+  }
+
+  /** A fall in use also shows a collection. That matters while synchronous code keeps `afterCollection` from being called. */
+  #update(reading: readonly MemoryUse[], isCollected: boolean): void {
+    for (const [index, { usedBytes }] of reading.entries())
+      if (isCollected || usedBytes < (this.#last[index]?.usedBytes ?? 0))
+        this.#uncountedBytes[index] = usedBytes - this.#countedBytes;
+    this.#last = reading;
+  }
+}

@@ -1,0 +1,38 @@
+import { ByteBudget, MemoryLimit } from "../kernel/byte-budget.ts";
+import type { Clock } from "../kernel/clock.ts";
+import { MemoryGauge, type MemorySource } from "../kernel/memory-gauge.ts";
+import { WatchBudget } from "../runtime/watch-budget.ts";
+import type { Limits, NodeSettings } from "./options.ts";
+
+/** The limits of a node whose defaults apply only when memory is short. */
+export interface NodeMemory {
+  readonly mailbox: MemoryLimit;
+  readonly inbound: ByteBudget;
+  /** For other nodes' name operations that run on this node. */
+  readonly served: ByteBudget;
+  readonly pending: ByteBudget;
+  readonly tables: ByteBudget;
+  readonly objects: ByteBudget;
+  readonly watches: WatchBudget;
+}
+
+export function makeNodeMemory(
+  { givenLimits, limits }: NodeSettings,
+  source: MemorySource,
+  clock: Clock,
+): NodeMemory {
+  const gauge = new MemoryGauge(source);
+  const gaugeOf = (limit: keyof Limits): MemoryGauge | undefined =>
+    givenLimits.has(limit) ? undefined : gauge;
+  const budget = (limit: keyof Limits & `${string}Bytes`): ByteBudget =>
+    new ByteBudget(limit, limits[limit], gaugeOf(limit));
+  return {
+    mailbox: new MemoryLimit("mailboxBytes", limits.mailboxBytes, gaugeOf("mailboxBytes")),
+    inbound: budget("inboundBytes"),
+    served: budget("inboundBytes"),
+    pending: budget("pendingBytes"),
+    tables: budget("tableBytes"),
+    objects: budget("objectBytes"),
+    watches: new WatchBudget(limits.watchBytes, clock, gaugeOf("watchBytes")),
+  };
+}

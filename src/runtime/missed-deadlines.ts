@@ -1,0 +1,69 @@
+/** The time limit of a call. */
+export interface CallDeadline {
+  /** When the caller times out, on the monotonic clock. */
+  readonly expiresAtMs: number;
+  readonly timeoutMs: number;
+}
+
+/** Timeouts within this factor count as equal, because a forwarded call carries only the time that it has left. */
+const SAME_TIMEOUT = 1.05;
+
+interface Overload {
+  readonly timeoutMs: number;
+  readonly sinceMs: number;
+  untilMs: number;
+  isSustained: boolean;
+}
+
+/**
+ * The evidence that a queue is overloaded. No queue may refuse a call for lack of time without it, because any estimate can be
+ * wrong: slow items may be followed by fast ones.
+ *
+ * A queue is overloaded for a call if another call with at least the same timeout has timed out in it. So an impatient caller
+ * does not affect patient ones. The overload lasts for one timeout after the last call that was late or refused.
+ */
+export class MissedDeadlines {
+  /** Longest timeout first. Each entry ends later than the one before, and its timeout is shorter by at least `SAME_TIMEOUT`. */
+  #overloads: Overload[] = [];
+
+  /** Records a call that has timed out in the queue, or that was refused because `covers` was true for it. */
+  record({ expiresAtMs, timeoutMs }: CallDeadline, nowMs: number): void {
+    const untilMs = nowMs + timeoutMs;
+    const overloads = this.#current(nowMs);
+    const index = overloads.findIndex((overload) => overload.timeoutMs <= timeoutMs * SAME_TIMEOUT);
+    const found = overloads[index];
+    if (found !== undefined && timeoutMs <= found.timeoutMs * SAME_TIMEOUT) {
+      found.untilMs = Math.max(found.untilMs, untilMs);
+      found.isSustained ||= expiresAtMs - timeoutMs > found.sinceMs;
+      overloads.length = index + 1;
+      return;
+    }
+    if (found !== undefined) overloads.length = index;
+    const longer = overloads.at(-1);
+    if (longer !== undefined && longer.untilMs >= untilMs) return;
+    overloads.push({ timeoutMs, sinceMs: nowMs, untilMs, isSustained: false });
+  }
+
+  /** True if the queue is overloaded for calls with this timeout. */
+  covers(timeoutMs: number, nowMs: number): boolean {
+    const longest = this.#current(nowMs)[0];
+    return longest !== undefined && timeoutMs <= longest.timeoutMs * SAME_TIMEOUT;
+  }
+
+  /** Like `covers`, but only if the overload is more than the end of a burst: a call that arrived during it was too late as well. */
+  isSustained(timeoutMs: number, nowMs: number): boolean {
+    for (const overload of this.#current(nowMs))
+      if (overload.isSustained && timeoutMs <= overload.timeoutMs * SAME_TIMEOUT) return true;
+    return false;
+  }
+
+  clear(): void {
+    this.#overloads.length = 0;
+  }
+
+  #current(nowMs: number): Overload[] {
+    const overloads = this.#overloads;
+    while (overloads.length > 0 && (overloads[0] as Overload).untilMs <= nowMs) overloads.shift();
+    return overloads;
+  }
+}

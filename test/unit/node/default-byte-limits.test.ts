@@ -1,0 +1,224 @@
+import { describe, expect, test } from "vitest";
+import { type ClusterNode, defineObject, memoryObjects, type NodeOptions } from "../../../src/index.ts";
+import { MemoryGauge, type MemorySource, type MemoryUse } from "../../../src/kernel/memory-gauge.ts";
+import { SeededRandom } from "../../../src/kernel/random.ts";
+import { launch } from "../../../src/node/launch.ts";
+import { parseOptions } from "../../../src/node/options.ts";
+import { oldGenerationLimit } from "../../../src/runtime/process-memory.ts";
+import { Shells } from "../../support/shells.ts";
+
+const MIB = 2 ** 20;
+const LIMIT_BYTES = 1_024 * MIB;
+
+/** A heap and a machine whose use the test sets, as fractions of their limits. */
+class ScriptedMemory implements MemorySource {
+  #reading: MemoryUse[] = [];
+  #onCollection: ((reading: readonly MemoryUse[]) => void)[] = [];
+
+  constructor() {
+    this.use(0.1);
+  }
+
+  use(heap: number, machine = 0.1): void {
+    this.#reading = [heap, machine].map((part) => ({
+      usedBytes: part * LIMIT_BYTES,
+      limitBytes: LIMIT_BYTES,
+    }));
+  }
+
+  collect(heap: number, machine?: number): void {
+    this.use(heap, machine);
+    for (const run of this.#onCollection.splice(0)) run(this.#reading);
+  }
+
+  read(): readonly MemoryUse[] {
+    return this.#reading;
+  }
+
+  afterCollection(run: (reading: readonly MemoryUse[]) => void): void {
+    this.#onCollection.push(run);
+  }
+}
+
+describe("MemoryGauge", () => {
+  function setUp() {
+    const [memory, budget] = [new ScriptedMemory(), { used: 0 }];
+    const gauge = new MemoryGauge(memory);
+    gauge.track(budget);
+    return { budget, gauge, memory };
+  }
+
+  test("is full at three quarters of the heap, or of the machine", () => {
+    const { gauge, memory } = setUp();
+    memory.collect(0.74, 0.74);
+    expect(gauge.pressure).toBeLessThan(1);
+    memory.collect(0.76, 0.1);
+    expect(gauge.pressure).toBeGreaterThan(1);
+    memory.collect(0.1, 0.76);
+    expect(gauge.pressure).toBeGreaterThan(1);
+  });
+
+  test("does not take garbage for live data, up to what V8 would leave uncollected", () => {
+    const { gauge, memory } = setUp();
+    memory.collect(0.55);
+    memory.use(0.77);
+    expect(gauge.pressure).toBeLessThan(0.5);
+    memory.use(0.88);
+    expect(gauge.pressure).toBeGreaterThan(1);
+  });
+
+  test("follows what the budgets take and release between collections", () => {
+    const { budget, gauge, memory } = setUp();
+    budget.used = 0.7 * LIMIT_BYTES;
+    expect(gauge.pressure).toBeLessThan(0.1);
+    memory.use(0.8);
+    expect(gauge.pressure).toBeGreaterThan(1);
+    budget.used = 0;
+    expect(gauge.pressure).toBeLessThan(0.6);
+  });
+
+  test("takes a fall in use for a collection", () => {
+    const { gauge, memory } = setUp();
+    memory.use(0.8);
+    expect(gauge.pressure).toBeLessThan(1);
+    memory.use(0.78);
+    expect(gauge.pressure).toBeGreaterThan(1);
+  });
+});
+
+test.each([
+  ["--max-old-space-size=128", 176, 128],
+  ["--max_old_space_size=64 --max-old-space-size=128", 320, 128],
+  ["--max-semi-space-size=64", 1_216, 1_024],
+  ["", 1_000, 900],
+])("with %j and a heap limit of %i MiB, the old generation has %i", (flags, heapMib, oldMib) => {
+  expect(oldGenerationLimit(heapMib * MIB, flags)).toBe(oldMib * MIB);
+});
+
+const TEXT = "x".repeat(4_000);
+const NEVER = new Promise<never>(() => undefined);
+const Note = defineObject("note", {
+  state: () => ({ text: "" }),
+  calls: {
+    write: (self) => void Object.assign(self.state, { text: TEXT }),
+    hang: (_self, _text: string) => NEVER,
+  },
+});
+
+/** Returns a function that adds 4 KB to what a limit counts, and rejects if that is refused. */
+type Filler = (node: ClusterNode) => (index: number) => unknown;
+
+const callsToProcess: Filler = (node) => {
+  const stuck = node.spawn(() => NEVER);
+  return () => node.call(stuck, TEXT, { timeoutMs: 60_000 });
+};
+const callsToObject: Filler = (node) => {
+  node.host(Note);
+  return () => node.object(Note, "one", { timeoutMs: 60_000 }).hang(TEXT);
+};
+const names: Filler = (node) => {
+  const holder = node.spawn();
+  return (index) => node.names.register(`name ${index}`, holder, { meta: TEXT });
+};
+const objects: Filler = (node) => {
+  node.host(Note);
+  return (index) => node.object(Note, `${index}`).write();
+};
+
+/** A node whose default for the limit is 100 KB, as if its heap were tiny, unless `limits` sets it. */
+async function start(limit: string, limits: NodeOptions["limits"] = {}) {
+  const [shells, memory] = [new Shells("default limits"), new ScriptedMemory()];
+  const logger = { debug() {}, info() {}, warn() {}, error() {} };
+  const settings = parseOptions({ cluster: "test", name: "a", logger, limits });
+  const { clock, network } = shells;
+  const node = await shells.until(
+    launch(
+      { ...settings, limits: { ...settings.limits, [limit]: 100_000 } },
+      { clock, memory, random: new SeededRandom("a"), host: "host", bus: network.bus("a") },
+    ),
+  );
+  return { memory, node, shells };
+}
+
+describe.each([
+  ["mailboxBytes", "calls to a process", callsToProcess],
+  ["mailboxBytes", "calls to an object", callsToObject],
+  ["inboundBytes", "calls to a process", callsToProcess],
+  [
+    "pendingBytes",
+    "calls to an object without a host",
+    (node) => () => node.object(Note, "one", { timeoutMs: 60_000 }).hang(TEXT),
+  ],
+  ["tableBytes", "names", names],
+  ["objectBytes", "objects without a store", objects],
+] as const satisfies [string, string, Filler][])("%s, filled with %s", (limit, _what, filler: Filler) => {
+  async function setUp(limits?: NodeOptions["limits"]) {
+    const { memory, node, shells } = await start(limit, limits);
+    const add = filler(node);
+    let added = 0;
+    const refusalsOf = async (count: number) => {
+      const refusals = new Set<string>();
+      for (const end = added + count; added < end; added += 1) {
+        Promise.resolve(add(added)).catch((error) => refusals.add(error.limit));
+        await shells.run(1);
+      }
+      await shells.run(50);
+      return [...refusals];
+    };
+    return { memory, refusalsOf };
+  }
+
+  test("the default refuses only while memory is short", async () => {
+    const { memory, refusalsOf } = await setUp();
+    memory.collect(0.6);
+    expect(await refusalsOf(100)).toEqual([]);
+    memory.collect(0.78);
+    expect(await refusalsOf(2)).toEqual([limit]);
+    memory.collect(0.6);
+    expect(await refusalsOf(2)).toEqual([]);
+  });
+
+  test("the default allows its share of the heap even then", async () => {
+    const { memory, refusalsOf } = await setUp();
+    memory.collect(0.9);
+    expect(await refusalsOf(8)).toEqual([]);
+    expect(await refusalsOf(30)).toEqual([limit]);
+  });
+
+  test("a given limit refuses although memory is plentiful", async () => {
+    const { refusalsOf } = await setUp({ [limit]: 100_000 });
+    expect(await refusalsOf(38)).toEqual([limit]);
+  });
+});
+
+test("a process that has filled the heap leaves room for one that keeps up", async () => {
+  const { memory, node, shells } = await start("inboundBytes");
+  const [stuck, quick] = [node.spawn(() => NEVER), node.spawn(() => "answer")];
+  for (let sent = 0; sent < 100; sent += 1) node.send(stuck, TEXT);
+  memory.collect(0.68);
+  node.send(stuck, TEXT);
+  expect(node.stats().messages.mailboxFull).toBe(1);
+  expect(await shells.until(node.call(quick, TEXT))).toBe("answer");
+});
+
+test("by default, idle objects are evicted only while memory is short", async () => {
+  const { memory, node, shells } = await start("objectBytes");
+  node.host(Note, { store: memoryObjects() });
+  for (let key = 0; key < 100; key += 1) await shells.until(node.object(Note, `${key}`).write());
+  expect(node.stats().objects).toMatchObject({ active: 100, evictions: 0 });
+  memory.collect(0.1, 0.8);
+  await shells.until(node.object(Note, "next").write());
+  expect(node.stats().objects.evictions).toBeGreaterThan(50);
+});
+
+test("by default, a slow reader of a watch gets a resync only while memory is short", async () => {
+  const { memory, node, shells } = await start("watchBytes");
+  const events = node.groups.watch("readers")[Symbol.asyncIterator]();
+  await shells.until(events.next());
+  const join = () => node.groups.join("readers", node.spawn(), { meta: TEXT });
+  for (let joined = 0; joined < 100; joined += 1) join();
+  expect((await shells.until(events.next())).value?.kind).toBe("joined");
+  memory.collect(0.8);
+  join();
+  expect((await shells.until(events.next())).value?.kind).toBe("resync");
+});

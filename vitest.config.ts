@@ -1,10 +1,9 @@
 import { availableParallelism } from "node:os";
-import { dirname, join, relative, resolve as resolvePath } from "node:path";
 import { fileURLToPath } from "node:url";
-import { defineConfig, type Plugin } from "vitest/config";
+import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
-import manifest from "./package.json" with { type: "json" };
 import { SkippedReporter } from "./scripts/skipped.ts";
+import { ENTRY_POINTS, useBuild } from "./scripts/test-target.ts";
 import { CROWDED } from "./test/support/node-flags.ts";
 
 // `unit` needs nothing but Node and stays fast: it is what `npm run check` runs. `real` starts servers and OS processes.
@@ -74,33 +73,12 @@ class LongestFirst extends BaseSequencer {
 
 const ROOT = fileURLToPath(new URL(".", import.meta.url));
 
-/** Examples import the package by its name: here that is the sources. The bundle in `dist` has other copies of the classes. */
+/** Examples import the package by its name. `useBuild` then treats that like any import of an entry point's source. */
 const resolve = {
-  alias: Object.entries(manifest.exports).flatMap(([path, target]) =>
-    typeof target === "string"
-      ? []
-      : {
-          find: new RegExp(`^rollcall${path.slice(1)}$`),
-          replacement: join(ROOT, target.default.replace(/dist(.+)\.js$/, "src$1.ts")),
-        },
-  ),
+  alias: [...ENTRY_POINTS].map(([name, replacement]) => ({ find: new RegExp(`^${name}$`), replacement })),
 };
 
-/**
- * With `--mode built`, as in `npm test`, imports of `src` and `tools` get the files in `build`. Node.js then loads them itself, which
- * saves their transformation and the module runner's indirect calls.
- */
-const useBuild: Plugin = {
-  name: "use-build",
-  enforce: "pre",
-  apply: () => /--mode[= ]built\b/.test(process.argv.join(" ")),
-  resolveId(id, importer) {
-    // That test reloads its modules, which only the module runner can do.
-    if (importer === undefined || importer.endsWith("real-clock.test.ts")) return undefined;
-    const source = /^(?:src\/|(?=tools\/))(.+)\.ts$/.exec(relative(ROOT, resolvePath(dirname(importer), id)));
-    return source === null ? undefined : join(ROOT, "build", `${source[1]}.js`);
-  },
-};
+/** Node.js loads built files itself, which saves their transformation and the module runner's indirect calls. */
 const server = { deps: { external: [new RegExp(`^${ROOT.replaceAll(/[^\w/]/g, "\\$&")}(build|dist)/`)] } };
 
 /** Ends what hangs, and proves nothing: far above what any test takes on a busy machine. */

@@ -1,14 +1,17 @@
 import { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";
-import { join, relative } from "node:path";
+import { basename, dirname, join, relative, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { build, type Plugin } from "vite";
 import type { TestProject } from "vitest/node";
 import { compile } from "../../scripts/compile.ts";
+import { IS_BUILT, isPublicOnly } from "../../scripts/test-target.ts";
 
 declare module "vitest" {
   interface ProvidedContext {
     /** Where the programs are that tests start as OS processes. */
     readonly programs: string;
+    /** True with `--mode built`. */
+    readonly isBuilt: boolean;
   }
 }
 
@@ -40,23 +43,38 @@ export default async function setup(project: TestProject): Promise<() => void> {
   writeFileSync(join(compiled.folder, "package.json"), manifest.replaceAll("./dist/", "./src/"));
   for (const page of ["examples/phoenix-like-pubsub/page", "examples/todo-lists/page"])
     cpSync(page, join(compiled.folder, page), { recursive: true });
-  await bundle(STARTED_OFTEN, compiled.folder, compiled.folder);
+  const onDist = STARTED_OFTEN.filter((program) => IS_BUILT && isPublicOnly(resolve(`${program}.ts`)));
+  const onModules = STARTED_OFTEN.filter((program) => !onDist.includes(program));
+  await bundle(onDist, compiled.folder, compiled.folder, entryPointsFromDist(compiled.folder));
+  await bundle(onModules, compiled.folder, compiled.folder);
   // Most test files can run without a build.
   if (existsSync(join(DIST, ".built-of"))) await bundle(SHIPPED, DIST, join(compiled.folder, "dist"));
   project.provide("programs", compiled.folder);
+  project.provide("isBuilt", IS_BUILT);
   return () => compiled[Symbol.dispose]();
 }
 
 /** Bundles programs with all that they import: hundreds of modules take longer to find than to run. */
-async function bundle(programs: readonly string[], from: string, to: string): Promise<void> {
+async function bundle(programs: readonly string[], from: string, to: string, plugin?: Plugin): Promise<void> {
+  if (programs.length === 0) return;
   const input = Object.fromEntries(programs.map((program) => [program, join(from, `${program}.js`)]));
   await build({
     configFile: false,
     logLevel: "error",
     ssr: { noExternal: true, external: ["pg"] },
-    plugins: [keepModuleUrls(from, to)],
+    plugins: [plugin, keepModuleUrls(from, to)],
     build: { ssr: true, outDir: to, emptyOutDir: false, target: "node20", rolldownOptions: { input } },
   });
+}
+
+function entryPointsFromDist(compiled: string): Plugin {
+  return {
+    name: "entry-points-from-dist",
+    load: (id) =>
+      dirname(id) === join(compiled, "src")
+        ? `export * from ${JSON.stringify(join(DIST, basename(id)))};`
+        : null,
+  };
 }
 
 /** Modules find files and other programs relative to their own URL, which must not become that of a chunk. */

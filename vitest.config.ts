@@ -81,6 +81,8 @@ const resolve = {
 /** Node.js loads built files itself, which saves their transformation and the module runner's indirect calls. */
 const server = { deps: { external: [new RegExp(`^${ROOT.replaceAll(/[^\w/]/g, "\\$&")}(build|dist)/`)] } };
 
+const setupFiles = ["test/support/leak-hooks.ts"];
+
 /** Ends what hangs, and proves nothing: far above what any test takes on a busy machine. */
 const PATIENCE = { testTimeout: 600_000, hookTimeout: 600_000 };
 
@@ -96,6 +98,7 @@ export default defineConfig({
         plugins: [useBuild],
         test: {
           server,
+          setupFiles,
           name: "unit",
           include: unit,
           pool: "forks",
@@ -110,6 +113,7 @@ export default defineConfig({
         plugins: [useBuild],
         test: {
           server,
+          setupFiles,
           name: "real",
           include: ["test/**/*.test.ts"],
           exclude: unit,

@@ -1,4 +1,5 @@
 import type { IncomingMessage } from "node:http";
+import type { Gauges } from "../kernel/gauges.ts";
 import { SetsByKey } from "../kernel/sets-by-key.ts";
 import { isThenable } from "../kernel/user-code.ts";
 import { Connection, type ConnectionOwner, type Transport } from "./connection.ts";
@@ -125,6 +126,15 @@ export class Clients implements ConnectionOwner {
   onEnded(connection: Connection): void {
     this.#byUser.delete(connection.userId, connection);
     this.#notifyIfEnded();
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.releases({
+      connections: this.#open.size,
+      users: this.#byUser.size,
+      connecting: this.#pending,
+      disconnectedUsers: this.#disconnectedAtMs.size,
+    });
   }
 
   #refuse(cause: RefusalCause): Admission {

@@ -1,5 +1,6 @@
 import type { Cancel } from "../kernel/clock.ts";
 import { InvalidArgumentError, invariant } from "../kernel/errors.ts";
+import { exposeGauges } from "../kernel/gauges.ts";
 import { TokenBucket } from "../web/token-bucket.ts";
 import { Channel, type ChannelOwner } from "./channel.ts";
 import type { ClientMessage, Frame } from "./messages.ts";
@@ -82,6 +83,9 @@ export class Connection implements ChannelOwner {
     const { eventsPerSecond } = services.limits;
     this.#bucket = new TokenBucket(eventsPerSecond, eventsPerSecond, monotonicMs());
     if (user.expiresMs !== undefined) this.#armExpiry(user.expiresMs);
+    exposeGauges(services, (gauges) =>
+      gauges.releases({ joins: this.#channels.size, unanswered: this.#unanswered }),
+    );
   }
 
   get isCongested(): boolean {

@@ -1,5 +1,6 @@
 import type { Logger } from "../index.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import type { ChannelDefinition } from "./definitions.ts";
 import { isPlainObject, toJson } from "./json.ts";
 import { andThen, validate } from "./schema.ts";
@@ -90,6 +91,10 @@ export class Emitter {
   /** Resolves when no event waits for its schema any more. */
   async validated(): Promise<void> {
     await Promise.all(this.#tails.values());
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.releases({ validatingTopics: this.#tails.size });
   }
 
   #enqueue(topic: string, json: string | Promise<string>, deliver: Deliver): Promise<void> {

@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
+import type { Gauges } from "../kernel/gauges.ts";
 import type { Body } from "../web/body.ts";
 import type { Clients } from "./clients.ts";
 import type { Incoming } from "./connection.ts";
@@ -61,6 +62,11 @@ export class LongPollHttp {
         this.#clients.countRefusal("request");
         response.writeHead(405, { allow: "GET, POST, OPTIONS" }).end();
     }
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.releases({ batchesBytes: this.#bodies.bytes });
+    for (const session of this.#sessions.values()) session.readGauges(gauges);
   }
 
   /** Otherwise a client that sends or reads very slowly would hold its connection and buffers forever. */

@@ -1,4 +1,5 @@
 import type { Cancel } from "../kernel/clock.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import type { Connection, Incoming, Transport } from "./connection.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
@@ -125,6 +126,11 @@ export class LongPollTransport implements Transport {
 
   resume(): void {
     this.#wake?.();
+  }
+
+  readGauges(gauges: Gauges): void {
+    this.#box.readGauges(gauges);
+    gauges.counts({ polls: this.#answers.size });
   }
 
   #resumed(timeoutMs: number): Promise<boolean> {

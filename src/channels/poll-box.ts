@@ -1,3 +1,5 @@
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
+
 /** Identifies a request that waits for messages. */
 export type PollId = number;
 
@@ -87,6 +89,14 @@ export class PollBox {
       case "end":
         return this.#end("ended");
     }
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.counts({ pollBytes: this.#bytes });
+    gauges.holds({
+      pollBytes: sumOf(this.#messages, (text) => Buffer.byteLength(text)),
+      polls: this.#waiting === undefined ? 0 : 1,
+    });
   }
 
   #enqueue(text: string): readonly PollEffect[] {

@@ -1,4 +1,5 @@
 import type { Logger, Presence, PresenceEvent } from "../index.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import type { FeedSubscription } from "./feed.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
@@ -62,6 +63,10 @@ export class PresenceFeeds {
         feed.stopping.abort();
       },
     };
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.releases({ presenceFeeds: this.#feeds.size });
   }
 
   #open(topic: string): Feed {

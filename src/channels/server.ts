@@ -1,6 +1,7 @@
 import type { Server } from "node:net";
 import { createPresence, createPubSub, type Process, type PubSub, type Subscription } from "../index.ts";
 import { pause, waitAtMost } from "../kernel/clock.ts";
+import { announce, exposeGauges, type Gauges } from "../kernel/gauges.ts";
 import { asInternal, CHANNELS_GROUP_PREFIX } from "../kernel/internal.ts";
 import { attach, type Endpoint } from "./attach.ts";
 import { Clients } from "./clients.ts";
@@ -52,6 +53,7 @@ export class ChannelServer {
     this.#settings = settings;
     this.#pubsub = createPubSub(node, { name });
     this.services = this.#createServices();
+    announce({ kind: "started", owner: this.services, name: `channels ${name}` });
     this.#clients = new Clients(settings, this.services);
     this.#webSockets = new WebSocketHttp(this.#clients, limits);
     this.#longPolls = new LongPollHttp(this.#clients, limits);
@@ -68,6 +70,7 @@ export class ChannelServer {
       if (typeof userId === "string") this.#clients.disconnect(userId);
     };
     this.#disconnects = this.#pubsub.subscribe(DISCONNECT_TOPIC, disconnect, asInternal({}));
+    exposeGauges(this.services, (gauges) => this.#readGauges(gauges));
     void node.closed.then(() => this.close());
   }
 
@@ -105,6 +108,14 @@ export class ChannelServer {
       refused: { ...counts.refused },
       closed: { ...counts.closed },
     };
+  }
+
+  #readGauges(gauges: Gauges): void {
+    const { channels, histories, liveValues, longPolls, topics, webSockets } = this.stats();
+    gauges.releases({ channels, histories, liveValues, longPolls, topics, webSockets });
+    const { emitter, presenceFeeds } = this.services;
+    for (const part of [this.#clients, this.#longPolls, this.#history, emitter, presenceFeeds])
+      part?.readGauges(gauges);
   }
 
   #createServices(): Services {
@@ -172,6 +183,7 @@ export class ChannelServer {
   }
 
   async #close(): Promise<void> {
+    announce({ kind: "stopping", owner: this.services });
     for (const detach of this.#detach) detach();
     this.#clients.stopAccepting();
     for (const connection of this.#clients.connections) connection.close("restart");
@@ -182,5 +194,6 @@ export class ChannelServer {
     await this.#history?.close().catch((error: unknown) => {
       this.#settings.logger.warn({ error }, "Cannot stop hosting the histories.");
     });
+    announce({ kind: "stopped", owner: this.services });
   }
 }

@@ -1,3 +1,4 @@
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { NameContext } from "./context.ts";
@@ -190,6 +191,11 @@ export class Arbiter {
       if (nowMs - queue.lastClaimAtMs >= this.#context.limits.arbiterTimeoutMs)
         this.#dropStaleClaims(name, queue);
     }
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.counts({ waitingClaims: this.#waitingCount });
+    gauges.holds({ waitingClaims: sumOf(this.#queues.values(), ({ claims }) => claims.length) });
   }
 
   /**

@@ -1,6 +1,7 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { invariant } from "../kernel/errors.ts";
 import { flattened } from "../kernel/flattened.ts";
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { hashNumber } from "../kernel/hash.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { packStamp, type Stamp, unpackStamp } from "../kernel/hlc.ts";
@@ -257,6 +258,17 @@ export class EntriesByProcess {
     this.#budget.release(memoryOfName(entry.name, entry.meta));
     this.size -= 1;
     this.digest = (this.digest - hashNumber(entry.sequence)) >>> 0;
+  }
+
+  readGauges(gauges: Gauges): void {
+    const entries = this.#bySerial
+      .values()
+      .flatMap((held) => (held instanceof EntryList ? held.list() : held));
+    gauges.counts({ nameEntries: this.size });
+    gauges.holds({
+      nameEntries: entries.length,
+      tableBytes: sumOf(entries, ({ meta, name }) => memoryOfName(name, meta)),
+    });
   }
 }
 

@@ -1,5 +1,6 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { exposeMeta } from "../kernel/value.ts";
 import type { SequencedOp } from "../replication/messages.ts";
@@ -283,6 +284,10 @@ export class NameMachine {
   processPending(nowMs: number): void {
     this.#beginStep(nowMs);
     this.#finishStep();
+  }
+
+  readGauges(gauges: Gauges): void {
+    for (const part of [this.#table, this.#remoteCommands, this.#arbiter]) part.readGauges(gauges);
   }
 
   #beginStep(nowMs: number): void {

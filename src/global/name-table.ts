@@ -1,4 +1,5 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import type { SequencedOp } from "../replication/messages.ts";
@@ -262,6 +263,16 @@ export class NameTable {
     this.#ended.forget(owner);
     this.#owners.delete(owner);
     return names.length;
+  }
+
+  readGauges(gauges: Gauges): void {
+    const held = sumOf(this.#byName.keys(), (name) => (this.holder(name) === undefined ? 0 : 1));
+    gauges.counts({
+      names: this.#heldCount,
+      namesOfNodes: sumOf(this.#owners.values(), (table) => table.heldCount),
+    });
+    gauges.holds({ names: held, namesOfNodes: held });
+    for (const { entries } of this.#owners.values()) entries.readGauges(gauges);
   }
 
   #table(owner: NodeId): OwnerTable {

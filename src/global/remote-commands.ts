@@ -1,4 +1,5 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { type NodeId, nodeOfPid } from "../kernel/ids.ts";
 import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import type { ArbiterMembership } from "./arbiter-membership.ts";
@@ -157,6 +158,11 @@ export class RemoteCommands {
       abandoned.sentAtMs = nowMs;
       this.#context.send(abandoned.to, { kind: "requestAbandoned", scope: this.#context.log.scope, request });
     }
+  }
+
+  readGauges(gauges: Gauges): void {
+    for (const { running } of this.#incoming.values())
+      gauges.holds({ servedBytes: sumOf(running.values(), ({ bytes }) => bytes) });
   }
 
   /** Resends overdue requests, up to `MAX_RESEND_BYTES`. Resending the whole backlog each time would slow a slow node further. */

@@ -1,5 +1,6 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { flattened } from "../kernel/flattened.ts";
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { hashNumber } from "../kernel/hash.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { makePid, type NodeId } from "../kernel/ids.ts";
@@ -161,6 +162,13 @@ export class NodeMemberships {
     return flattened(this.#bySerial.values(), this.#size, (held) =>
       held instanceof Entry ? [held] : listOf(held).toReversed(),
     );
+  }
+
+  readGauges(gauges: Gauges): void {
+    const entries = this.#bySerial.values().flatMap(listOf);
+    const metaBytes = sumOf(new Set(entries.map(({ shared }) => shared)), ({ meta }) => memoryOfMeta(meta));
+    gauges.counts({ memberships: this.#size });
+    gauges.holds({ memberships: entries.length, tableBytes: entries.length * MEMBER_BYTES + metaBytes });
   }
 
   #chargeBudget({ shared: terms }: Entry): void {

@@ -1,5 +1,6 @@
 import { ByteBudget } from "../kernel/byte-budget.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { copyString } from "../kernel/text.ts";
@@ -211,6 +212,21 @@ export class GroupTable {
       if (found !== undefined) groups.set(name, toMembers(found.entries()));
     }
     return groups;
+  }
+
+  readGauges(gauges: Gauges): void {
+    for (const owner of this.#owners.values()) owner.readGauges(gauges);
+    gauges.counts({ members: this.#memberCount });
+    for (const group of this.#groups.values()) {
+      const members = [...group.entries()].length;
+      gauges.counts({ groupSizes: group.size });
+      gauges.holds({
+        members,
+        groupSizes: members,
+        tableBytes: members === 0 ? 0 : memoryOfGroup(group.name),
+      });
+    }
+    for (const lists of [this.#lists, this.#localLists]) lists.readGauges(gauges);
   }
 
   #changed(group: string, node: NodeId): void {

@@ -1,3 +1,4 @@
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { copyString } from "../kernel/text.ts";
 import { defineMetaGetter, hasPlainMeta } from "../kernel/value.ts";
 import type { Member } from "./types.ts";
@@ -58,6 +59,11 @@ export class MemberListCache {
     if (this.#members === 0) return;
     this.#members -= this.#lists.get(group)?.all.length ?? 0;
     this.#lists.delete(group);
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.counts({ cachedMembers: this.#members });
+    gauges.holds({ cachedMembers: sumOf(this.#lists.values(), ({ all }) => all.length) });
   }
 
   #add(group: string): MemberList {

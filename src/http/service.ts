@@ -3,6 +3,7 @@ import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { getRequestListener } from "@hono/node-server";
 import { InvalidArgumentError } from "../kernel/errors.ts";
+import { announce, exposeGauges } from "../kernel/gauges.ts";
 import { MemoryGauge } from "../kernel/memory-gauge.ts";
 import type { ClusterNode, Scope } from "../node/types.ts";
 import { safeLogger, warningsToStderr } from "../runtime/logger.ts";
@@ -180,6 +181,12 @@ class HttpService implements Service {
     });
     this.#server.on("upgrade", (incoming, socket, head) => this.#upgrade(incoming, socket, head));
     parts.relay.serve((tunnel) => this.#server.emit("connection", tunnel));
+    announce({ kind: "started", owner: parts.sessions, name: "HTTP service" });
+    exposeGauges(parts.sessions, (gauges) => {
+      for (const part of [parts.sessions, parts.operations, parts.relay, parts.tableFeeds])
+        part.readGauges(gauges);
+      gauges.releases({ webSockets: this.#webSockets.size, connections: this.#sockets.size });
+    });
   }
 
   get port(): number {
@@ -211,6 +218,7 @@ class HttpService implements Service {
 
   async #close(deadlineMs: number): Promise<void> {
     const { clock, readiness, relay, sessions, tableFeeds } = this.#parts;
+    announce({ kind: "stopping", owner: sessions });
     readiness.leave();
     sessions.close();
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
@@ -227,6 +235,7 @@ class HttpService implements Service {
     cancelTimer();
     readiness.end();
     await this.#probes?.close();
+    announce({ kind: "stopped", owner: sessions });
   }
 
   #upgrade(incoming: IncomingMessage, socket: Duplex, head: Buffer): void {

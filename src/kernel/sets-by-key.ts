@@ -4,6 +4,11 @@ const NONE: ReadonlySet<never> = new Set();
 export class SetsByKey<K, V> {
   readonly #sets = new Map<K, Set<V>>();
 
+  /** The number of keys. */
+  get size(): number {
+    return this.#sets.size;
+  }
+
   get(key: K): ReadonlySet<V> {
     return this.#sets.get(key) ?? NONE;
   }

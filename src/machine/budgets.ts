@@ -1,4 +1,5 @@
 import { ByteBudget } from "../kernel/byte-budget.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import { LogBudgets } from "../replication/log-budgets.ts";
 
 /** Memory limits. Optional, because machine-level simulations omit them. */
@@ -20,5 +21,15 @@ export class ScopeBudgets {
     this.logs = new LogBudgets(logBytes);
     this.tables = tables ?? new ByteBudget("tableBytes", Number.POSITIVE_INFINITY);
     this.served = served ?? new ByteBudget("inboundBytes", Number.POSITIVE_INFINITY);
+  }
+
+  readGauges(gauges: Gauges): void {
+    const { logs, served, tables } = this;
+    gauges.counts({
+      tableBytes: tables.used,
+      logBytes: logs.tails.used,
+      gapBytes: logs.held.used,
+      servedBytes: served.used,
+    });
   }
 }

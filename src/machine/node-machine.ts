@@ -2,6 +2,7 @@ import type { NameLimits } from "../global/context.ts";
 import type { Now } from "../kernel/clock.ts";
 import { DuplicateNodeError, IncompatibleVersionError } from "../kernel/errors.ts";
 import type { ExitReason, NodeDownCause } from "../kernel/exit-reason.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import { HybridClock, type Stamp } from "../kernel/hlc.ts";
 import { type NodeId, nameOfNode, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { LocalProcesses } from "../monitor/local-processes.ts";
@@ -169,6 +170,10 @@ export class NodeMachine implements NodeMachinePort {
     const effects = this.#effects;
     this.#effects = [];
     return effects;
+  }
+
+  readGauges(gauges: Gauges): void {
+    for (const part of [this.budgets, this.#scopes, this.#pieces]) part.readGauges(gauges);
   }
 
   #handleInput(input: NodeInput): void {

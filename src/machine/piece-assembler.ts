@@ -1,3 +1,4 @@
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import { MAX_SPLIT_MESSAGE_BYTES, PIECE_OVERHEAD_BYTES, type Piece } from "../wire/pieces.ts";
@@ -51,6 +52,11 @@ export class PieceAssembler {
   drop(from: NodeId): void {
     this.#bytes -= this.#incomplete.get(from)?.bytes ?? 0;
     this.#incomplete.delete(from);
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.counts({ pieceBytes: this.#bytes });
+    gauges.holds({ pieceBytes: sumOf(this.#incomplete.values(), ({ bytes }) => bytes) });
   }
 
   #begin(from: NodeId, { count, message }: Piece): void {

@@ -2,6 +2,7 @@ import type { NameMessage } from "../global/messages.ts";
 import type { Now } from "../kernel/clock.ts";
 import { invariant } from "../kernel/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import { type NodeId, type Pid, serialOfPid } from "../kernel/ids.ts";
 import type { ReplicationMessage } from "../replication/messages.ts";
 import type { Operation } from "./operations.ts";
@@ -245,6 +246,11 @@ export class ScopeSet {
         this.#settleTracker.answered(from, message.request);
         return;
     }
+  }
+
+  readGauges(gauges: Gauges): void {
+    for (const { groups, log, names } of this.#scopes.values())
+      for (const part of [groups, log, names]) part.readGauges(gauges);
   }
 
   /** True if the log is applied up to the position. Also true if the scope is not open here or the log's owner is down. */

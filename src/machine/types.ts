@@ -7,6 +7,7 @@ import type { GroupEvent, Member } from "../groups/types.ts";
 import type { Now } from "../kernel/clock.ts";
 import type { RollcallError } from "../kernel/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import type { Stamp } from "../kernel/hlc.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Value } from "../kernel/value.ts";
@@ -144,6 +145,7 @@ export interface NodeMachinePort {
   lagging(request: RequestId): readonly NodeId[];
   /** Returns cumulative counters and current gauges, by dotted name. */
   counters(): Readonly<Record<string, number>>;
+  readGauges(gauges: Gauges): void;
 }
 
 /** Synchronous access to the local replica of a scope's names. It reflects the log entries that this node has applied. */

@@ -1,5 +1,6 @@
 import type { BusConnection } from "../bus/port.ts";
 import { monotonicNow } from "../kernel/clock.ts";
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { isPidOnNode, type NodeId, type Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
@@ -90,6 +91,11 @@ export class Inbox {
     this.#clocks.forget(node);
     this.#pendingReplies.delete(node);
     this.#options.core.counts.messages.tooEarly += this.#options.early.take(node).length;
+  }
+
+  readGauges(gauges: Gauges): void {
+    this.#options.early.readGauges(gauges);
+    gauges.releases({ pendingReplies: sumOf(this.#pendingReplies.values(), ({ size }) => size) });
   }
 
   #handleState(frame: AdmittedFrame, segment: RawSegment): void {
@@ -346,6 +352,12 @@ export class EarlyMessages {
     early.deadline.cancel();
     this.#bytes -= early.bytes;
     return early.segments;
+  }
+
+  readGauges(gauges: Gauges): void {
+    const segments = [...this.#byNode.values()].flatMap((early) => early.segments);
+    gauges.counts({ earlyBytes: this.#bytes });
+    gauges.holds({ earlyBytes: sumOf(segments, ({ content }) => content.length + SEGMENT_MEMORY_BYTES) });
   }
 
   #createBuffer(node: NodeId): EarlyBuffer {

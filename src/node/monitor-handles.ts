@@ -1,4 +1,5 @@
 import { LimitExceededError } from "../kernel/errors.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { NodeEffect, NodeInput } from "../machine/types.ts";
 import type { Down } from "../monitor/types.ts";
@@ -78,6 +79,10 @@ export class MonitorHandles {
   /** Drops all monitors. None fires after this. */
   close(): void {
     this.#open.clear();
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.holds({ tableBytes: this.#open.size * MONITOR_BYTES });
   }
 
   #start(input: (monitor: number) => NodeInput): Monitor {

@@ -1,4 +1,5 @@
 import { BusClosedError } from "../kernel/errors.ts";
+import { exposeGauges } from "../kernel/gauges.ts";
 import { nameOfNode } from "../kernel/ids.ts";
 import { Envelope } from "../kernel/value.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
@@ -83,6 +84,7 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
       return await messaging.call(pid, new Envelope(question), options);
     },
     settled: () => node.settled({ timeoutMs: SETTLE_TIMEOUT_MS }),
+    exposeGauges: (read) => exposeGauges(core, read),
   };
   const objects = new Objects(cluster);
   void node.closed.then(() => objects.close(() => new BusClosedError()));

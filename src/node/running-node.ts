@@ -2,6 +2,7 @@ import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { MAX_TIMER_MS } from "../kernel/clock.ts";
 import { describeValue } from "../kernel/describe.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
+import { exposeGauges, type GaugeReader } from "../kernel/gauges.ts";
 import { checkNodeId, isPid, type NodeId, nameOfNode } from "../kernel/ids.ts";
 import { isInternal } from "../kernel/internal.ts";
 import { printAs } from "../kernel/print.ts";
@@ -84,6 +85,12 @@ const partsOfNodes = new WeakMap<object, NodeParts>();
  */
 export function tableBudgetOf(node: ClusterNode): ByteBudget | undefined {
   return partsOfNodes.get(node)?.core.machine.budgets.tables;
+}
+
+/** Adds gauges to those of a node. Does nothing for a node from another copy of this package. */
+export function exposeWithNode(node: ClusterNode, read: GaugeReader): void {
+  const core = partsOfNodes.get(node)?.core;
+  if (core !== undefined) exposeGauges(core, read);
 }
 
 /** Undefined for a node without the option `telemetry`, or from another copy of this package. */

@@ -7,6 +7,7 @@ import {
   UnauthorizedError,
 } from "../kernel/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
+import { announce, exposeGauges } from "../kernel/gauges.ts";
 import { isNodeId, nameOfNode, type Pid } from "../kernel/ids.ts";
 import { clusterMessages } from "../machine/protocol.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
@@ -19,6 +20,7 @@ import { STATE } from "../wire/frame.ts";
 import type { AdmittedFrame } from "../wire/frame-gate.ts";
 import { checkMaxPayload } from "../wire/payload-limit.ts";
 import { Subjects } from "../wire/subjects.ts";
+import { readNodeGauges } from "./gauges.ts";
 import { assembleNode, type NodeDependencies, type NodeParts } from "./parts.ts";
 import { ReadThrottle } from "./read-throttle.ts";
 import type { NodeClosed } from "./types.ts";
@@ -69,6 +71,8 @@ export class Shell {
       onFatal: (error) => this.#fail(error),
       onDown: (node) => this.#reconnectWait.markSeen(node),
     });
+    announce({ kind: "started", owner: this.parts.core, name: `node ${deps.id}` });
+    exposeGauges(this.parts.core, (gauges) => readNodeGauges(this.parts, gauges));
     this.#reconnectWait = new ReconnectWait(this.parts.deadlines, () => this.#resumeSending());
     this.#readThrottle = new ReadThrottle(this.parts.core, this.connection);
     const { suspectAfterMs } = deps.settings.failureDetection;
@@ -311,6 +315,7 @@ export class Shell {
 
   async #close(kind: NodeClosed["kind"], error: RollcallError | undefined): Promise<void> {
     const { core, deadlines, leases, monitors, nodes, scopes, turn } = this.parts;
+    announce({ kind: "stopping", owner: core });
     const isKnown = this.#isJoined;
     if (error !== undefined) {
       this.#closedError = new BusClosedError(`This node was stopped by an error: ${error.message}`, {
@@ -347,6 +352,7 @@ export class Shell {
     } catch (failure) {
       core.logger.warn({ error: failure }, "Cannot close the connection to the bus.");
     }
+    announce({ kind: "stopped", owner: core });
     this.#closed.resolve(error === undefined ? { kind } : { kind, error });
   }
 }

@@ -1,5 +1,6 @@
 import type { ByteBudget, MemoryLimit } from "../kernel/byte-budget.ts";
 import type { Clock } from "../kernel/clock.ts";
+import type { GaugeReader } from "../kernel/gauges.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Random } from "../kernel/random.ts";
 import type { ByteLimit } from "../kernel/value-walk.ts";
@@ -116,4 +117,6 @@ export interface Cluster {
   call(pid: Pid, message: unknown, options: WaitingOptions): Promise<unknown>;
   /** Resolves when every node has applied this node's writes so far. */
   settled(): Promise<void>;
+  /** Adds gauges to those of the node. */
+  exposeGauges(read: GaugeReader): void;
 }

@@ -1,4 +1,5 @@
 import { InvalidArgumentError, NoLeasesError } from "../kernel/errors.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { isInternal } from "../kernel/internal.ts";
 import { plainView } from "../kernel/msgpack.ts";
@@ -17,6 +18,7 @@ import { Watches } from "./caller/watches.ts";
 import type { Cluster } from "./cluster.ts";
 import type { ObjectStats } from "./counts.ts";
 import type { CycleProbe } from "./deadlock-detector.ts";
+import { readHostGauges } from "./host/gauges.ts";
 import { TypeHost } from "./host/host.ts";
 import { HostHandle } from "./host/host-handle.ts";
 import { groupOf, hostMetaOf } from "./host-meta.ts";
@@ -62,6 +64,7 @@ export class Objects {
       cluster.tracer && new CallSpans(cluster.tracer, (type) => this.#hosts.get(type)?.definition);
     this.#unhosted = new UnhostedTypes(cluster);
     this.#watches = new Watches(cluster, (type, shard) => this.#routerFor(type).liveOwnerOf(shard));
+    cluster.exposeGauges((gauges) => this.#readGauges(gauges));
   }
 
   /**
@@ -101,6 +104,7 @@ export class Objects {
       deployment,
     });
     this.#hosts.set(name, host);
+    this.#cluster.exposeGauges((gauges) => readHostGauges(host, gauges));
     void host.closed.then(() => this.#hosts.delete(name));
     return new HostHandle(name, host);
   }
@@ -247,6 +251,12 @@ export class Objects {
       byType: this.#cluster.metrics.snapshot(),
       ...this.#cluster.counts,
     };
+  }
+
+  #readGauges(gauges: Gauges): void {
+    const { evictedBytes, storelessBytes, unsavedBytes, used } = this.#cluster.memory;
+    gauges.releases({ objectBytes: used, evictedBytes, storelessBytes, unsavedBytes });
+    this.#watches.readGauges(gauges);
   }
 
   #clientOf(store: ObjectStore): StoreClient {

@@ -9,6 +9,10 @@ export class Subscriptions<S> {
     return this.#size;
   }
 
+  get topics(): readonly string[] {
+    return [...this.#byTopic.keys()];
+  }
+
   of(topic: string): Iterable<S> {
     return this.#byTopic.get(topic);
   }

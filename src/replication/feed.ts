@@ -1,4 +1,5 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import { MAX_BUFFERED_OPERATIONS, RETRY_MS } from "./limits.ts";
 import type { SequencedOp, SnapshotChunk } from "./messages.ts";
 
@@ -134,6 +135,12 @@ export class Feed<Op> {
   /** Releases the buffered operations when the owner goes down. */
   close(): void {
     for (const { bytes } of this.#buffered.splice(0)) this.#budget.release(bytes);
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.counts({ gapOperations: this.#bufferedCount });
+    for (const { bytes, operations } of this.#buffered)
+      gauges.holds({ gapBytes: bytes, gapOperations: operations.length });
   }
 
   #ask(snapshot: boolean, nowMs: number): void {

@@ -1,4 +1,5 @@
 import type { Evictable, EvictingBudget } from "../kernel/evicting-budget.ts";
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 
 /** Fraction of its bytes that a log keeps after one eviction. */
 const KEPT_IN_EVICTION = 7 / 8;
@@ -66,6 +67,14 @@ export class OwnLog<Op> implements Evictable {
       operations.push(this.#tail[(first + index) % this.#tail.length] as Op);
     }
     return operations;
+  }
+
+  readGauges(gauges: Gauges): void {
+    const bytes = sumOf(this.#tail.keys(), (slot) =>
+      this.#tail[slot] === undefined ? 0 : (this.#sizes[slot] ?? 0),
+    );
+    gauges.counts({ ownLogBytes: this.bytes });
+    gauges.holds({ ownLogBytes: bytes, logBytes: bytes });
   }
 
   #resize(slot: number, bytes: number): void {

@@ -1,3 +1,4 @@
+import type { Gauges } from "../kernel/gauges.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import { Feed, type FeedPort } from "./feed.ts";
 import { BYTES_PER_MESSAGE, LOG_SIZES, type LogSizes, MESSAGES_PER_REPLY } from "./limits.ts";
@@ -159,6 +160,10 @@ export class Replication<Op> implements ScopeLog<Op> {
   tick(nowMs: number): void {
     for (const feed of this.#feeds.values()) feed.tick(nowMs);
     this.#snapshots.tick(nowMs);
+  }
+
+  readGauges(gauges: Gauges): void {
+    for (const part of [this.#log, ...this.#feeds.values()]) part.readGauges(gauges);
   }
 
   #newFeed(owner: NodeId): Feed<Op> {

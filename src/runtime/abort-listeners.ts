@@ -5,6 +5,10 @@
 export class AbortListeners {
   readonly #bySignal = new Map<AbortSignal, SignalListeners>();
 
+  get size(): number {
+    return this.#bySignal.size;
+  }
+
   /** @param onAbort called once, if the signal aborts before `remove` */
   add(signal: AbortSignal, onAbort: () => void): void {
     const listening = this.#bySignal.get(signal) ?? this.#listen(signal);

@@ -64,6 +64,10 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
     return this.#ended;
   }
 
+  get queued(): Iterable<QueuedEvent<T>> {
+    return this.#queue;
+  }
+
   /** Queues a change, or passes it to a pending `next` call. */
   push(event: T): void {
     // A reader that is behind will see this change in its `resync` snapshot.

@@ -1,5 +1,6 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { InvariantError, LimitExceededError } from "../kernel/errors.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import { memoryOfMeta } from "../kernel/memory-estimate.ts";
@@ -167,6 +168,10 @@ export class MachineRequests {
     if (onFed !== undefined || this.#context.queue.admit(request)) request.begin();
     onFed?.();
     return request.promise;
+  }
+
+  readGauges(gauges: Gauges): void {
+    this.#context.queue.readGauges(gauges);
   }
 
   #rejected(error: Error): Promise<never> {

@@ -1,5 +1,6 @@
 import { BoundedQueue } from "../kernel/bounded-queue.ts";
 import type { ByteBudget, MemoryLimit } from "../kernel/byte-budget.ts";
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { Delivery } from "./delivery.ts";
 
 /** A placeholder for a call that has expired in the middle of the queue. */
@@ -123,6 +124,17 @@ export class Mailbox {
   /** Returns and resets the number of messages that were dropped before the most recently dequeued message. */
   takeMissed(): number {
     return this.#gaps === undefined ? 0 : this.#takeGaps(this.#gaps);
+  }
+
+  readGauges(gauges: Gauges, running: readonly (Delivery | undefined)[]): void {
+    const queued = [...this.#queue].filter((delivery) => delivery !== EXPIRED);
+    const queuedBytes = sumOf(queued, ({ bytes }) => bytes);
+    gauges.counts({ mailboxCalls: this.calls, mailboxBytes: this.queuedBytes, heldBytes: this.#heldBytes });
+    gauges.holds({
+      mailboxCalls: queued.filter(({ reply }) => reply !== undefined).length,
+      mailboxBytes: queuedBytes,
+      heldBytes: queuedBytes + sumOf(running, (delivery) => delivery?.bytes ?? 0),
+    });
   }
 
   #takeGaps(gaps: Gap[]): number {

@@ -1,5 +1,6 @@
 import type { Notice } from "../global/types.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { abortInEmptyContext, runCaught } from "../kernel/user-code.ts";
 import { type CallChain, extendChain, findCallCycle } from "../wire/call-chain.ts";
@@ -94,6 +95,10 @@ export class LocalProcess implements Process, Runnable {
 
   get queuedMessages(): number {
     return this.#mailbox?.length ?? 0;
+  }
+
+  readGauges(gauges: Gauges): void {
+    this.#mailbox?.readGauges(gauges, [this.#current, ...(this.#running ?? [])]);
   }
 
   get #handling(): number {

@@ -1,4 +1,5 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
 
@@ -75,6 +76,10 @@ export class RequestQueue {
     }
     if (this.#queued.size > 0) this.#schedule();
     else this.#rate = undefined;
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.releases({ queuedRequests: this.#queued.size, requestWeight: this.#inFlightWeight });
   }
 
   get #hasRoom(): boolean {

@@ -1,4 +1,5 @@
 import { BoundedQueue } from "../kernel/bounded-queue.ts";
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { getOrCreate } from "../kernel/get-or-create.ts";
 import { type Room, sizeOf, type Target } from "./router.ts";
 
@@ -206,6 +207,14 @@ export class Journal {
       base: inherited[evicted]?.offset ?? base,
       entries: [...inherited.slice(evicted + 1), ...entries],
     };
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.counts({ recoveryBytes: this.bytes });
+    for (const { excluded, line } of this.#entries)
+      gauges.holds({ recoveryBytes: sizeOf(line ?? "") + 32 * (excluded?.size ?? 0) });
+    for (const rooms of this.#namespaces.values())
+      gauges.counts({ roomMembers: sumOf(rooms.values(), ({ members }) => Math.max(1, members.size)) });
   }
 
   /** Yields the session's events in one room after a position, newest first. */

@@ -1,4 +1,5 @@
 import { BoundedQueue } from "../kernel/bounded-queue.ts";
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 
 /** At most 96 KiB of UTF-8 per frame. Longer lines span several frames. */
 const CHUNK_CHARS = 32_768;
@@ -104,6 +105,14 @@ export class Link {
     if (text && seq === incoming.next) this.#read(text);
     if (text === "" || incoming.resendRound >= 0 || incoming.unackedBytes >= WINDOW_BYTES / 4)
       this.#transmit(nowMs, undefined);
+  }
+
+  readGauges(gauges: Gauges): void {
+    const { chunks, inFlightBytes, lines, rest } = this.#out;
+    const sizeOf = (text: string): number => text.length + OVERHEAD_BYTES;
+    const chunkBytes = sumOf(chunks, sizeOf);
+    gauges.counts({ bufferBytes: this.bytes, inFlightBytes });
+    gauges.holds({ bufferBytes: chunkBytes + rest.length + sumOf(lines, sizeOf), inFlightBytes: chunkBytes });
   }
 
   #read(text: string): void {

@@ -1,6 +1,7 @@
 import type { ClusterNode, Member, Pid, Process } from "../index.ts";
 import { BusClosedError, LimitExceededError } from "../kernel/errors.ts";
 import { evictOldest } from "../kernel/evict-oldest.ts";
+import { announce, exposeGauges } from "../kernel/gauges.ts";
 import { asInternal } from "../kernel/internal.ts";
 import { decode, encode } from "./codec.ts";
 import { type Frame, Link, type LinkOwner } from "./link.ts";
@@ -107,6 +108,11 @@ export class Mesh {
     this.#settings = settings;
     this.#owner = owner;
     this.#group = `socket.io:${settings.key}`;
+    announce({ kind: "started", owner: this, name: this.#group });
+    exposeGauges(this, (gauges) => {
+      for (const { link } of this.all.values()) link.readGauges(gauges);
+      gauges.releases({ requests: this.#requests.size });
+    });
     try {
       this.process = node.spawn((frame, { from }) => from && this.#receive(from, frame as Frame), {
         ...asInternal({ mailbox: 1_000_000 }),
@@ -234,11 +240,13 @@ export class Mesh {
   }
 
   close(): void {
+    announce({ kind: "stopping", owner: this });
     this.isClosed = true;
     for (const peer of this.all.values()) this.#setStatus(peer, "away");
     this.all.clear();
     this.#servers = [];
     this.process?.exit();
+    announce({ kind: "stopped", owner: this });
   }
 
   #stopped(): void {

@@ -1,3 +1,4 @@
+import { exposeGauges, type Gauges, sumOf } from "../kernel/gauges.ts";
 import { getOrCreate } from "../kernel/get-or-create.ts";
 import { hashText } from "../kernel/hash.ts";
 import { copyString } from "../kernel/text.ts";
@@ -71,6 +72,7 @@ export class Recovery {
     this.#limits = limits;
     this.#self = host.mesh.process?.pid ?? "";
     this.journal = new Journal(hashText(this.#self).toString(36));
+    exposeGauges(host.mesh, (gauges) => this.#readGauges(gauges));
   }
 
   open(namespace: string, sid: string, pid: string, rooms: Iterable<Room>, state: Session["state"]): Session {
@@ -206,6 +208,22 @@ export class Recovery {
       session.inherited = { base: last?.offset ?? session.inherited.base, entries: [] };
       this.#inheriting.delete(session);
     }
+  }
+
+  #readGauges(gauges: Gauges): void {
+    const sessions = [...this.bySid.values()];
+    this.journal.readGauges(gauges);
+    gauges.counts({
+      sessions: this.#byPid.size,
+      parked: this.#parked.size,
+      inheriting: this.#inheriting.size,
+    });
+    gauges.holds({
+      sessions: sessions.length,
+      roomMembers: sumOf(sessions, ({ rooms }) => rooms.size),
+      parked: sessions.filter((session) => this.#parked.has(session)).length,
+      inheriting: sessions.filter((session) => this.#inheriting.has(session)).length,
+    });
   }
 
   /** Moves the session here if another server has it. It looks again if a handover was faster. */

@@ -1,4 +1,5 @@
 import type { ClusterNode } from "../index.ts";
+import { exposeGauges, sumOf } from "../kernel/gauges.ts";
 import { decode, encode } from "./codec.ts";
 import {
   Mesh,
@@ -68,6 +69,10 @@ export class Router implements MeshOwner {
   constructor(node: ClusterNode, settings: Settings, role: Role) {
     this.settings = settings;
     this.mesh = new Mesh(node, settings, role, this);
+    exposeGauges(this.mesh, (gauges) => {
+      gauges.counts({ sentBytes: this.#sentBytes });
+      gauges.holds({ sentBytes: sumOf(this.#sent, ({ line }) => sizeOf(line)) });
+    });
   }
 
   /** Returns the id of the emit, and its encoding. @throws if the data cannot be encoded */

@@ -6,6 +6,7 @@ import { ChannelServer } from "../../src/channels/server.ts";
 import type { Channels, ChannelsOptions, User } from "../../src/channels.ts";
 import type { ClusterNode } from "../../src/index.ts";
 import { loggerTo } from "./channels-stage.ts";
+import { pendingStops } from "./leaks.ts";
 import { addRooms, connectByName } from "./rooms.ts";
 
 type ParsedFrame = readonly [joinRef: unknown, ref: unknown, topic: string, event: string, payload: unknown];
@@ -56,6 +57,8 @@ export function serveWithoutSockets(node: ClusterNode, options: Partial<Channels
   const connect = (user: User = { id: "ann" }) => {
     const transport = new RecordingTransport();
     const connection = new Connection(services, transport, user, { onClosed() {}, onEnded() {} });
+    // The server does not know this connection, so it would not close it.
+    pendingStops.push(async () => connection.closed());
     const send = (...frame: readonly unknown[]): void => connection.receive(JSON.stringify(frame));
     return { connection, send, transport };
   };

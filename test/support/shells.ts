@@ -7,6 +7,7 @@ import type { ClusterNode } from "../../src/node/types.ts";
 import type { Logger } from "../../src/runtime/logger.ts";
 import { MemoryNetwork } from "../../src/testing/memory-bus.ts";
 import { VirtualClock } from "../../src/testing/virtual-clock.ts";
+import { pendingStops } from "./leaks.ts";
 
 /** Everything that a node logged. */
 export interface LogLine {
@@ -21,10 +22,13 @@ export class Shells {
   readonly network: MemoryNetwork;
   readonly log: LogLine[] = [];
   readonly #random: SeededRandom;
+  readonly #nodes: ClusterNode[] = [];
 
   constructor(seed: string, options: { readonly advisories?: boolean } = {}) {
     this.#random = new SeededRandom(seed);
     this.network = new MemoryNetwork({ clock: this.clock, random: this.#random.fork("network"), ...options });
+    // The leak check sees more in a node that has stopped.
+    pendingStops.push(() => this.#stopAll());
   }
 
   /** Starts a node; on the network it is known by its name. Its clock may be a wrong one. */
@@ -34,7 +38,12 @@ export class Shells {
 
   /** As `start`, for one that may take long, or never succeed. */
   begin(name: string, options: Partial<NodeOptions> = {}, clock?: Clock): Promise<ClusterNode> {
-    return launch(...this.#prepare(name, options, clock));
+    const started = launch(...this.#prepare(name, options, clock));
+    started.then(
+      (node) => this.#nodes.push(node),
+      () => {},
+    );
+    return started;
   }
 
   /** A node as it is inside, for tests that make it say what it never would. */
@@ -95,6 +104,12 @@ export class Shells {
         throw new Error(`not true within ${withinMs} ms: ${condition}`);
       await this.run(1);
     }
+  }
+
+  async #stopAll(): Promise<void> {
+    await this.until(Promise.all(this.#nodes.map((node) => node.stop())));
+    // Lets the grace periods of handlers that hang run out.
+    await this.run(60_000);
   }
 
   #logger(): Logger {

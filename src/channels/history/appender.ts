@@ -1,5 +1,6 @@
 import { BusClosedError, LimitExceededError, TimeoutError } from "../../index.ts";
 import { monotonicNow, pause } from "../../kernel/clock.ts";
+import type { Gauges } from "../../kernel/gauges.ts";
 import { asInternal } from "../../kernel/internal.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import type { FeedParts } from "../feed.ts";
@@ -78,6 +79,10 @@ export class Appender {
 
   async flushed(): Promise<void> {
     await Promise.all([...this.#topics.values()].map(({ done }) => done));
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.releases({ historyQueueBytes: this.#bytes, historyQueues: this.#topics.size });
   }
 
   /** Never rejects. */

@@ -1,5 +1,6 @@
 import type { ObjectHost, ObjectStore, ObjectWatch } from "../../index.ts";
 import { pause } from "../../kernel/clock.ts";
+import type { Gauges } from "../../kernel/gauges.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { asInternal } from "../../kernel/internal.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
@@ -82,6 +83,10 @@ export class History {
 
   close(): Promise<void> {
     return this.#host.close();
+  }
+
+  readGauges(gauges: Gauges): void {
+    this.#appender.readGauges(gauges);
   }
 }
 

@@ -1,5 +1,6 @@
 import type { Clock } from "../../kernel/clock.ts";
 import type { Evictable, EvictingBudget } from "../../kernel/evicting-budget.ts";
+import { type Gauges, sumOf } from "../../kernel/gauges.ts";
 import { Snapshot } from "./snapshot.ts";
 import type { WriteScheduler } from "./write-scheduler.ts";
 
@@ -152,6 +153,13 @@ export class Feed implements Evictable {
     const snapshot = new Snapshot(this.head, [...this.#rows()]);
     this.#cachedSnapshot = new WeakRef(snapshot);
     return snapshot;
+  }
+
+  readGauges(gauges: Gauges): void {
+    const bytes = sumOf(this.#log, (change) => change?.text.length ?? 0);
+    gauges.counts({ feedBytes: this.bytes });
+    gauges.holds({ feedBytes: bytes, watchLogBytes: bytes });
+    gauges.releases({ feedWatchers: this.#watchers.size });
   }
 
   #isFresh({ position, size }: Snapshot): boolean {

@@ -1,9 +1,10 @@
 import type { Clock } from "../../kernel/clock.ts";
 import { NoLeasesError } from "../../kernel/errors.ts";
 import { EvictingBudget } from "../../kernel/evicting-budget.ts";
+import { type Gauges, sumOf } from "../../kernel/gauges.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import type { Random } from "../../kernel/random.ts";
-import { tableBudgetOf } from "../../node/running-node.ts";
+import { exposeWithNode, tableBudgetOf } from "../../node/running-node.ts";
 import type { ClusterNode, Scope } from "../../node/types.ts";
 import type { Verdict } from "../../resolve/types.ts";
 import type { Logger } from "../../runtime/logger.ts";
@@ -82,6 +83,7 @@ export class TableFeeds {
       this.nodes.apply(event, this.#nodesFeed, (entry) => this.#addToTimeline("nodes", undefined, entry)),
     );
     for (const scope of scopes) this.#scopes.set(scope.scope, this.#watchScope(scope));
+    exposeWithNode(node, (gauges) => gauges.holds({ tableBytes: this.#rows * ROW_BYTES }));
   }
 
   /**
@@ -94,6 +96,16 @@ export class TableFeeds {
     if (feed?.isEnded === true)
       throw new ServiceError("DRAINING", "The node has stopped. Use another server.");
     return feed;
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.counts({ watchLogBytes: this.#budget.used });
+    gauges.releases({ streams: this.#streams });
+    for (const feed of this.#feeds()) feed.readGauges(gauges);
+    for (const { groupsTable } of this.#scopes.values()) {
+      gauges.counts({ members: groupsTable.members });
+      gauges.holds({ members: [...groupsTable.rows()].length });
+    }
   }
 
   #find(kind: WatchKind, scope: string): Feed | undefined {
@@ -232,13 +244,18 @@ export class TableFeeds {
       });
   }
 
+  get #rows(): number {
+    if (this.#abort.signal.aborted) return 0;
+    return sumOf(
+      this.#scopes.values(),
+      ({ groupsTable, namesTable }) => namesTable.size + groupsTable.members + groupsTable.groups,
+    );
+  }
+
   #countRows(): void {
-    let rows = 0;
-    if (!this.#abort.signal.aborted)
-      for (const { groupsTable, namesTable } of this.#scopes.values())
-        rows += namesTable.size + groupsTable.members + groupsTable.groups;
-    tableBudgetOf(this.#options.node)?.take(rows * ROW_BYTES - this.#rowBytes);
-    this.#rowBytes = rows * ROW_BYTES;
+    const bytes = this.#rows * ROW_BYTES;
+    tableBudgetOf(this.#options.node)?.take(bytes - this.#rowBytes);
+    this.#rowBytes = bytes;
   }
 
   #addToTimeline(table: string, scope: string | undefined, entry: TimelineEvent): void {

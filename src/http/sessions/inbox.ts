@@ -1,4 +1,5 @@
 import type { ByteBudget } from "../../kernel/byte-budget.ts";
+import { type Gauges, sumOf } from "../../kernel/gauges.ts";
 
 /** One event for a session's client, encoded once. `id` counts from 1 in each session. */
 export interface InboxEvent {
@@ -121,6 +122,11 @@ export class Inbox {
   /** Id of the last delivered event. A client that gives no id resumes after it. */
   get deliveredId(): number {
     return this.#deliveredId;
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.counts({ inboxBytes: this.#bytes });
+    gauges.holds({ inboxBytes: sumOf(this.#events, ({ text }) => text.length) });
   }
 
   #indexAfter(id: number): number {

@@ -1,6 +1,7 @@
 import type { z } from "@hono/zod-openapi";
 import type { Clock } from "../../kernel/clock.ts";
 import { LimitExceededError, NoSuchNameError } from "../../kernel/errors.ts";
+import type { Gauges } from "../../kernel/gauges.ts";
 import type { NodeId, Pid } from "../../kernel/ids.ts";
 import { type ObjectTypeView, objectTypesOf, type SingletonView, singletonsOf } from "../../node/overview.ts";
 import { keyOf, nameOfKey } from "../../node/strict/key.ts";
@@ -224,6 +225,10 @@ export class Operations {
       groups: scopes.flatMap(({ groups }) => groups.groupsOf(process)),
       waiting: session.inbox.waiting,
     };
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.releases({ waits: this.#waits });
   }
 
   #from(session: string | undefined) {

@@ -2,6 +2,7 @@ import type { IncomingMessage } from "node:http";
 import { z } from "zod";
 import type { Clock } from "../../kernel/clock.ts";
 import { LimitExceededError, NodeDownError, NoSuchProcessError } from "../../kernel/errors.ts";
+import type { Gauges } from "../../kernel/gauges.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal.ts";
 import type { Random } from "../../kernel/random.ts";
@@ -103,6 +104,10 @@ export class Relay {
 
   terminate(): void {
     for (const line of [...this.#tunnels.values()]) line.destroy();
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.releases({ tunnels: this.#tunnels.size, outgoingTunnels: this.#outgoing.size });
   }
 
   #receive(received: unknown, { from }: HandlerContext): unknown {

@@ -2,6 +2,7 @@ import type { Notice } from "../../global/types.ts";
 import type { Cancel, Clock } from "../../kernel/clock.ts";
 import { LimitExceededError, TimeoutError } from "../../kernel/errors.ts";
 import type { ExitReason } from "../../kernel/exit-reason.ts";
+import type { Gauges } from "../../kernel/gauges.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { keyOf } from "../../node/strict/key.ts";
 import type { Lease } from "../../node/strict/types.ts";
@@ -144,6 +145,15 @@ export class Session {
   reserveSlot(pendingHoldings = this.#pendingHoldings): void {
     if (this.#freeSlots === 0) this.#freeSlots = this.#countFreeSlots(pendingHoldings);
     this.#freeSlots -= 1;
+  }
+
+  readGauges(gauges: Gauges): void {
+    this.#inbox.readGauges(gauges);
+    gauges.releases({
+      keepAlives: this.#keepAliveCount,
+      pendingHoldings: this.#pendingHoldings,
+      readers: this.#readers.size,
+    });
   }
 
   /**

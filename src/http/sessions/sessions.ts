@@ -1,6 +1,7 @@
 import { ByteBudget } from "../../kernel/byte-budget.ts";
 import type { Clock } from "../../kernel/clock.ts";
 import { LimitExceededError } from "../../kernel/errors.ts";
+import { exposeGauges, type Gauges } from "../../kernel/gauges.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import type { MemoryGauge } from "../../kernel/memory-gauge.ts";
 import type { Random } from "../../kernel/random.ts";
@@ -80,6 +81,7 @@ export class Sessions {
     });
     this.#sessions.set(session.id, session);
     this.#byPid.set(session.pid, session);
+    exposeGauges(this, (gauges) => session.readGauges(gauges));
     this.#opened += 1;
     if (this.#leaving !== undefined) session.notify("draining", this.#leaving);
     return session;
@@ -128,5 +130,13 @@ export class Sessions {
 
   endAll(): void {
     for (const session of [...this.#sessions.values()]) session.end({ kind: "shutdown" });
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.releases({
+      sessions: this.#sessions.size,
+      sessionPids: this.#byPid.size,
+      totalInboxBytes: this.#inboxBudget.budget.used,
+    });
   }
 }

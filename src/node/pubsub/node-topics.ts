@@ -1,3 +1,4 @@
+import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import { subscriberGroupPrefix } from "../../pubsub/names.ts";
@@ -36,6 +37,14 @@ export class NodeTopics {
     this.groupPrefix = subscriberGroupPrefix(name);
     this.#parts = parts;
     this.#messaging = messaging;
+    exposeGauges(parts.core, (gauges) => {
+      const { topics, size } = this.#subscriptions;
+      const count = (topic: string): number => [...this.#subscriptions.of(topic)].length;
+      const subscriptions = sumOf(topics, count);
+      const tableBytes = sumOf(topics, (topic) => count(topic) * (SUBSCRIPTION_BYTES + 2 * topic.length));
+      gauges.counts({ subscribers: size });
+      gauges.holds({ subscribers: subscriptions, subscriptions, tableBytes });
+    });
   }
 
   /** Spawns the proxy member if it does not exist. @throws LimitExceededError, without side effects */

@@ -1,4 +1,5 @@
 import { LimitExceededError } from "../../kernel/errors.ts";
+import { type Gauges, sumOf } from "../../kernel/gauges.ts";
 import { HashTable } from "../../kernel/hash-table.ts";
 import { memoryOfMeta } from "../../kernel/memory-estimate.ts";
 import { MAX_COMMANDS } from "../../lease/limits.ts";
@@ -64,6 +65,15 @@ export class LeaseQuota {
   releaseHeld(key: string): void {
     this.#core.machine.budgets.tables.release(this.#heldBytes.get(key) ?? 0);
     this.#heldBytes.delete(key);
+  }
+
+  readGauges(
+    gauges: Gauges,
+    requests: Iterable<{ request: RegisterRequest }>,
+    held: Iterable<{ key: string }>,
+  ): void {
+    const requested = sumOf(requests, ({ request }) => memoryOf(request));
+    gauges.holds({ tableBytes: requested + sumOf(held, ({ key }) => this.#heldBytes.get(key) ?? 0) });
   }
 
   #refuse(limit: string, allowed: number, what: string): never {

@@ -9,6 +9,7 @@ import {
   TimeoutError,
 } from "../../kernel/errors.ts";
 import { evictOldest } from "../../kernel/evict-oldest.ts";
+import type { Gauges } from "../../kernel/gauges.ts";
 import { HashTable } from "../../kernel/hash-table.ts";
 import { isNodeId, type NodeId, type Pid } from "../../kernel/ids.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
@@ -259,6 +260,17 @@ export class Leases implements LeaseHost, CommandTable {
     // The command is still queued, so the quorum machine has nothing to cancel.
     if (this.#registering.get(command)?.hasBegun === false) return;
     this.#driver.feedBatched({ kind: "cancel", command });
+  }
+
+  readGauges(gauges: Gauges): void {
+    this.#quota.readGauges(gauges, this.#registering.values(), this.#held.values());
+    gauges.releases({
+      leases: this.#held.size + this.#byPid.size,
+      leaseRequests: this.#registering.size + this.#requestsByPid.size + this.#queue.size,
+      leaseLookups: this.#lookups.size,
+      leaseWaiters: this.#waiters,
+      leasesInFlight: this.#inFlight,
+    });
   }
 
   #begin(command: RegisterCommand): void {

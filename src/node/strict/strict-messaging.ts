@@ -1,5 +1,6 @@
 import { monotonicNow } from "../../kernel/clock.ts";
 import { LimitExceededError, NoLeasesError, NoSuchNameError, TimeoutError } from "../../kernel/errors.ts";
+import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import type { Value } from "../../kernel/value.ts";
@@ -60,6 +61,15 @@ export class StrictMessaging {
     this.#core = core;
     this.#leases = leases;
     this.#messaging = messaging;
+    exposeGauges(core, (gauges) => {
+      gauges.counts({ strictQueueBytes: this.#queuedBytes });
+      gauges.holds({
+        strictQueueBytes: sumOf(
+          [...this.#queued.values()].flat(),
+          ({ value }) => QUEUED_BYTES + value.bytes.length,
+        ),
+      });
+    });
   }
 
   /** @throws InvalidArgumentError, NoLeasesError */

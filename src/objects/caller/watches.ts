@@ -1,5 +1,6 @@
 import type { Cancel } from "../../kernel/clock.ts";
 import { LimitExceededError } from "../../kernel/errors.ts";
+import type { Gauges } from "../../kernel/gauges.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
@@ -59,6 +60,10 @@ export class Watches {
   /** Ends all watches, because the node has stopped. */
   close(): void {
     for (const { watchers } of this.#shared.values()) for (const watcher of watchers) void watcher.return();
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.releases({ objectWatches: this.#shared.size, watchedObjects: this.#byObject.size });
   }
 
   #startLoop(name: string, target: WatchTarget): { loop: WatchLoop; watchers: Set<Watcher> } {

@@ -245,9 +245,11 @@ export class ObjectTable {
 
   /** Stops all objects immediately, because the node has stopped. */
   abandon(): void {
-    for (const activation of this) activation.abandon();
-    for (const objects of this.#shards)
-      for (const slot of objects?.values() ?? []) if (!(slot instanceof Activation)) slot.turns.splice(0);
+    for (const slot of this.#shards.flatMap((objects) => [...(objects?.values() ?? [])])) {
+      (slot instanceof Activation ? slot : slot.activation)?.abandon();
+      for (const turn of slot.turns.splice(0))
+        if (turn.caller !== undefined) turn.refuse([NOT_OWNER, slot.id.shard]);
+    }
     this.#shards.fill(undefined);
     this.#handed.clear();
     this.#alarmStarts.close();

@@ -91,6 +91,11 @@ export class Ownership {
 
   constructor(options: OwnershipOptions) {
     this.#options = options;
+    options.cluster.exposeGauges((gauges) => {
+      // A stop does not wait for shards that are closing.
+      if (![...this.#shards.values()].some(({ phase }) => phase === "closing"))
+        gauges.releases({ moves: this.#moves, extraMoves: this.#extraMoves });
+    });
     // Open the scope early. A failure is reported later, when a shard is requested.
     this.#names().catch(() => undefined);
   }

@@ -3,6 +3,7 @@ import { z } from "zod";
 import type { Context, User } from "../../../src/channels.ts";
 import { type ClusterNode, checked, defineObject } from "../../../src/index.ts";
 import { type Served, serveWithoutSockets } from "../../support/channels-connection.ts";
+import { allowLeftovers } from "../../support/leaks.ts";
 import { addSlow } from "../../support/rooms.ts";
 import { Shells } from "../../support/shells.ts";
 
@@ -360,6 +361,8 @@ describe("what a client can make the server hold", () => {
   });
 
   test("large events pause reading sooner, and handlers that hang count as silence", async () => {
+    // Its handlers hang, so the channel would end only after `closeMs`.
+    allowLeftovers("channels", "joins", "unanswered", "topics");
     here.app.channel("stuck", {
       ...SILENT,
       accepts: { wait: Any },

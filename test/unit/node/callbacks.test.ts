@@ -8,6 +8,7 @@ import type { ClusterNode } from "../../../src/node/types.ts";
 import { defineObject, objectNamed } from "../../../src/objects/define.ts";
 import type { ObjectStore } from "../../../src/objects/store.ts";
 import type { AnyDefinition } from "../../../src/objects/types.ts";
+import { allowLeftovers } from "../../support/leaks.ts";
 import type { Shells } from "../../support/shells.ts";
 import { failureOf, startStage } from "../objects/stage.ts";
 
@@ -212,6 +213,7 @@ function storage(): AsyncLocalStorage<string> {
 
 describe.each(Object.entries(CALLBACKS))("%s", (name, callback) => {
   test.each(Object.keys(BEHAVIOURS))("%s", async (behaviour) => {
+    if (name === "upgrade" && behaviour === "hangs") allowLeftovers("objectBytes");
     const unhandled = collectRejections();
     const request = storage();
     const contexts: unknown[] = [];

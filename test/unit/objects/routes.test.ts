@@ -55,6 +55,7 @@ test.each([
     isUp: () => true,
     rejoins: () => 0,
     call: async (_to: Pid, question: unknown) => answer(question as HostRequest),
+    exposeGauges: () => {},
   } as unknown as Cluster;
   const objects = new Objects(cluster);
   const none = Value.encode([], { name: "messageBytes", bytes: 100 }, "args");

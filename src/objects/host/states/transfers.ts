@@ -1,4 +1,5 @@
 import type { Cancel } from "../../../kernel/clock.ts";
+import { sumOf } from "../../../kernel/gauges.ts";
 import { pack, unpack } from "../../../kernel/msgpack.ts";
 import { Envelope } from "../../../kernel/value.ts";
 import type { Cluster } from "../../cluster.ts";
@@ -24,6 +25,10 @@ export class Transfers {
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
+    cluster.exposeGauges((gauges) => {
+      gauges.counts({ transferBytes: this.#bytes });
+      gauges.holds({ transferBytes: sumOf(this.#held.values(), ({ bytes }) => bytes.length) });
+    });
   }
 
   async receive(

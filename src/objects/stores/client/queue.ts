@@ -1,5 +1,6 @@
 import { ByteBudget } from "../../../kernel/byte-budget.ts";
 import { type Clock, monotonicNow } from "../../../kernel/clock.ts";
+import { type Gauges, sumOf } from "../../../kernel/gauges.ts";
 import { STORE_TIMEOUT_MS, transferMs } from "../deadline.ts";
 import { StoreBacklog, type StoreJob, type WaitingJob } from "./backlog.ts";
 import { FailureStreak } from "./failure-streak.ts";
@@ -111,6 +112,14 @@ export class StoreQueue {
       this.#backlog.add({ job, sinceMs: this.#withoutLag(nowMs), resolve } as WaitingJob);
       // While the window is full, the next reply or tick prunes the backlog.
       if (this.#slots.size + 1 <= this.#window.size) this.#sendWaiting(nowMs);
+    });
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.counts({ storeBytes: this.#bytes.used });
+    gauges.holds({
+      storeRequests: this.#slots.size,
+      storeBytes: sumOf(this.#slots, ({ bytes }) => this.#backlog.chargedBytes(bytes)),
     });
   }
 

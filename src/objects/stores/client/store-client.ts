@@ -1,4 +1,5 @@
 import type { Clock } from "../../../kernel/clock.ts";
+import type { Gauges } from "../../../kernel/gauges.ts";
 import { type BackoffRange, exponentialBackoff, fraction, type Random } from "../../../kernel/random.ts";
 import { MissedDeadlines } from "../../../runtime/missed-deadlines.ts";
 import type { ObjectStore } from "../../store.ts";
@@ -30,6 +31,7 @@ export class StoreClient {
   /** The calls that have timed out while they waited for this store. */
   readonly missed = new MissedDeadlines();
   readonly #random: Random;
+  readonly #progress = new StoreProgress();
 
   /** @param loadBytes the part of the object memory that loads in flight may use */
   constructor(
@@ -39,7 +41,7 @@ export class StoreClient {
     limits: StoreLimits,
     loadBytes = limits.storeBytes,
   ) {
-    const progress = new StoreProgress();
+    const progress = this.#progress;
     this.store = store;
     this.loads = new StoreQueue(clock, progress, {
       storeRequests: limits.storeRequests,
@@ -77,5 +79,10 @@ export class StoreClient {
   countRefusal({ load, save }: StoreNeeds): void {
     if (load) this.loads.rate.refused();
     if (save) this.saves.rate.refused();
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.counts({ storeRequests: this.#progress.inFlight });
+    for (const queue of [this.loads, this.saves, this.searches]) queue.readGauges(gauges);
   }
 }

@@ -362,17 +362,17 @@ describe("a table", () => {
     onA.track(process, "room", "ann");
     const read: Presences[] = [];
     // Where a logger stands: what is done here is the machine's next input.
-    partsOf(a)
-      .scopes.get("default")
-      ?.names.streams.add(undefined, () => ({
-        push: () => {
-          if (read.length > 0) return;
-          process.exit();
-          read.push(onA.list("room"));
-        },
-        end: () => {},
-      }));
+    const streams = partsOf(a).scopes.get("default")?.names.streams;
+    const watcher = streams?.add(undefined, () => ({
+      push: () => {
+        if (read.length > 0) return;
+        process.exit();
+        read.push(onA.list("room"));
+      },
+      end: () => {},
+    }));
     await shells.until(a.names.register("name", holder));
+    if (watcher !== undefined) streams?.remove(watcher, undefined);
     expect(read.map((presences) => Object.keys(presences))).toEqual([["ann"]]);
     expect([onA.list("room"), onA.getByKey("room", "ann"), isKept(a, "room")]).toEqual([{}, [], false]);
   });

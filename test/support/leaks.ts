@@ -1,0 +1,96 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import type { GaugeEvent, GaugeReader } from "../../src/kernel/gauges.ts";
+
+/** How long after a stop sockets may still close, and requests end. Only a test with a leak waits this long. */
+const SETTLE_MS = 10_000;
+const POLL_MS = 5;
+
+/** A simulation starts thousands of nodes. Beyond this many, the oldest is checked early and let go. */
+const MAX_OWNERS = 200;
+
+interface Owner {
+  readonly name: string;
+  readonly readers: GaugeReader[];
+  phase: "running" | "stopping" | "stopped";
+}
+
+/** Checks the gauges of all nodes and apps that it hears of. `src/kernel/gauges.ts` has the rules. */
+export class LeakCheck {
+  readonly #owners = new Map<object, Owner>();
+  readonly #found = new Set<string>();
+
+  readonly onEvent = (message: unknown): void => {
+    const event = message as GaugeEvent;
+    if (event.kind === "started") {
+      this.#owners.set(event.owner, { name: event.name, readers: [], phase: "running" });
+      for (const [key, oldest] of this.#owners) {
+        if (this.#owners.size <= MAX_OWNERS) break;
+        this.#record(oldest);
+        this.#owners.delete(key);
+      }
+    }
+    const owner = this.#owners.get(event.owner);
+    if (owner === undefined) return;
+    if (event.kind === "part") owner.readers.push(event.read);
+    else if (event.kind === "stopped") owner.phase = "stopped";
+    else if (event.kind === "stopping" && owner.phase === "running") {
+      // The last moment for a recount: a stop may reset counters and drop tables.
+      this.#record(owner);
+      owner.phase = "stopping";
+    }
+  };
+
+  /** Returns the leaks since the last call, and forgets the owners that have stopped. */
+  async leaks(allowed: readonly string[], settleMs = SETTLE_MS): Promise<readonly string[]> {
+    const stopped = [...this.#owners].filter(([, { phase }]) => phase === "stopped");
+    for (const [key] of stopped) this.#owners.delete(key);
+    let unsettled = stopped.map(([, owner]) => owner);
+    for (let waitedMs = 0; ; waitedMs += POLL_MS) {
+      unsettled = unsettled.filter((owner) => leaksOf(owner, allowed).length > 0);
+      if (unsettled.length === 0 || waitedMs >= settleMs) break;
+      await sleep(POLL_MS);
+    }
+    for (const owner of unsettled) this.#record(owner, allowed);
+    for (const owner of this.#owners.values()) if (owner.phase === "running") this.#record(owner);
+    const found = [...this.#found];
+    this.#found.clear();
+    return found;
+  }
+
+  #record(owner: Owner, allowed: readonly string[] = []): void {
+    for (const leak of leaksOf(owner, allowed)) this.#found.add(`${owner.name}: ${leak}`);
+  }
+}
+
+function leaksOf({ phase, readers }: Owner, allowed: readonly string[]): readonly string[] {
+  const [counted, held, left] = [new Totals(), new Totals(), new Totals()];
+  for (const read of readers) read({ counts: counted.add, holds: held.add, releases: left.add });
+  if (phase === "stopping") return [];
+  if (phase === "stopped")
+    return [...left.keys()].flatMap((name) =>
+      left.of(name) === 0 || allowed.includes(name) ? [] : `${name} is ${left.of(name)} after the stop`,
+    );
+  return [...new Set([...counted.keys(), ...held.keys()])]
+    .filter((name) => counted.of(name) !== held.of(name))
+    .map((name) => `${name} is ${counted.of(name)}, but a recount gives ${held.of(name)}`);
+}
+
+class Totals extends Map<string, number> {
+  readonly add = (amounts: Readonly<Record<string, number>>): void => {
+    for (const name in amounts) this.set(name, this.of(name) + (amounts[name] ?? 0));
+  };
+
+  of(name: string): number {
+    return this.get(name) ?? 0;
+  }
+}
+
+/** Each stops nodes that tests leave running. `leak-hooks.ts` calls it after the test, or the file, in which it was added. */
+export const pendingStops: (() => Promise<void>)[] = [];
+
+export const leftovers: string[] = [];
+
+/** Lets these gauges stay above zero after the calling test, whose own code holds something for ever. */
+export function allowLeftovers(...gauges: readonly string[]): void {
+  leftovers.push(...gauges);
+}

@@ -1,0 +1,70 @@
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { expect, onTestFinished, test } from "vitest";
+import { defineObject } from "../../src/index.ts";
+import type { GaugeReader } from "../../src/kernel/gauges.ts";
+import { partsOf } from "../../src/node/running-node.ts";
+import { LeakCheck } from "../support/leaks.ts";
+import { Shells } from "../support/shells.ts";
+
+/** Starts a node, and a second check that hears of it. A test undoes its leak before the usual check runs. */
+async function setUp() {
+  const check = new LeakCheck();
+  subscribe("rollcall:gauges", check.onEvent);
+  onTestFinished(() => void unsubscribe("rollcall:gauges", check.onEvent));
+  const shells = new Shells("leaks");
+  const node = await shells.start("a");
+  return { node, shells, core: partsOf(node).core, leaks: () => check.leaks([], 0) };
+}
+
+test("the check reports a budget that differs from its recount", async () => {
+  const { core, leaks, node, shells } = await setUp();
+  await shells.until(node.names.register("name", node.spawn()));
+  expect(await leaks()).toEqual([]);
+  const { tables } = core.machine.budgets;
+  tables.take(1);
+  const found = await leaks();
+  tables.release(1);
+  expect(found).toEqual([
+    `node ${node.id}: tableBytes is ${tables.used + 1}, but a recount gives ${tables.used}`,
+  ]);
+});
+
+test("the check reports bytes that a stop has not released", async () => {
+  const { core, leaks, node, shells } = await setUp();
+  core.inbound.take(7);
+  await shells.until(node.stop());
+  const found = await leaks();
+  core.inbound.release(7);
+  expect(found).toEqual([`node ${node.id}: inboundBytes is 7 after the stop`]);
+});
+
+test("the check recounts before a stop resets a counter", async () => {
+  const check = new LeakCheck();
+  const owner = { counted: 1 };
+  check.onEvent({ kind: "started", owner, name: "app" });
+  const read: GaugeReader = (gauges) => gauges.counts({ items: owner.counted });
+  check.onEvent({ kind: "part", owner, read });
+  check.onEvent({ kind: "stopping", owner });
+  owner.counted = 0;
+  check.onEvent({ kind: "stopped", owner });
+  expect(await check.leaks([], 0)).toEqual(["app: items is 1, but a recount gives 0"]);
+});
+
+test("a node that stops aborts an object that is still in onStart", async () => {
+  const { node, shells } = await setUp();
+  const signals: AbortSignal[] = [];
+  const Slow = defineObject("slow", {
+    state: () => 0,
+    onStart: (self) => new Promise<void>(() => signals.push(self.signal)),
+    calls: { get: (self) => self.state },
+  });
+  node.host(Slow);
+  const outcome = node
+    .object(Slow, "key")
+    .get()
+    .catch(({ code }) => code);
+  await shells.eventually(() => signals.length > 0);
+  await shells.until(node.stop());
+  expect(await shells.until(outcome)).toBe("NO_SUCH_PROCESS");
+  expect(signals.map(({ aborted }) => aborted)).toEqual([true]);
+});

@@ -51,8 +51,8 @@ export class LocalProcess implements Process, Runnable {
   #started = 0;
   #measured = 0;
   #isSweepDue = false;
-  /** Deliveries whose handler returned a promise that has not settled. */
-  #running: Set<Delivery> | undefined;
+  /** Deliveries whose handler returned a promise that has not settled. Boxed, because a shared one may run twice at once. */
+  #running: Set<readonly [Delivery]> | undefined;
   /** The delivery whose handler is running synchronously right now. */
   #current: Delivery | undefined;
   /** True while handling is deferred until the end of the event-loop turn. */
@@ -98,7 +98,7 @@ export class LocalProcess implements Process, Runnable {
   }
 
   readGauges(gauges: Gauges): void {
-    this.#mailbox?.readGauges(gauges, [this.#current, ...(this.#running ?? [])]);
+    this.#mailbox?.readGauges(gauges, [this.#current, ...(this.#running ?? [])].flat());
   }
 
   get #handling(): number {
@@ -159,10 +159,10 @@ export class LocalProcess implements Process, Runnable {
 
   /** Returns the chain of callers that would wait on a call made by this process now. Undefined if none is known. */
   callChain(): CallChain | undefined {
-    const [first, second] = this.#current === undefined ? (this.#running ?? []) : [this.#current];
+    const [first, second] = this.#current === undefined ? (this.#running ?? []) : [[this.#current]];
     if (first === undefined || second !== undefined) return undefined;
     const caller = { pid: this.pid, message: this.#started };
-    return extendChain(first.chain, caller, this.#current !== undefined);
+    return extendChain(first[0]?.chain, caller, this.#current !== undefined);
   }
 
   /** Runs `onNotice`. Returns a promise, which never rejects, if that is async or has to wait for the time budget. */
@@ -207,7 +207,7 @@ export class LocalProcess implements Process, Runnable {
     this.#notices = undefined;
     const mailbox = this.#mailbox;
     if (mailbox === undefined) return;
-    for (const delivery of this.#running ?? []) {
+    for (const [delivery] of this.#running ?? []) {
       delivery.reply?.fail({ cause: "noSuchProcess" });
       mailbox.release(delivery);
     }
@@ -431,16 +431,17 @@ export class LocalProcess implements Process, Runnable {
   *#blockedCalls(): Iterable<BlockedCall> {
     // A singleton's running call may be blocked by its `start`.
     if (this.#settings.describe !== undefined)
-      for (const { reply } of this.#running ?? []) if (reply !== undefined) yield reply;
+      for (const [{ reply }] of this.#running ?? []) if (reply !== undefined) yield reply;
     const isBlocked = (this.#mailbox?.calls ?? 0) > 0 && this.#handling >= this.#settings.concurrency;
     for (const { reply } of (isBlocked && this.#mailbox) || []) if (reply !== undefined) yield reply;
   }
 
   /** Awaits an async handler. Returns false if the process has ended, so that the result is ignored. */
   #await(mailbox: Mailbox, delivery: Delivery, result: Promise<unknown>): boolean {
+    const run = [delivery] as const;
     if (this.alive) {
       this.#running ??= new Set();
-      this.#running.add(delivery);
+      this.#running.add(run);
     } else {
       // The handler ended its own process before it had a reply.
       delivery.reply?.fail({ cause: "noSuchProcess" });
@@ -448,13 +449,13 @@ export class LocalProcess implements Process, Runnable {
     // Ignore the handler's result once its process has ended. It is usually an error caused by the aborted signal.
     result.then(
       (value) => {
-        if (this.#running?.delete(delivery) !== true) return;
+        if (this.#running?.delete(run) !== true) return;
         mailbox.release(delivery);
         delivery.reply?.answer(value);
         this.#runNext();
       },
       (error: unknown) => {
-        if (this.#running?.delete(delivery) !== true) return;
+        if (this.#running?.delete(run) !== true) return;
         mailbox.release(delivery);
         this.#fail(delivery, error);
         this.#runNext();

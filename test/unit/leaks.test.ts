@@ -1,6 +1,6 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { expect, onTestFinished, test } from "vitest";
-import { defineObject } from "../../src/index.ts";
+import { createPubSub, defineObject } from "../../src/index.ts";
 import type { GaugeReader } from "../../src/kernel/gauges.ts";
 import { partsOf } from "../../src/node/running-node.ts";
 import { LeakCheck } from "../support/leaks.ts";
@@ -67,4 +67,20 @@ test("a node that stops aborts an object that is still in onStart", async () => 
   await shells.until(node.stop());
   expect(await shells.until(outcome)).toBe("NO_SUCH_PROCESS");
   expect(signals.map(({ aborted }) => aborted)).toEqual([true]);
+});
+
+test("a process that handles one broadcast twice at once releases both", async () => {
+  const { node, shells } = await setUp();
+  const finishes: (() => void)[] = [];
+  const process = node.spawn(() => new Promise<void>((resolve) => finishes.push(resolve)), {
+    concurrency: 2,
+  });
+  const pubsub = createPubSub(node);
+  pubsub.subscribe("topic", process);
+  pubsub.subscribe("topic", process);
+  pubsub.broadcast("topic", "hello");
+  await shells.eventually(() => finishes.length === 2);
+  for (const finish of finishes) finish();
+  await shells.run(10);
+  expect(node.stats().inboundBytes).toBe(0);
 });

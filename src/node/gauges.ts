@@ -12,7 +12,7 @@ export function readNodeGauges({ core, inbox, leases, monitors, scopes }: NodePa
   gauges.counts({ subscriptions: counts.subscriptions });
   gauges.releases({
     processes: processes.size,
-    inboundBytes: core.inbound.used,
+    inboundBytes: core.memory.inbound.used,
     outboundBytes: core.outbox.queuedBytes,
     pendingBytes: waits.budget.used,
     pendingCalls: calls.size,

@@ -36,9 +36,7 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
     ...limitsOf(limits),
     mailboxBytes: core.memory.mailbox,
     pending: core.memory.pending,
-    callbacks: core.callbacks,
-    failures: core.failures,
-    runQueue: core.runQueue,
+    ...{ callbacks: core.callbacks, failures: core.failures, runQueue: core.runQueue },
     onShed: (type) => {
       core.counts.messages.shedCalls += 1;
       log.warn({ object: type }, LOAD_SHED_WARNING);

@@ -254,8 +254,8 @@ export class Objects {
   }
 
   #readGauges(gauges: Gauges): void {
-    const { evictedBytes, storelessBytes, unsavedBytes, used } = this.#cluster.memory;
-    gauges.releases({ objectBytes: used, evictedBytes, storelessBytes, unsavedBytes });
+    const { stoppingBytes, storelessBytes, unsavedBytes, used } = this.#cluster.memory;
+    gauges.releases({ objectBytes: used, stoppingBytes, storelessBytes, unsavedBytes });
     this.#watches.readGauges(gauges);
   }
 

@@ -31,10 +31,10 @@ test("the check reports a budget that differs from its recount", async () => {
 
 test("the check reports bytes that a stop has not released", async () => {
   const { core, leaks, node, shells } = await setUp();
-  core.inbound.take(7);
+  core.memory.inbound.take(7);
   await shells.until(node.stop());
   const found = await leaks();
-  core.inbound.release(7);
+  core.memory.inbound.release(7);
   expect(found).toEqual([`node ${node.id}: inboundBytes is 7 after the stop`]);
 });
 

@@ -69,7 +69,10 @@ describe("objects with names or groups", () => {
     const { Doc, node, open, shells, stopped } = await setUp(join);
     for (const key of upTo(5)) await open(key);
     for (const key of upTo(13)) {
-      void node.object(Doc, key, { timeoutMs: 30_000 }).hang();
+      void node
+        .object(Doc, key, { timeoutMs: 30_000 })
+        .hang()
+        .catch(() => {});
       await shells.run(10);
     }
     const edited = node.object(Doc, "new").edit();

@@ -1,5 +1,5 @@
 import type { Cancel } from "../../kernel/clock.ts";
-import { BusClosedError } from "../../kernel/errors.ts";
+import { BusClosedError, CallFailedError } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { type Deferred, deferred } from "../../runtime/waits.ts";
 import type { Cluster } from "../cluster.ts";
@@ -58,6 +58,8 @@ export class PidLookup implements RoutedCall {
   /** If this owner does not reply, the lookup is retried with the next owner. */
   onError(error: unknown): boolean {
     if (error instanceof BusClosedError) this.#isDone = true;
+    // `together` has refused the key, so no object can run under it.
+    else if (error instanceof CallFailedError) this.#end(undefined);
     return !this.isDone();
   }
 

@@ -281,8 +281,6 @@ export class CallRouter {
     this.#cancelRetry ??= this.#cluster.clock.after(RETRY_MS, () => {
       this.#cancelRetry = undefined;
       this.#onHostsChanged();
-      if ([...this.#queues.values()].some(({ refusedBy: refused }) => refused !== undefined))
-        this.#scheduleRetry();
     });
   }
 }

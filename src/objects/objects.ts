@@ -231,10 +231,6 @@ export class Objects {
     return undefined;
   };
 
-  get hosts(): Iterable<TypeHost> {
-    return this.#hosts.values();
-  }
-
   /** During a drain, resolves when every host has stopped taking new shards. */
   waitForFinalStops(): Promise<unknown> {
     return Promise.all([...this.#hosts.values()].map((host) => host.finalStops));

@@ -71,6 +71,39 @@ async function swap(path: string, make: (path: string) => unknown): Promise<void
   await make(path);
 }
 
+test("too many open files are an error of the store, and no damage of an object", async () => {
+  await saveBoth();
+  replace("open", failWith("EMFILE"));
+  await expect(store.read?.(HOME)).rejects.toMatchObject({ code: "EMFILE" });
+  await expect(store.due("list", 7, 10, 10)).rejects.toMatchObject({ code: "EMFILE" });
+  await expect(store.list?.("list", { prefix: "", limit: 10 })).rejects.toMatchObject({ code: "EMFILE" });
+});
+
+test("a read starts over if a save replaces the file that it was about to open", async () => {
+  await saveBoth();
+  replace("open", async (...given) => {
+    restore();
+    await store.save(HOME, 1n, 2, recordOf("later", 5));
+    return real.open(...given);
+  });
+  expect(Buffer.from((await store.read?.(HOME))?.state ?? []).toString()).toBe("later");
+});
+
+test("a listing continues after later listings have closed its folder", async () => {
+  const keys = [..."abcdefghijkl"];
+  await Promise.all(
+    keys.map(async (key) => store.save(idOf(key), (await take(store, idOf(key))).turn, 1, recordOf(key))),
+  );
+  const first = await store.list?.("list", { prefix: "", limit: 1 });
+  const cursors = [first?.next];
+  for (let limit = 2; limit <= 9; limit += 1)
+    cursors.push((await store.list?.("list", { prefix: "", limit }))?.next);
+  const [rest] = await Promise.all(
+    cursors.map((after) => store.list?.("list", { prefix: "", limit: 20, after })),
+  );
+  expect([...(first?.keys ?? []), ...(rest?.keys ?? [])].sort()).toEqual(keys);
+});
+
 describe("damage", () => {
   test.each<[string, (files: Files) => Promise<unknown>, string]>([
     ["a missing state", ({ state }) => fs.rm(state), "state-1-1-0 is missing"],
@@ -103,6 +136,10 @@ describe("damage", () => {
     expect(await read(store, OTHER)).toBe("other");
     expect(await store.due("list", 7, 10, 1)).toEqual([{ key: "other", atMs: 6 }]);
     await expect(store.due("list", 7, 6, 10)).rejects.toThrow(message);
+    expect(await store.list?.("list", { prefix: "", limit: 10 })).toMatchObject({
+      keys: ["other"],
+      unreadable: [expect.stringContaining(files.object)],
+    });
     // As the message advises.
     await fs.rm(files.object, { recursive: true });
     expect(await store.due("list", 7, 6, 10)).toEqual([]);

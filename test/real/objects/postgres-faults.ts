@@ -160,6 +160,17 @@ export function describePostgresFaults(
     await expect(store.claim(A, 1n)).rejects.toThrow("Unexpected result from PostgreSQL");
   });
 
+  test("a state that arrives cut short is an error", async () => {
+    const pool = newPool();
+    const { store } = await filled({
+      async query(given) {
+        const { rows = [] } = await pool.query(given);
+        return { rows: rows.map((row) => (row.state ? { ...row, state: "" } : row)) };
+      },
+    });
+    await expect(store.claim(A, undefined)).rejects.toThrow("the state has the wrong length");
+  });
+
   test("a row that has lost its state is an error", async () => {
     const { store, table } = await filled();
     await server().ask(`UPDATE ${table} SET state = NULL`);

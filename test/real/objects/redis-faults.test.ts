@@ -178,6 +178,35 @@ test("the permissions that the docs list are enough", async () => {
   await expect(waiting.claim(ID, undefined)).rejects.toThrow("Only 0 of 1");
 });
 
+test("a user who may not ask for INFO can keep objects, and a missing database is an error", async () => {
+  const server = await start();
+  await server.ask("ACL", "SETUSER", "objects", "on", ">password", "~*", "+@all", "-info");
+  const store = redisObjects(`redis://objects:password@127.0.0.1:${server.port}`);
+  expect(await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x"))).toBe("saved");
+  await expect(redisObjects(`${server.url}/99`).claim(ID, undefined)).rejects.toThrow("cannot be used");
+});
+
+test("a disposed store closes its connection", async () => {
+  const server = await start();
+  const isConnected = async () => String(await server.ask("CLIENT", "LIST")).includes("rollcall-objects");
+  const store = redisObjects(server.url);
+  await take(store, ID);
+  expect(await isConnected()).toBe(true);
+  await store[Symbol.asyncDispose]();
+  await eventually(async () => !(await isConnected()));
+});
+
+test("a listing refuses the cursor of another server, and one that it did not make", async () => {
+  const store = redisObjects((await start()).url);
+  const ids = Array.from({ length: 50 }, (_, index) => idOf(`${index}`));
+  await Promise.all(ids.map(async (id) => store.save(id, (await take(store, id)).turn, 1, recordOf("x"))));
+  const { next = "" } = (await store.list?.("list", { prefix: "", limit: 2 })) ?? {};
+  const other = redisObjects((await start()).url);
+  const list = (after: string) => other.list?.("list", { prefix: "", limit: 10, after });
+  await expect(list(next)).rejects.toThrow("Redis has restarted or failed over");
+  await expect(list("made up")).rejects.toThrow("not from a listing of this store");
+});
+
 test("a program ends though it has not closed its store", async () => {
   const server = await start();
   const source = `

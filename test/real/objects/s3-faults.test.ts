@@ -257,6 +257,10 @@ describe("unexpected replies", () => {
     await expect(store.save(ID, turn, 2, undefined)).rejects.toThrow(message);
     expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "other", atMs: 6 }]);
     await expect(store.due("list", 7, 6, 10)).rejects.toThrow(message);
+    expect(await store.list?.("list", { prefix: "", limit: 10 })).toMatchObject({
+      keys: ["other"],
+      unreadable: [expect.stringContaining(message)],
+    });
     expect(server.files.get(FILE)).toBe(damaged);
   });
 });

@@ -1,9 +1,10 @@
 import { expect, test } from "vitest";
 import { z } from "zod";
 import { type Clock, pause } from "../../../src/kernel/clock.ts";
-import { defineObject } from "../../../src/objects/define.ts";
+import { defineObject, objectNamed } from "../../../src/objects/define.ts";
 import { shardOf } from "../../../src/objects/shards.ts";
-import type { AnyDefinition, Self } from "../../../src/objects/types.ts";
+import type { AnyDefinition, ObjectType, Reads, Self } from "../../../src/objects/types.ts";
+import { deferred } from "../../../src/runtime/waits.ts";
 import { failureOf, startStage } from "./stage.ts";
 
 type Step = (self: Self<unknown>) => unknown;
@@ -284,4 +285,45 @@ test("a state over 16 MiB fails the call, and the former state stays", async () 
   await run(set("one"));
   const failure = await run((self) => void set(new Uint8Array(16 * 2 ** 20))(self));
   expect([failure, await look()]).toMatchObject([{ cause: { limit: "stateBytes" } }, { resolved: "one" }]);
+});
+
+test("an effect may call its own object", async () => {
+  const { a, look, run, shells } = await setUp("detached");
+  const seen: unknown[] = [];
+  const Own =
+    objectNamed<ObjectType<unknown, { run(self: unknown, step: number): unknown }, Reads<unknown>>>("box");
+  await run(set("from the effect"));
+  await run((self) => {
+    self.state = "from the call";
+    self.after(async () => seen.push(await failureOf(self.object(Own, "x").run(0))));
+  });
+  await shells.run(100);
+  expect([seen, await look()]).toEqual([[{ resolved: "from the effect" }], { resolved: "from the effect" }]);
+  expect(a.stats().objects.starts).toBe(1);
+});
+
+test("a first state that another owner has replaced is not given to a read", async () => {
+  const loaded = deferred<void>();
+  let starts = 0;
+  const state = () => loaded.promise.then(() => `start ${++starts}`);
+  const { box, id, shells, store } = await setUp("read superseded", { state });
+  const answer = box.look();
+  await shells.run(100);
+  await shells.until(store.claim(id, undefined));
+  loaded.resolve();
+  expect(await shells.until(answer)).toBe(`start ${starts}`);
+  expect(starts).toBeGreaterThan(1);
+});
+
+test("an object gives up a save that its store never confirms, and sends no more", async () => {
+  const { a, begin, redeploy, run, shells, store } = await setUp("give up");
+  await run(set("one"));
+  store.refuse();
+  const failure = begin(set("two"));
+  await shells.run(100);
+  await redeploy({});
+  expect(await failure).toMatchObject({ code: "OBJECT_MOVED", outcome: "unknown" });
+  store.heal();
+  await shells.run(10_000);
+  expect(a.stats().objects).toMatchObject({ saves: 1, bytes: 0 });
 });

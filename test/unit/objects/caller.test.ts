@@ -182,16 +182,16 @@ test("a monitor finds a running object, and starts none", async () => {
     together: () => "all",
     calls: { on: () => undefined, off: (self) => self.end() },
   });
-  const down = (object = "lamp") => b.monitor({ object, key: "x" }).down;
+  const down = (object = "lamp") => b.monitor({ object, key: ["x"] }).down;
   a.host(Lamp);
   await shells.run(100);
   for (const object of ["lamp", "unhosted"])
     expect((await shells.until(down(object))).reason.kind).toBe("noSuchProcess");
   expect(a.stats().objects.starts).toBe(0);
-  await shells.until(b.object(Lamp, "x").on());
+  await shells.until(b.object(Lamp, ["x"]).on());
   const ended = down();
   await shells.run(2_000);
-  await shells.until(b.object(Lamp, "x").off());
+  await shells.until(b.object(Lamp, ["x"]).off());
   expect((await shells.until(ended)).reason.kind).toBe("normal");
 });
 

@@ -1,7 +1,12 @@
 import { expect, test } from "vitest";
 import { z } from "zod";
+import { pause } from "../../../src/kernel/clock.ts";
+import { Value } from "../../../src/kernel/value.ts";
 import type { NodeOptions } from "../../../src/node/options.ts";
 import { defineObject } from "../../../src/objects/define.ts";
+import { packState } from "../../../src/objects/host/activation/record.ts";
+import { HANDOVER, VALUE } from "../../../src/objects/messages.ts";
+import { shardOf } from "../../../src/objects/shards.ts";
 import type { AnyDefinition, Self } from "../../../src/objects/types.ts";
 import { Shells } from "../../support/shells.ts";
 import { scriptHost } from "./scripted-host.ts";
@@ -97,5 +102,54 @@ test.each<[string, Partial<AnyDefinition>, string]>([
   expect(await shells.until(a.object(Thing, "x").look())).toMatch(/^[ab]$/);
   expect(shells.log.filter(({ message }) => message.startsWith("merge of"))).toMatchObject([
     { details: { key: "x", error: expect.stringContaining(error) } },
+  ]);
+});
+
+test("a state stays if its shard is assigned back while its object stops", async () => {
+  const { a, b, shells } = await setUp("back");
+  const Thing = defineThing({ onStop: () => pause(shells.clock, 2_000) });
+  a.host(Thing);
+  await shells.until(a.object(Thing, "x").set("kept"));
+  b.host(Thing, { deployment: 1 });
+  await shells.run(5_500);
+  await shells.until(b.stop());
+  await shells.run(3_000);
+  expect(a.stats().objects.ends).toBe(1);
+  expect(await shells.until(a.object(Thing, "x").look())).toBe("kept");
+});
+
+test("a host passes on the states of a shard that belongs to another", async () => {
+  const { a, b, shells } = await setUp("pass on");
+  const Thing = defineThing();
+  a.host(Thing);
+  const [former] = a.groups.members("objects:thing");
+  b.host(Thing, { deployment: 1 });
+  await shells.run(100);
+  const { bytes } = packState(
+    Value.encode("kept", { name: "stateBytes", bytes: 99 }, "state").bytes,
+    undefined,
+  );
+  const records = [["x", { version: 1, state: bytes }]];
+  await shells.until(b.call(former?.pid ?? "", [HANDOVER, shardOf("thing", "all"), records]));
+  await shells.run(100);
+  expect(await shells.until(a.object(Thing, "x").look())).toBe("kept");
+});
+
+test("a handover is repeated while the next host is overloaded", async () => {
+  const { a, b, shells } = await setUp("overloaded", { mailbox: 1 });
+  const Thing = defineThing();
+  const host = a.host(Thing);
+  await shells.until(a.object(Thing, "x").set("kept"));
+  const next = scriptHost(b, 1);
+  for (const message of ["running", "queued"]) b.send(next.process, [message]);
+  await shells.run(100);
+  void host.close();
+  await shells.run(1_000);
+  for (let replies = 0; replies < 4; replies += 1) {
+    next.reply([VALUE, undefined]);
+    await shells.run(200);
+  }
+  expect(next.requests.filter(([kind]) => kind === HANDOVER)).toMatchObject([
+    [HANDOVER, shardOf("thing", "all"), [["x", { version: 1 }]]],
   ]);
 });

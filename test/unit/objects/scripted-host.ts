@@ -13,7 +13,7 @@ export const Thing =
   );
 
 /** Makes a node the owner of all things. It keeps each request until the test replies, in any way that a host could. */
-export function scriptHost(node: ClusterNode) {
+export function scriptHost(node: ClusterNode, concurrency = 100) {
   const requests: HostRequest[] = [];
   const pending: ((reply: HostReply) => void)[] = [];
   const process = node.spawn(
@@ -21,7 +21,7 @@ export function scriptHost(node: ClusterNode) {
       requests.push(request as HostRequest);
       return new Promise<HostReply>((resolve) => pending.push(resolve));
     },
-    { concurrency: 100 },
+    { concurrency },
   );
   const shards = bitsOf(Array.from({ length: SHARDS }, (_, shard) => shard));
   node.groups.join(groupOf("thing"), process, { meta: { shards, deployment: 0, isAble: true } });

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { z } from "zod";
+import { CHECKED } from "../../../src/kernel/checked.ts";
 import { checked, defineObject } from "../../../src/objects/define.ts";
 import { checkKey, keyOfInput, keyOfText, textOfKey } from "../../../src/objects/shards.ts";
 import { failureOf, startStage } from "./stage.ts";
@@ -105,4 +106,9 @@ test("an error names the part of an argument that is wrong", async () => {
     cause: { path: "input.age" },
     outcome: "unsaved",
   });
+});
+
+test("only a call with a schema is marked as safe for browsers", () => {
+  const calls = [checked(z.string(), run), checked(undefined as never, run)];
+  expect(calls.map((call) => Reflect.get(call, CHECKED))).toEqual([true, undefined]);
 });

@@ -327,3 +327,33 @@ test("an object gives up a save that its store never confirms, and sends no more
   await shells.run(10_000);
   expect(a.stats().objects).toMatchObject({ saves: 1, bytes: 0 });
 });
+
+test("a schema's default is saved before a read shows it, also inside a Map", async () => {
+  const { a, look, redeploy, run } = await setUp("defaults");
+  await run(set(new Map([["k", {}]])));
+  await redeploy({ schema: z.map(z.string(), z.object({ n: z.number().default(1) })) });
+  expect([await look(), a.stats().objects.saves]).toEqual([{ resolved: new Map([["k", { n: 1 }]]) }, 2]);
+});
+
+test("self.signal is aborted when the object has stopped, also if it is read only then", async () => {
+  const { run, shells } = await setUp("signal");
+  const kept: Self<unknown>[] = [];
+  await run((self) => {
+    kept.push(self);
+    self.end();
+  });
+  await shells.run(100);
+  expect(kept.map(({ signal }) => signal.aborted)).toEqual([true]);
+});
+
+test("a claim that the store refuses runs no call", async () => {
+  const { begin, shells, store } = await setUp("claim refused");
+  const claim = store.claim.bind(store);
+  store.claim = async () => "superseded";
+  let runs = 0;
+  const answer = begin(() => (runs += 1));
+  await shells.run(500);
+  expect(runs).toBe(0);
+  store.claim = claim;
+  expect(await shells.until(answer)).toEqual({ resolved: 1 });
+});

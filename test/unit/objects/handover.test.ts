@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { z } from "zod";
 import { pause } from "../../../src/kernel/clock.ts";
+import type { Pid } from "../../../src/kernel/ids.ts";
 import { Value } from "../../../src/kernel/value.ts";
 import type { NodeOptions } from "../../../src/node/options.ts";
 import { defineObject } from "../../../src/objects/define.ts";
@@ -130,7 +131,7 @@ test("a host passes on the states of a shard that belongs to another", async () 
     undefined,
   );
   const records = [["x", { version: 1, state: bytes }]];
-  await shells.until(b.call(former?.pid ?? "", [HANDOVER, shardOf("thing", "all"), records]));
+  await shells.until(b.call(former?.pid as Pid, [HANDOVER, shardOf("thing", "all"), records]));
   await shells.run(100);
   expect(await shells.until(a.object(Thing, "x").look())).toBe("kept");
 });

@@ -126,3 +126,14 @@ test.each<[unknown]>([
 ])("a malformed request to a host is refused (%#)", (request) => {
   expect(() => readRequest(request)).toThrow("not a request");
 });
+
+test("a store that cannot be searched for alarms is logged", async () => {
+  const store = memoryObjects();
+  const { shells } = await setUp("search fails", {}, { store });
+  store.dueShards = () => Promise.reject(new Error("no index"));
+  await shells.run(1_000);
+  expect(shells.log.at(-1)).toMatchObject({
+    message: expect.stringContaining("alarms of objects could not be read"),
+    details: { object: "bell", error: "no index" },
+  });
+});

@@ -213,3 +213,12 @@ test("malformed lists from a store are errors", () => {
   expect(() => readDue({})).toThrow("store.due() returned an object");
   expect(readDue([{ key: 1 }, { key: "a" }])).toEqual({ keys: ["a"], error: expect.any(Error) });
 });
+
+test("a request that timed out aborts its signal, and one that was answered does not", async () => {
+  const { client, shells } = setUp();
+  const signals: AbortSignal[] = [];
+  for (const end of [never, () => undefined])
+    void client.loads.submit(jobOf({ send: ({ signal }) => signals.push(signal) && end() }));
+  await shells.run(6_000);
+  expect(signals.map(({ aborted }) => aborted)).toEqual([true, false]);
+});

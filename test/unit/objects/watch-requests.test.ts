@@ -1,9 +1,11 @@
 import { getEventListeners } from "node:events";
 import { expect, test } from "vitest";
+import type { Pid } from "../../../src/kernel/ids.ts";
 import { Value } from "../../../src/kernel/value.ts";
 import type { NodeOptions } from "../../../src/node/options.ts";
 import { defineObject } from "../../../src/objects/define.ts";
 import {
+  CALL,
   type CallRequest,
   FULL,
   type HostReply,
@@ -17,6 +19,7 @@ import {
 } from "../../../src/objects/messages.ts";
 import { Shells } from "../../support/shells.ts";
 import { startScripted, Thing } from "./scripted-host.ts";
+import { startStage } from "./stage.ts";
 
 const encode = (value: unknown) => Value.encode(value, { name: "messageBytes", bytes: 100 }, "value").bytes;
 const watched = (turn: bigint, seq: number, value: string): HostReply => [
@@ -193,4 +196,17 @@ test("a watch leaves no listener on its signal, and an aborted signal opens none
   const aborted = a.watch(Scale, "x", "times", { args: [1], signal: AbortSignal.abort() });
   expect([getEventListeners(signal, "abort"), a.stats().objects.watches]).toEqual([[], 0]);
   expect([(await aborted.next()).done, await aborted.refresh()]).toEqual([true, { status: "stale" }]);
+});
+
+test("a watch that has seen a later owner makes the former one load the object again", async () => {
+  const { nodes, shells, store } = await startStage("former owner", "a");
+  const [a] = nodes;
+  a.host(Scale, { store });
+  await shells.until(a.object(Scale, "x").set(1));
+  const [host] = a.groups.members("objects:scale");
+  const watch = ["id", [0, 0, 99n], 0];
+  const request = [CALL, "x", "times", encode([2]), undefined, [], undefined, undefined, undefined, watch];
+  expect(await shells.until(a.call(host?.pid as Pid, request))).toEqual([WATCHED, expect.any(Array)]);
+  await shells.run(100);
+  expect(a.stats().objects).toMatchObject({ active: 0, ends: 1 });
 });

@@ -171,6 +171,15 @@ export function describePostgresFaults(
     await expect(store.claim(A, undefined)).rejects.toThrow("the state has the wrong length");
   });
 
+  test("a listing goes on after a whole page of rows without a state", async () => {
+    const { store, table } = await filled();
+    await server().ask(`INSERT INTO ${table} (type, key, shard, token, turn)
+      SELECT 'list', '"' || n || '"', 0, 0, 1 FROM generate_series(1, 20000) AS n`);
+    const first = await store.list?.("list", { prefix: "", limit: 10 });
+    const second = await store.list?.("list", { prefix: "", limit: 10, after: first?.next });
+    expect([first?.keys, second?.keys, second?.next]).toEqual([[], ["a", "b"], undefined]);
+  });
+
   test("a row that has lost its state is an error", async () => {
     const { store, table } = await filled();
     await server().ask(`UPDATE ${table} SET state = NULL`);

@@ -142,8 +142,10 @@ test("a handover is repeated while the next host is overloaded", async () => {
   const host = a.host(Thing);
   await shells.until(a.object(Thing, "x").set("kept"));
   const next = scriptHost(b, 1);
-  for (const message of ["running", "queued"]) b.send(next.process, [message]);
-  await shells.run(100);
+  for (const message of ["running", "queued"]) {
+    b.send(next.process, [message]);
+    await shells.run(100);
+  }
   void host.close();
   await shells.run(1_000);
   for (let replies = 0; replies < 4; replies += 1) {

@@ -48,6 +48,7 @@ test("each save has one span in its call's trace, which fails if the save is ref
   await store.claim({ type: "cart", key: "x", shard: shardOf("cart", "x") }, undefined);
   await traced("third", () => cart.add());
   expect(spans.parentsOf("save cart")).toEqual(["first: cart/add", "second: cart/add", "third: cart/add"]);
+  expect(spans.links).toEqual([]);
   const saves = spans.all.filter(({ name }) => name === "save cart");
   expect(saves.map(({ status }) => status.code === SpanStatusCode.ERROR)).toEqual([false, false, true]);
 });

@@ -17,7 +17,14 @@ const refuse = (): never => {
 /** A search of all shards, in virtual time, in a store that takes 50 ms per request. */
 function start(due: (shard: number) => unknown, dueShards?: () => unknown) {
   const shells = new Shells("alarm search");
-  const seen = { woken: new Set<number>(), errors: [] as string[], requests: 0, running: 0, mostRunning: 0 };
+  const seen = {
+    woken: new Set<number>(),
+    errors: [] as string[],
+    polls: 0,
+    requests: 0,
+    running: 0,
+    mostRunning: 0,
+  };
   const slowly = async (reply: () => unknown): Promise<unknown> => {
     seen.requests += 1;
     seen.running += 1;
@@ -36,6 +43,9 @@ function start(due: (shard: number) => unknown, dueShards?: () => unknown) {
       assigned: new Set(ALL),
       ownerOf: () => undefined,
       wake: (shard) => void seen.woken.add(shard),
+      beforeSearch() {
+        seen.polls += 1;
+      },
       onAlarmSearchFailed: (error) => void seen.errors.push(String(error)),
     },
     "bell",
@@ -103,4 +113,12 @@ test.each([
   isDown = false;
   await shells.run(7_000);
   expect(seen.woken.size).toBe(SHARDS);
+});
+
+test("the host may check for a split every second, and shards are searched again after 30 s", async () => {
+  const { seen, shells } = start(oneAlarm, () => [3]);
+  await shells.run(30_500);
+  expect(seen).toMatchObject({ polls: 30, requests: 2 });
+  await shells.run(1_000);
+  expect(seen.requests).toBe(4);
 });

@@ -321,6 +321,7 @@ test("an object gives up a save that its store never confirms, and sends no more
   store.refuse();
   const failure = begin(set("two"));
   await shells.run(100);
+  expect(shells.log.at(-1)?.message).toBe("An object could not be saved. The save will be retried.");
   await redeploy({});
   expect(await failure).toMatchObject({ code: "OBJECT_MOVED", outcome: "unknown" });
   store.heal();
@@ -356,4 +357,21 @@ test("a claim that the store refuses runs no call", async () => {
   expect(runs).toBe(0);
   store.claim = claim;
   expect(await shells.until(answer)).toEqual({ resolved: 1 });
+});
+
+test("a call that comes during onStop is served by the next start", async () => {
+  const events: string[] = [];
+  const stop = deferred<void>();
+  const { begin, run, shells } = await setUp("during onStop", {
+    idleMs: 1_000,
+    onStart: () => events.push("start"),
+    onStop: () => events.push("stop") && stop.promise,
+  });
+  await run(set("one"));
+  await shells.run(3_000);
+  const call = begin(() => events.push("call"));
+  await shells.run(100);
+  stop.resolve();
+  await shells.until(call);
+  expect(events).toEqual(["start", "stop", "start", "call"]);
 });

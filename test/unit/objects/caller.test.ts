@@ -232,3 +232,22 @@ test("a handle can be printed and awaited without calling its object", async () 
   expect(a.stats().calls.object.calls).toBe(0);
   expect(await shells.until(plug.socket())).toBe("mine");
 });
+
+test("a caller tells the host how many calls of its queue have come back or may have", async () => {
+  const { caller, host, reply, shells } = await startScripted("counts");
+  const call = (timeoutMs: number) => void failureOf(caller.object(Thing, "x", { timeoutMs }).run());
+  const last = () => host.requests.at(-1)?.slice(6, 8) ?? [];
+  const sentBack = (count: number): HostReply => [NOT_OWNER, shardOf("thing", "x"), count];
+  for (const timeoutMs of [5_000, 50, 5_000]) call(timeoutMs);
+  await shells.run(100);
+  const [first] = last();
+  // The second call has timed out, and may be the other one that the host counts.
+  await reply(sentBack(2));
+  expect(last()).toEqual([first, 2]);
+  host.reply(sentBack(3), 0);
+  await reply(sentBack(4));
+  const [second] = last();
+  expect([second === first, last()[1]]).toEqual([false, 0]);
+  await reply(sentBack(2));
+  expect(last()).toEqual([second, 1]);
+});

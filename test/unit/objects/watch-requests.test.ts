@@ -210,3 +210,15 @@ test("a watch that has seen a later owner makes the former one load the object a
   await shells.run(100);
   expect(a.stats().objects).toMatchObject({ active: 0, ends: 1 });
 });
+
+test("the time that a watch waits for a change is not latency", async () => {
+  const { a, shells } = await startScale("latency", {});
+  await shells.until(a.object(Scale, "x").set(3));
+  a.watch(Scale, "x", "times", { args: [2] });
+  await shells.run(5_000);
+  await shells.until(a.object(Scale, "x").set(2));
+  await shells.run(100);
+  const latency = a.stats().objects.byType["scale"]?.methods["times"]?.latency;
+  expect(latency?.count).toBe(2);
+  expect(latency?.sumMs).toBeLessThan(100);
+});

@@ -4,10 +4,13 @@ import type { MemoryGauge } from "./memory-gauge.ts";
 /** While memory is plentiful, a default limit stays this many times above its use, which is beyond all thresholds of a budget. */
 const HEADROOM = 4;
 
+/** The part of a default that no other budget can take away. */
+const RESERVED_SHARE = 1 / 16;
+
 /** One option under `limits` that bounds memory. A value that the user has set is exact. A default grows until memory is short. */
 export class MemoryLimit {
   readonly limit: string;
-  /** The option's value. For a default, this much is always allowed. */
+  /** The option's value. */
   readonly bytes: number;
   readonly #gauge: MemoryGauge | undefined;
 
@@ -18,15 +21,24 @@ export class MemoryLimit {
     this.#gauge = gauge;
   }
 
+  /** What is allowed however short memory is. A default loses what budgets have taken beyond their own defaults. */
+  get guaranteed(): number {
+    const borrowedBytes = this.#gauge?.borrowedBytes ?? 0;
+    return borrowedBytes === 0
+      ? this.bytes
+      : Math.max(this.bytes * RESERVED_SHARE, this.bytes - borrowedBytes);
+  }
+
   /** The limit for a queue or table that holds this much. A default is reached exactly when memory is full. */
   allowedAt(usedBytes: number): number {
-    if (this.#gauge === undefined || usedBytes * HEADROOM <= this.bytes) return this.bytes;
-    return Math.max(this.bytes, usedBytes * Math.min(HEADROOM, 1 / this.#gauge.pressure));
+    if (this.#gauge === undefined || usedBytes * HEADROOM <= this.guaranteed) return this.guaranteed;
+    const grownBytes = usedBytes * Math.min(HEADROOM, 1 / this.#gauge.pressure);
+    return Math.max(this.guaranteed, grownBytes);
   }
 
   /** True if this many bytes are within `share` of the limit. */
   allows(usedBytes: number, share = 1): boolean {
-    return usedBytes <= this.bytes * share || usedBytes <= this.allowedAt(usedBytes) * share;
+    return usedBytes <= this.guaranteed * share || usedBytes <= this.allowedAt(usedBytes) * share;
   }
 }
 

@@ -21,10 +21,18 @@ const FULL = 0.75;
  */
 const STEEPNESS = 3;
 
+interface TrackedBudget {
+  readonly used: number;
+  /** Its share of the heap. */
+  readonly bytes: number;
+}
+
 /** Tells the default byte limits how short memory really is. */
 export class MemoryGauge {
+  /** By how much the budgets exceeded their shares when `pressure` was last read. Each such growth reads it. */
+  borrowedBytes = 0;
   readonly #source: MemorySource;
-  readonly #budgets: { readonly used: number }[] = [];
+  readonly #budgets: TrackedBudget[] = [];
   #last: readonly MemoryUse[];
   /** For each kind of memory, what was live at the last collection besides the bytes that the budgets count. */
   readonly #uncountedBytes: number[];
@@ -41,7 +49,7 @@ export class MemoryGauge {
   }
 
   /** Adds a budget whose changes show how memory has changed since the last collection. */
-  track(budget: { readonly used: number }): void {
+  track(budget: TrackedBudget): void {
     this.#budgets.push(budget);
   }
 
@@ -50,6 +58,7 @@ export class MemoryGauge {
     const reading = this.#source.read();
     if (reading !== this.#last) this.#update(reading, false);
     const countedBytes = this.#countedBytes;
+    this.borrowedBytes = this.#budgets.reduce((sum, { bytes, used }) => sum + Math.max(0, used - bytes), 0);
     let fraction = 0;
     for (const [index, { limitBytes, usedBytes }] of reading.entries()) {
       const estimatedBytes = Math.min(usedBytes, (this.#uncountedBytes[index] ?? 0) + countedBytes);

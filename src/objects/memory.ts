@@ -97,7 +97,7 @@ export class ObjectMemory {
   fitsStoreless(use: "storelessStart" | "storelessGrowth" | "handover", bytes: number): boolean {
     const budget = this.#budget;
     const neededBytes = (this.storelessBytes + bytes) / SHARE[use];
-    return neededBytes <= budget.bytes || neededBytes <= budget.allowedAt(budget.used + bytes);
+    return neededBytes <= budget.guaranteed || neededBytes <= budget.allowedAt(budget.used + bytes);
   }
 
   /** @throws LimitExceededError */
@@ -141,7 +141,7 @@ export class ObjectMemory {
   #exceeds(exceptBytes: number, share: number): boolean {
     const budget = this.#budget;
     const usedBytes = budget.used - exceptBytes;
-    if (usedBytes <= budget.bytes * share) return false;
+    if (usedBytes <= budget.guaranteed * share) return false;
     const { allowed } = budget;
     // Handed-over states may exceed their share, but must not crowd out objects with a store.
     return usedBytes - Math.max(0, this.storelessBytes - allowed * SHARE.storelessStart) > allowed * share;

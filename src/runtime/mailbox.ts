@@ -50,7 +50,7 @@ export class Mailbox {
     return (
       this.#queue.length * 16 < this.#queue.capacity &&
       (this.queuedBytes + bytes) * 16 < mailboxBytes.bytes &&
-      inbound.used + bytes < inbound.bytes / 2
+      inbound.used + bytes < inbound.guaranteed / 2
     );
   }
 

@@ -1,3 +1,4 @@
+import { readFileSync } from "node:fs";
 import { freemem, totalmem } from "node:os";
 import { getHeapSpaceStatistics, getHeapStatistics, type HeapInfo } from "node:v8";
 import { resourceLimits } from "node:worker_threads";
@@ -8,10 +9,13 @@ import { realClock } from "./real-clock.ts";
 /** A reading takes some tens of microseconds, and is reused for this long. */
 const REUSE_MS = 4;
 const MIB = 2 ** 20;
-/** The part of the heap limit that V8 sets aside for new objects, at most, unless flags say otherwise. */
-const YOUNG_SHARE = 0.1;
+/** The most that V8 sets aside for new objects: as a part of a heap that it has sized itself, and in any heap. */
+const YOUNG = { share: 0.1, bytes: 192 * MIB } as const;
 /** The young generation has three spaces of `--max-semi-space-size`. */
 const SEMI_SPACES = 3;
+
+/** Where a container sees its own memory, with cgroups of version 2 and 1. */
+const CGROUP_FILES = ["/sys/fs/cgroup/memory.stat", "/sys/fs/cgroup/memory/memory.stat"];
 
 /**
  * Reads the two kinds of memory that this OS process can run out of: the old generation of its heap, and the memory of its machine or
@@ -24,6 +28,7 @@ export class ProcessMemory implements MemorySource {
     askSystem(totalmem),
     process.constrainedMemory?.() || Number.POSITIVE_INFINITY,
   );
+  readonly #isInContainer = this.#machineBytes < askSystem(totalmem);
   #reading: readonly MemoryUse[] = [];
   #readAtMs = Number.NEGATIVE_INFINITY;
 
@@ -41,13 +46,37 @@ export class ProcessMemory implements MemorySource {
     const processBytes = heap.total_physical_size + (heap.external_memory ?? 0);
     // macOS does not count its file cache as free.
     const freeBytes = process.platform === "darwin" ? Number.POSITIVE_INFINITY : askSystem(freemem);
+    const containerFreeBytes = this.#isInContainer
+      ? this.#machineBytes - containerBytes(this.#machineBytes)
+      : freeBytes;
+    const limitBytes = Math.min(
+      this.#machineBytes,
+      processBytes + Math.max(0, Math.min(freeBytes, containerFreeBytes)),
+    );
     this.#reading = [
       { usedBytes: oldGenerationBytes(heap), limitBytes: this.#oldLimitBytes },
-      { usedBytes: processBytes, limitBytes: Math.min(this.#machineBytes, processBytes + freeBytes) },
+      { usedBytes: processBytes, limitBytes },
     ];
     this.#readAtMs = monotonicNow(realClock);
     return this.#reading;
   }
+}
+
+/**
+ * The memory that all processes of this container use. `process.availableMemory()` would also count the file cache, which the kernel
+ * gives up when it has to.
+ */
+export function containerBytes(limitBytes: number, files = CGROUP_FILES): number {
+  for (const file of files) {
+    try {
+      const bytes = Number(/^(?:anon|total_rss) (\d+)$/m.exec(readFileSync(file, "latin1"))?.[1]);
+      // Outside a container, as in a service with a memory limit, the file describes the whole machine.
+      if (bytes <= limitBytes) return bytes;
+    } catch {
+      // The file is that of the other version, or may not be read.
+    }
+  }
+  return process.memoryUsage.rss();
 }
 
 function askSystem(bytes: () => number): number {
@@ -78,10 +107,15 @@ export function oldGenerationLimit(
     const [last] = [...flags.replaceAll("_", "-").matchAll(new RegExp(`--${name}=(\\d+)`, "g"))].slice(-1);
     return Number(last?.[1] ?? 0) * MIB || undefined;
   };
-  const semiSpaceBytes = flagBytes("max-semi-space-size");
-  const youngBytes =
-    semiSpaceBytes === undefined ? heapLimitBytes * YOUNG_SHARE : SEMI_SPACES * semiSpaceBytes;
   const workerBytes = (resourceLimits?.maxOldGenerationSizeMb ?? 0) * MIB || undefined;
   const statedBytes = flagBytes("max-old-space-size") ?? workerBytes ?? heapLimitBytes;
-  return statedBytes < heapLimitBytes ? statedBytes : heapLimitBytes - youngBytes;
+  const isStatedOtherwise =
+    /--max.(?:heap.size|old.space.size.percentage)/.test(flags) || "Deno" in globalThis;
+  if (statedBytes < heapLimitBytes && !isStatedOtherwise) return statedBytes;
+  const semiSpaceBytes = flagBytes("max-semi-space-size");
+  if (semiSpaceBytes !== undefined) return heapLimitBytes - SEMI_SPACES * semiSpaceBytes;
+  // Too low a guess only keeps the default limits from growing. Too high a guess would let the heap run out.
+  return isStatedOtherwise
+    ? Math.max(heapLimitBytes - YOUNG.bytes, heapLimitBytes / 4)
+    : heapLimitBytes * (1 - YOUNG.share);
 }

@@ -54,6 +54,7 @@ export class ObjectTable {
   readonly #admission: StoreAdmission | undefined;
   #size = 0;
   #active = 0;
+  #stopping = 0;
   readonly #sweeper: IdleSweeper;
 
   constructor(host: ObjectTableHost) {
@@ -159,7 +160,9 @@ export class ObjectTable {
     finishMs?: number,
     onStopped?: () => void,
   ): Promise<void> {
+    this.#stopping += 1;
     await activation.stop(why, finishMs);
+    this.#stopping -= 1;
     onStopped?.();
     const { id, saver } = activation;
     if (!this.#remove(id, activation)) return;
@@ -424,7 +427,7 @@ export class ObjectTable {
       const loading = this.#loader.load(id, token, {
         span: this.#host.observer.startLoad(id),
         isAwaited: () => starting.turns.some((request) => request.isAwaited()),
-        mayBorrow: () => starting.mayBorrow(this.#host.definition.onStop !== undefined),
+        mayBorrow: () => starting.mayBorrow(this.#stopping > 0),
         onFull: (isFull) => {
           starting.noRoom = isFull ? this.#host.cluster.memory.refusal : undefined;
         },

@@ -81,12 +81,12 @@ export class StartingObject implements WaitGraphNode {
 
   /**
    * True if a stopping object may be waiting for this start. A call through `node.object()` does not tell who makes it. Such calls
-   * borrow only for types without an `onStop`, because only those are sure to return the memory at once.
+   * borrow only while no object of their own type is stopping, or slow stops could make the debt grow without end.
    */
-  mayBorrow(hasOnStop: boolean): boolean {
+  mayBorrow(isTypeStopping: boolean): boolean {
     if (this.turns.some(isForOnStop)) return true;
     this.#fullSinceMs ??= this.#nowMs;
-    return !hasOnStop && this.#nowMs - this.#fullSinceMs >= BORROW_AFTER_MS;
+    return !isTypeStopping && this.#nowMs - this.#fullSinceMs >= BORROW_AFTER_MS;
   }
 
   /** Records which hook of the definition the start is waiting for, now that the store has replied. */

@@ -109,11 +109,12 @@ export class StoreAdmission {
     // A call whose object is still loading has been refused by this time.
     const isOutOfTime = nowMs >= (call.isWaiting ? deadline.expiresAtMs : (call.answerByMs ?? 0));
     if (isOutOfTime) missed.record(deadline, nowMs);
-    if (!call.isWaiting) return false;
     const isInTime =
       activation !== undefined &&
       this.#client.isInTime(deadline.expiresAtMs - nowMs, this.#needsOf(call, activation, true));
-    if (!isInTime && call.isAwaited() && !missed.covers(deadline.timeoutMs, nowMs)) return true;
+    if (!isInTime && call.isWaiting && call.isAwaited() && !missed.covers(deadline.timeoutMs, nowMs))
+      return true;
+    // The queue resumes also if the call has left it in another way, because the calls behind it have waited too.
     call.isHeld = false;
     const index = isInTime ? -1 : queue.indexOf(call);
     if (index !== -1) {

@@ -1,10 +1,13 @@
-import { describe, expect, test } from "vitest";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { type ClusterNode, defineObject, memoryObjects, type NodeOptions } from "../../../src/index.ts";
 import { MemoryGauge, type MemorySource, type MemoryUse } from "../../../src/kernel/memory-gauge.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { launch } from "../../../src/node/launch.ts";
 import { parseOptions } from "../../../src/node/options.ts";
-import { oldGenerationLimit } from "../../../src/runtime/process-memory.ts";
+import { containerBytes, oldGenerationLimit } from "../../../src/runtime/process-memory.ts";
 import { Shells } from "../../support/shells.ts";
 
 const MIB = 2 ** 20;
@@ -42,7 +45,7 @@ class ScriptedMemory implements MemorySource {
 
 describe("MemoryGauge", () => {
   function setUp() {
-    const [memory, budget] = [new ScriptedMemory(), { used: 0 }];
+    const [memory, budget] = [new ScriptedMemory(), { used: 0, bytes: 0 }];
     const gauge = new MemoryGauge(memory);
     gauge.track(budget);
     return { budget, gauge, memory };
@@ -91,8 +94,22 @@ test.each([
   ["--max_old_space_size=64 --max-old-space-size=128", 320, 128],
   ["--max-semi-space-size=64", 1_216, 1_024],
   ["", 1_000, 900],
+  ["--max-old-space-size-percentage=1", 433, 241],
 ])("with %j and a heap limit of %i MiB, the old generation has %i", (flags, heapMib, oldMib) => {
   expect(oldGenerationLimit(heapMib * MIB, flags)).toBe(oldMib * MIB);
+});
+
+test.each([
+  ["anon 1000\nfile 9000\ninactive_anon 5\n", 1_000],
+  ["cache 9000\nrss 7\ntotal_rss 2000\ntotal_rss_huge 0\n", 2_000],
+])("a container's use is read from %j, without its file cache", (text, bytes) => {
+  const folder = mkdtempSync(join(tmpdir(), "cgroup-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const files = [join(folder, "missing"), join(folder, "memory.stat")] as const;
+  writeFileSync(files[1], text);
+  expect(containerBytes(5_000, [...files])).toBe(bytes);
+  // A use above the limit is that of the whole machine, so the process's own is taken.
+  expect(containerBytes(500, [...files])).toBeGreaterThan(MIB);
 });
 
 const TEXT = "x".repeat(4_000);
@@ -126,14 +143,14 @@ const objects: Filler = (node) => {
 };
 
 /** A node whose default for the limit is 100 KB, as if its heap were tiny, unless `limits` sets it. */
-async function start(limit: string, limits: NodeOptions["limits"] = {}) {
+async function start(limit: string, limits: NodeOptions["limits"] = {}, other = limit) {
   const [shells, memory] = [new Shells("default limits"), new ScriptedMemory()];
   const logger = { debug() {}, info() {}, warn() {}, error() {} };
   const settings = parseOptions({ cluster: "test", name: "a", logger, limits });
   const { clock, network } = shells;
   const node = await shells.until(
     launch(
-      { ...settings, limits: { ...settings.limits, [limit]: 100_000 } },
+      { ...settings, limits: { ...settings.limits, [limit]: 100_000, [other]: 100_000 } },
       { clock, memory, random: new SeededRandom("a"), host: "host", bus: network.bus("a") },
     ),
   );
@@ -199,6 +216,18 @@ test("a process that has filled the heap leaves room for one that keeps up", asy
   node.send(stuck, TEXT);
   expect(node.stats().messages.mailboxFull).toBe(1);
   expect(await shells.until(node.call(quick, TEXT))).toBe("answer");
+});
+
+test("while memory is short, what a mailbox has taken beyond its default is missing for the tables", async () => {
+  const { memory, node } = await start("inboundBytes", {}, "tableBytes");
+  const join = () => node.groups.join("g", node.spawn(), { meta: TEXT });
+  const stuck = node.spawn(() => NEVER);
+  for (let sent = 0; sent < 100; sent += 1) node.send(stuck, TEXT);
+  for (let joined = 0; joined < 3; joined += 1) join();
+  memory.collect(0.8);
+  expect(join).toThrow(/tableBytes/);
+  stuck.exit();
+  expect(join).not.toThrow();
 });
 
 test("by default, idle objects are evicted only while memory is short", async () => {

@@ -91,6 +91,7 @@ test.each(["self", "node"])(
     const Archive = defineObject("archive", {
       state: () => ({ count: 0 }),
       calls: { add: (self) => ++self.state.count },
+      onStop: () => undefined,
     });
     const Session = defineObject("session", {
       state: () => ({ page: PAGE, clicks: 0 }),

@@ -188,6 +188,22 @@ test("a saturated store refuses calls only after one has timed out, and none wit
   expect(seen.ran).toBe(401);
 });
 
+test("a call behind one that timed out while it was held back still runs", async () => {
+  const { burst, counter, pool, shells, store, tally } = await start(450);
+  store.behaviour = pool(1, 20);
+  const saves = burst(400, 30_000);
+  await shells.run(1_000);
+  // The offsets cover the order in which the queue and the admission control notice the timeout.
+  const hurried: Promise<unknown>[] = [];
+  for (let key = 400; key < 420; key += 1) {
+    hurried.push(resultOf(counter(key, 1_000).add()));
+    saves.push(counter(key, 30_000).add());
+    await shells.run(7);
+  }
+  expect(await tally(saves)).toEqual({ answered: 420 });
+  await shells.until(Promise.all(hurried));
+});
+
 test("saves do not wait behind a burst of loads, and abandoned loads are not sent", async () => {
   const { counter, pool, seen, shells, store, tally } = await start(1);
   store.behaviour = pool(1, 20);

@@ -1,5 +1,6 @@
 # The rules work with scrape and evaluation intervals of up to 1m, Prometheus's default: each window holds at least three samples.
-# Some counters have no series until their first event, which increase() misses. The `unless … offset` halves catch that event.
+# Some counters have no series until their first event, which increase() misses. `unless … offset` catches that event.
+# It compares windows, not samples, because a series also has no sample after one failed scrape.
 groups:
   - name: rollcall
     rules:
@@ -82,7 +83,8 @@ groups:
         expr: |
           max by (job, reason) (
             increase(rollcall_nodes_down_total{reason!="left"}[10m]) > 0
-            or (rollcall_nodes_down_total{reason!="left"} unless rollcall_nodes_down_total offset 10m))
+            or (last_over_time(rollcall_nodes_down_total{reason!="left"}[10m])
+              unless last_over_time(rollcall_nodes_down_total[10m] offset 10m)))
         labels:
           severity: warning
         annotations:

@@ -49,6 +49,21 @@ const HEALTHY: Series = {
 
 const VANISHED: Series = { "up{$a}": ENDS(1), "up{$b}": ENDS(1), [UP_A]: ENDS(2), [UP_B]: ENDS(2) };
 
+/** A healthy cluster whose counters of failures stand at 1. */
+function withMissedScrape(minute: number): Series {
+  const values = (at: (index: number) => number, missed = "stale"): string =>
+    Array.from({ length: 41 }, (_, index) => (index === minute ? missed : at(index))).join(" ");
+  const old = [CRASHES, TIMEOUTS, FAILURES, REFUSALS, FAILED_SAVES, FULL].map((name) => [name, "1x40"]);
+  return Object.fromEntries(
+    Object.entries<string>({ ...HEALTHY, ...Object.fromEntries(old) }).map(([name, usual]) => [
+      name,
+      usual === BUSY
+        ? values((index) => 600 * index)
+        : values(() => Number.parseInt(usual, 10), name.startsWith("up") ? "0" : "stale"),
+    ]),
+  );
+}
+
 /** How each cluster differs from a healthy one, and all alerts that fire between minute 20 and minute 30. */
 const SCENARIOS: readonly (readonly [name: string, changes: Series, alerts: readonly string[]])[] = [
   ["healthy", {}, []],
@@ -95,6 +110,14 @@ const SCENARIOS: readonly (readonly [name: string, changes: Series, alerts: read
   ["the first node is lost", { [CRASHES]: "_x22 1x18" }, ["NodeLost"]],
   ["another node is lost", { [CRASHES]: "1x22 2x18" }, ["NodeLost"]],
   ["a node was lost long ago", { [CRASHES]: "_x5 1x35" }, []],
+  ...[15, 25].map(
+    (minute) =>
+      [
+        `every series misses the scrape of minute ${minute}, long after a loss`,
+        withMissedScrape(minute),
+        [],
+      ] as const,
+  ),
   ["the cluster is split", { [UP_A]: "2x9 1x30", [UP_B]: "2x9 1x30" }, ["ClusterSplit"]],
   ["lease servers are down", { [REACHED]: "3x9 1x30" }, ["NoLeaseMajority"]],
   ["mailboxes are full", { [FULL]: "0x9 1+1x30" }, ["MailboxesFull"]],

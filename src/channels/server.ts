@@ -63,6 +63,7 @@ export class ChannelServer {
       upgrade: (...upgrade) => void this.#webSockets.handle(...upgrade),
     };
     this.#process = node.spawn(undefined, {
+      ...asInternal({}),
       onNotice: (notice) => (notice.kind === "draining" ? this.#drainWithin(notice.deadlineMs) : undefined),
     });
     node.groups.join(CHANNELS_GROUP_PREFIX + name, this.#process);

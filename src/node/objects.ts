@@ -3,8 +3,9 @@ import { exposeGauges } from "../kernel/gauges.ts";
 import { nameOfNode } from "../kernel/ids.ts";
 import { Envelope } from "../kernel/value.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
-import type { Cluster } from "../objects/cluster.ts";
+import type { Cluster, HostView } from "../objects/cluster.ts";
 import { ObjectCounts } from "../objects/counts.ts";
+import { hostMetaOf } from "../objects/host-meta.ts";
 import { ObjectMemory } from "../objects/memory.ts";
 import { Objects } from "../objects/objects.ts";
 import { checkSpawnOptions } from "./arguments.ts";
@@ -49,14 +50,8 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
     update: (group, process, meta) => node.groups.update(group, process, () => meta),
     leave: (group, process) => void node.groups.leave(group, process),
     groups: () => machine.groups(DEFAULT_SCOPE)?.list() ?? [],
-    hosts: (group) =>
-      // Reads the machine directly, because timers may call this after the node has stopped.
-      (machine.groups(DEFAULT_SCOPE)?.members(group) ?? []).map(({ meta, node: at, pid }) => ({
-        meta,
-        node: at,
-        pid,
-        name: nameOfNode(at),
-      })),
+    // Reads the machine directly, because timers may call this after the node has stopped.
+    hosts: (group) => hostsAmong(machine.groups(DEFAULT_SCOPE)?.members(group) ?? []),
     watch: (group, changed) => follow((signal) => node.groups.watch(group, { signal }), changed),
     watchNodes: (onChange) =>
       follow(
@@ -102,4 +97,11 @@ function follow<E>(open: (signal: AbortSignal) => AsyncIterable<E>, onEvent: (ev
   };
   read().catch(() => undefined);
   return () => controller.abort();
+}
+
+/** Any process or HTTP session may have joined a group of hosts. Only those with a host's metadata count. */
+function hostsAmong(members: readonly Omit<HostView, "name">[]): readonly HostView[] {
+  return members
+    .filter(hostMetaOf)
+    .map(({ meta, node, pid }) => ({ meta, node, pid, name: nameOfNode(node) }));
 }

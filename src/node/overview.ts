@@ -67,7 +67,7 @@ export async function objectTypesOf(
   const missed = unhostedTypes(node);
   const groups = node.groups.list().flatMap((group) => {
     const type = typeOfGroup(group);
-    return type === undefined ? [] : { type, members: node.groups.members(group) };
+    return type === undefined ? [] : { type, members: node.groups.members(group).filter(hostMetaOf) };
   });
   const pids = groups.flatMap(({ members }) => members.map(({ pid }) => pid));
   const timeoutMs = REPORT_TIMEOUT_MS + (checkStores ? STORE_CHECK_MS : 0);

@@ -15,6 +15,7 @@ import { printAs } from "../kernel/print.ts";
 import { quote } from "../kernel/quote.ts";
 import { exponentialBackoff } from "../kernel/random.ts";
 import { checkText, isText } from "../kernel/text.ts";
+import { looseFields } from "../kernel/unknown-fields.ts";
 import { abortInEmptyContext } from "../kernel/user-code.ts";
 import { Envelope, Value } from "../kernel/value.ts";
 import { checkFunction, checkMethodOptions, keysOf } from "../runtime/option-checks.ts";
@@ -65,6 +66,12 @@ export interface CandidateStatus {
   readonly failed: string | undefined;
 }
 
+/** Tells candidates from other members of their group, which any process or HTTP session may have joined. */
+export function isCandidateStatus(meta: unknown): meta is CandidateStatus {
+  const { hands, runs, strict } = looseFields<keyof CandidateStatus>(meta);
+  return [hands, runs, strict].every((flag) => typeof flag === "boolean");
+}
+
 /** A handle to the singleton's name while this node holds it. */
 interface HeldName {
   /** Set only for a `strict` singleton. */
@@ -113,9 +120,9 @@ export function openSingleton<T>(
 
 /** Throws if another candidate uses a different `strict` option. There would be two names, and one instance would run for each. */
 function checkSameStrictness(node: ClusterNode, name: string, strict: boolean): void {
-  for (const other of node.groups.members<Partial<CandidateStatus> | undefined>(groupOf(name))) {
-    const theirs = other.meta?.strict;
-    if (typeof theirs !== "boolean" || theirs === strict) continue;
+  for (const other of node.groups.members(groupOf(name))) {
+    if (!isCandidateStatus(other.meta) || other.meta.strict === strict) continue;
+    const theirs = other.meta.strict;
     throw new InvalidArgumentError(
       "strict",
       strict,
@@ -447,7 +454,7 @@ class Candidate<T> implements Singleton {
 
   #others() {
     const members = this.#node.groups.members<CandidateStatus | undefined>(groupOf(this.#name));
-    return members.filter(({ pid }) => pid !== this.#member.pid);
+    return members.filter(({ meta, pid }) => pid !== this.#member.pid && isCandidateStatus(meta));
   }
 
   /** Returns how many nodes rank ahead of this one. The ranking differs per name, which spreads singletons over the nodes. */

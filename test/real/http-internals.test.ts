@@ -1,7 +1,8 @@
 import { Server } from "socket.io";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { createChannels } from "../../src/channels.ts";
-import { createPubSub, defineObject, type Pid } from "../../src/index.ts";
+import { createPubSub, defineObject, memoryObjects, type Pid } from "../../src/index.ts";
+import { SHARDS } from "../../src/objects/shards.ts";
 import { createAdapter } from "../../src/socket-io.ts";
 import { eventually } from "../support/eventually.ts";
 import { type Served, ServiceStage } from "../support/service-stage.ts";
@@ -9,6 +10,7 @@ import { SocketClient } from "../support/socket-client.ts";
 
 const Counter = defineObject("counter", { state: () => ({}), calls: { pid: (self) => self.pid } });
 const FORBIDDEN = { status: 403, body: { code: "FORBIDDEN" } };
+const CANDIDATE = { strict: false, runs: false, hands: false };
 
 let stage: ServiceStage;
 let here: Served;
@@ -27,7 +29,7 @@ beforeAll(async () => {
   there = await stage.serve();
   there.node.host(Counter);
   there.node.singleton("clock", () => ({ handle: () => "tick" }));
-  const io = new Server({ adapter: createAdapter(there.node) });
+  const io = new Server({ adapter: createAdapter(there.node, { key: "app" }) });
   const app = createChannels(there.node, { name: "talk", connect: () => ({ id: "ann" }) });
   closeApps = () => Promise.all([app.close(), io.of("/").adapter.close()]);
   unborn = `${there.node.id}/1000000009`;
@@ -42,7 +44,7 @@ afterAll(async () => {
 
 test("clients cannot send to Rollcall's own processes, on any node", async () => {
   // The relay, the host, the singleton's candidate, the Socket.IO server and the listener of channels.
-  const own = [1, 2, 3, 4, 5].map((serial) => `${there.node.id}/100000000${serial}`);
+  const own = [1, 2, 3, 4, 6].map((serial) => `${there.node.id}/100000000${serial}`);
   const groups = here.node.groups.list().filter((group) => /^(objects|singleton|socket\.io):/.test(group));
   expect(groups).toHaveLength(3);
   expect(own).toEqual(expect.arrayContaining(groups.map(memberOf)));
@@ -65,9 +67,16 @@ test("clients cannot send to Rollcall's own processes, on any node", async () =>
 test("processes of earlier versions are recognized by their groups and names", async () => {
   const services = await there.node.scope("rollcall.service");
   const marks = [
-    ...["objects:old", "singleton:old", "socket.io:old"].map(
-      (group) => (pid: Pid) => there.node.groups.join(group, pid),
-    ),
+    ...Object.entries({
+      "objects:old": { shards: new Uint8Array(SHARDS / 8), deployment: 0 },
+      "singleton:old": CANDIDATE,
+      "socket.io:old": { isServer: true },
+      "objects-missed": ["old"],
+    }).map(([group, meta]) => async (pid: Pid) => {
+      there.node.groups.join(group, pid, { meta });
+      await there.node.settled();
+      expect(await publish(group)).toMatchObject(FORBIDDEN);
+    }),
     (pid: Pid) => services.names.register("old", pid),
   ];
   for (const mark of marks) {
@@ -85,12 +94,10 @@ test("processes of earlier versions are recognized by their groups and names", a
 
 test.each([
   "objects:counter",
-  "objects:not-hosted-yet",
-  "objects-missed",
   "singleton:clock",
-  "socket.io:any",
-  "rollcall.channels:default",
-  "presence:default:room",
+  "socket.io:app",
+  "rollcall.channels:talk",
+  "presence:talk:room",
   "pubsub:talk:phoenix",
   "pubsub:talk:room:1",
 ])("clients cannot join or publish to %s", async (group) => {
@@ -98,6 +105,55 @@ test.each([
   expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject(FORBIDDEN);
   expect(await publish(group)).toMatchObject(FORBIDDEN);
   expect(await session.ask("PUT", `/groups/${group}?scope=other`)).toMatchObject({ status: 201 });
+});
+
+test.each([
+  "objects:42",
+  "objects-missed",
+  "singleton:jobs",
+  "socket.io:x",
+  "rollcall.channels:default",
+  "presence:room:1",
+  "presence:default:room",
+  "pubsub:default:room",
+])("a program's own group %s and its members stay reachable", async (group) => {
+  const member = there.node.spawn(() => "reached");
+  there.node.groups.join(group, member, { meta: { runs: 3 } });
+  await there.node.settled();
+  const session = await here.client.openSession();
+  expect(await session.ask("PUT", `/groups/${group}`, { meta: {} })).toMatchObject({ status: 201 });
+  expect(await publish(group)).toMatchObject({ status: 202 });
+  expect((await post("/v1/call", { to: { pid: member.pid }, message: 1 })).body).toEqual({
+    result: "reached",
+  });
+  member.exit();
+});
+
+test.each([
+  ["objects:later", { stateVersion: 1 }],
+  ["singleton:later", { hands: true }],
+  ["singleton:later", CANDIDATE],
+  ["socket.io:later", { isServer: 1 }],
+])("a session cannot pose as a member of %s with %j", async (group, meta) => {
+  const session = await here.client.openSession();
+  expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
+  expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject({ status: 201 });
+  expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
+});
+
+test("hosts and candidates ignore other members of their groups", async () => {
+  const received: unknown[] = [];
+  const stranger = here.node.spawn((message) => void received.push(message));
+  here.node.groups.join("objects:late", stranger, { meta: { stateVersion: 1 } });
+  here.node.groups.join("singleton:late", stranger, { meta: { hands: true, strict: true } });
+  const host = here.node.host(defineObject("late", Counter.definition), { store: memoryObjects() });
+  const singleton = here.node.singleton("late", () => undefined);
+  await eventually(() => singleton.runsHere);
+  expect(await here.node.states("late").list()).toMatchObject({ keys: [] });
+  expect(await here.client.get("/v1/objects")).toMatchObject({ status: 200 });
+  expect(received).toEqual([]);
+  await Promise.all([host.close(), singleton.leave()]);
+  stranger.exit();
 });
 
 test.each(["rollcall:objects", "rollcall.service"])(

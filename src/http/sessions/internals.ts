@@ -1,18 +1,48 @@
 import { SHARD_SCOPE } from "../../global/table-limits.ts";
+import type { Member } from "../../index.ts";
 import { isPid, isPrivatePid, type Pid } from "../../kernel/ids.ts";
 import { CHANNELS_GROUP_PREFIX } from "../../kernel/internal.ts";
 import { quote } from "../../kernel/quote.ts";
+import { looseFields } from "../../kernel/unknown-fields.ts";
+import { isCandidateStatus, singletonOfGroup } from "../../node/singleton.ts";
 import type { ClusterNode, Scope } from "../../node/types.ts";
+import { UNHOSTED_GROUP } from "../../objects/caller/unhosted-types.ts";
+import { hostMetaOf, typeOfGroup } from "../../objects/host-meta.ts";
 import { SERVICE_SCOPE } from "../health.ts";
 import { ServiceError } from "../problem.ts";
 
 /** The object types of channel histories. */
 const OWN_TYPE = /^rollcall\.history\./;
-/** Groups whose members are Rollcall's own processes. */
-const PROCESS_GROUP = /^(?:objects-missed$|(?:objects|singleton|socket\.io|rollcall\.channels):)/;
-const PRESENCE_GROUP = /^presence:[\w-]{1,64}:/;
-const TOPIC_GROUP = /^pubsub:([\w-]{1,64}):/;
+const TOPIC_GROUP = /^(?:pubsub|presence):([\w-]{1,64}):/;
 const DEFAULT_CHANNELS_NAME = /^channels(?:-[0-9a-f]{12})?$/;
+
+/** A kind of group that Rollcall's processes join. Programs may use the same names, so only the members tell whose a group is. */
+interface GroupKind {
+  hasName(group: string): boolean;
+  /** Recognizes Rollcall's members by their metadata. Nodes of 0.2.0 and earlier have no private pids. */
+  isOwn(meta: unknown): boolean;
+  /** Recognizes incomplete metadata, for which those nodes would still ask the member for states. */
+  isTrusted?(meta: unknown): boolean;
+}
+
+const GROUP_KINDS: readonly GroupKind[] = [
+  {
+    hasName: (group) => typeOfGroup(group) !== undefined,
+    isOwn: (meta) => hostMetaOf({ meta }) !== undefined,
+    isTrusted: (meta) => looseFields<"stateVersion">(meta).stateVersion !== undefined,
+  },
+  {
+    hasName: (group) => singletonOfGroup(group) !== undefined,
+    isOwn: isCandidateStatus,
+    isTrusted: (meta) => looseFields<"hands">(meta).hands === true,
+  },
+  {
+    hasName: (group) => group.startsWith("socket.io:"),
+    isOwn: (meta) => Boolean(looseFields<"isServer">(meta).isServer),
+  },
+  { hasName: (group) => group === UNHOSTED_GROUP, isOwn: Array.isArray },
+  { hasName: (group) => group.startsWith(CHANNELS_GROUP_PREFIX), isOwn: () => false },
+];
 
 /**
  * Keeps clients away from Rollcall's own processes. These trust their messages, because only nodes send them: an object host
@@ -37,11 +67,10 @@ export class Internals {
   checkPid(pid: string): void {
     // The node explains what is wrong with an invalid pid.
     if (!isPid(pid)) return;
-    // Nodes of 0.2.0 and earlier have no private pids. Their processes are known by what they have joined or registered.
     const isOwn =
       isPrivatePid(pid) ||
       this.isService(pid) ||
-      this.#node.groups.groupsOf(pid).some((group) => PROCESS_GROUP.test(group));
+      this.#node.groups.groupsOf(pid).some((group) => this.#ownMembers(group).some((own) => own.pid === pid));
     if (isOwn) throw forbidden("process", pid);
   }
 
@@ -59,18 +88,34 @@ export class Internals {
   checkGroup(scope: string, group: string): void {
     this.checkScope(scope);
     if (scope !== "default") return;
-    if (PROCESS_GROUP.test(group) || PRESENCE_GROUP.test(group) || this.#isChannelTopic(group))
-      throw forbidden("group", group);
+    if (this.#ownMembers(group).length > 0 || this.#isChannelTopic(group)) throw forbidden("group", group);
+  }
+
+  /** @throws ServiceError if a session with this metadata would pass for one of Rollcall's processes, which may join later */
+  checkMeta(scope: string, group: string, meta: unknown): void {
+    const kind = scope === "default" ? kindOf(group) : undefined;
+    if (kind?.isOwn(meta) || kind?.isTrusted?.(meta)) throw forbidden("metadata for the group", group);
+  }
+
+  #ownMembers(group: string): readonly Member[] {
+    const kind = kindOf(group);
+    if (kind === undefined) return [];
+    return this.#node.groups
+      .sharedMembers(group)
+      .filter(({ meta, pid }) => isPrivatePid(pid) || kind.isOwn(meta));
   }
 
   #isChannelTopic(group: string): boolean {
     const name = TOPIC_GROUP.exec(group)?.[1];
     if (name === undefined) return false;
-    const { groups } = this.#node;
-    if (groups.count(CHANNELS_GROUP_PREFIX + name) > 0) return true;
+    if (this.#ownMembers(CHANNELS_GROUP_PREFIX + name).length > 0) return true;
     // Channel servers of 0.2.0 do not join that group, but each subscribes to this topic.
-    return DEFAULT_CHANNELS_NAME.test(name) && groups.count(`pubsub:${name}:phoenix`) > 0;
+    return DEFAULT_CHANNELS_NAME.test(name) && this.#node.groups.count(`pubsub:${name}:phoenix`) > 0;
   }
+}
+
+function kindOf(group: string): GroupKind | undefined {
+  return GROUP_KINDS.find((kind) => kind.hasName(group));
 }
 
 function forbidden(what: string, name: string): ServiceError {

@@ -133,6 +133,7 @@ export class Operations {
 
   join(session: Session, scope: string, group: string, meta: unknown): void {
     const groups = this.#groupsFor(scope, group);
+    this.#options.internals.checkMeta(scope, group, meta);
     // Make joining idempotent, so that a client that retries a join does not have to leave twice.
     if (groups.count(group) > 0 && groups.groupsOf(session.process).includes(group)) {
       groups.update(group, session.process, () => meta);

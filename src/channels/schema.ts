@@ -18,22 +18,26 @@ export function andThen<T, R>(value: T | PromiseLike<T>, next: (value: T) => R |
 /** The schema's output, or the error that describes its first issue. */
 export type Validated = { readonly value: unknown } | { readonly error: InvalidArgumentError };
 
+type Root = "input" | "payload";
+
 /**
- * @param path the name of the value in the error
+ * @param path the name of the value in the error: a client's `input`, or the `payload` of an emit
  * @throws what the schema throws
  */
 export function validate(
   schema: StandardSchema,
   value: unknown,
-  path: string,
+  path: Root,
 ): Validated | Promise<Validated> {
   return andThen<SchemaResult<unknown>, Validated>(schema["~standard"].validate(value), (result) =>
     result.issues === undefined ? { value: result.value } : { error: errorOf(result.issues[0], value, path) },
   );
 }
 
-function errorOf(issue: SchemaIssue | undefined, value: unknown, root: string): InvalidArgumentError {
-  const { expected, keys } = readIssue(issue, value);
+function errorOf(issue: SchemaIssue | undefined, value: unknown, root: Root): InvalidArgumentError {
+  const { expected: redacted, keys, original } = readIssue(issue, value);
+  // The error about an input goes only to the client that sent it, and is not logged.
+  const expected = root === "input" ? original : redacted;
   const path = root + formatPath(keys);
   const message = `${path} is invalid: ${expected}`.slice(0, MAX_ISSUE_CHARS);
   return new InvalidArgumentError(path, value, expected, message);

@@ -2,63 +2,58 @@ import { HIDDEN } from "./describe.ts";
 
 /** Longer messages are cut, which also bounds the cost of searching them. */
 const MAX_MESSAGE_CHARS = 500;
-/** Shorter values are no secrets, and often equal a bound in the message. */
+/** Shorter values are no secrets. */
 const MIN_CHARS = 3;
-/** A message may truncate a value. So a match of this many characters at its start counts, also inside a word. */
+/** A message may truncate a value. So a match of this many characters counts if the message breaks off there. */
 const PREFIX_CHARS = 8;
-const WORD_CHARACTER = /[\p{L}\p{N}]/u;
+/** Words and round numbers, which a message may contain by itself: "Your password needs 100 characters". */
+const PROSE = /^(?:[\p{L} ]{1,12}|-?\d{1,3}0*)$/u;
+const INTRODUCED = /\b(?:received|was|got):? $/i;
+const QUOTE = /["'`]/;
+/** What makes a match a part of a longer word, number or address. */
+const JOINED_BEFORE = /(?:[\p{L}\p{N}_@]|[\p{L}\p{N}][.-])$/u;
+const JOINED_AFTER = /^[.@-]?[\p{L}\p{N}_]/u;
 
 /**
- * Removes the strings and numbers of a value from a message that another library or a server wrote about it. Valibot, ArkType and
- * Redis repeat what they refuse.
- *
- * @param whole what the value is a part of. Its long strings are removed too, as a rule about two fields may mention both
+ * Removes the strings and numbers of a value from a message in which another library or a server repeats them, as Valibot, ArkType
+ * and Redis do. Text that only happens to equal the value stays: a gap there would garble the message, and give the value away.
  */
-export function redact(message: string, value: unknown, whole?: unknown): string {
-  const start = message.slice(0, MAX_MESSAGE_CHARS);
-  const text = fold(start);
+export function redact(message: string, value: unknown): string {
+  const text = message.slice(0, MAX_MESSAGE_CHARS);
   const isHidden = new Uint8Array(text.length);
-  for (const form of formsOf(value, MIN_CHARS)) markMentions(text, form, isHidden);
-  if (whole !== value) for (const form of formsOf(whole, PREFIX_CHARS)) markMentions(text, form, isHidden);
+  for (const form of formsOf(value)) markRepetitions(text, form, isHidden);
   let result = "";
-  for (let index = 0; index < start.length; index += 1) {
-    if (isHidden[index] === 0) result += start[index];
+  for (let index = 0; index < text.length; index += 1) {
+    if (isHidden[index] === 0) result += text[index];
     else if (isHidden[index - 1] !== 1) result += HIDDEN;
   }
   return result;
 }
 
-/** Yields each string and number as it is and as JSON, without case and padding, since a schema may have changed those. */
-function* formsOf(value: unknown, minChars: number): Iterable<string> {
+/** Yields each string and number as it is, without padding, and as JSON. */
+function* formsOf(value: unknown): Iterable<string> {
   for (const leaf of leavesOf(value)) {
-    const plain = leaf.trim().slice(0, MAX_MESSAGE_CHARS);
-    if (plain.length < minChars) continue;
-    yield fold(plain);
-    const escaped = JSON.stringify(plain).slice(1, -1);
-    if (escaped !== plain) yield fold(escaped);
+    const plain = leaf.slice(0, MAX_MESSAGE_CHARS);
+    for (const form of new Set([plain, plain.trim(), JSON.stringify(plain).slice(1, -1)]))
+      if (form.length >= MIN_CHARS) yield form;
   }
 }
 
-function markMentions(text: string, form: string, isHidden: Uint8Array): void {
+function markRepetitions(text: string, form: string, isHidden: Uint8Array): void {
   const prefix = form.slice(0, PREFIX_CHARS);
-  for (let start = text.indexOf(prefix); start >= 0; ) {
+  for (let start = text.indexOf(prefix); start >= 0; start = text.indexOf(prefix, start + 1)) {
     let end = start + prefix.length;
     while (end < text.length && text[end] === form[end - start]) end += 1;
-    if (isMention(text, start, end, form)) isHidden.fill(1, start, end);
-    start = text.indexOf(prefix, end);
+    const [before, after] = [text.slice(0, start), text.slice(end)];
+    const isCut = end === MAX_MESSAGE_CHARS || /^(?:\.\.\.|…)/.test(after);
+    if (end - start < form.length ? isCut : isRepetition(before, form, after)) isHidden.fill(1, start, end);
   }
 }
 
-/** False if the match is only a part of a longer word, or the bound of a comparison such as `>=100`. */
-function isMention(text: string, start: number, end: number, form: string): boolean {
-  if (/[<>]=?$/.test(text.slice(Math.max(0, start - 2), start)) && Number.isFinite(Number(form)))
-    return false;
-  return form.length >= PREFIX_CHARS || !WORD_CHARACTER.test((text[start - 1] ?? "") + (text[end] ?? ""));
-}
-
-/** Converts to lower case. `İ` is the only character whose lower case is longer, which would shift the positions. */
-function fold(text: string): string {
-  return text.replaceAll("İ", "i").toLowerCase();
+function isRepetition(before: string, form: string, after: string): boolean {
+  if (QUOTE.test(before.slice(-1)) && before.slice(-1) === after[0]) return true;
+  if (JOINED_BEFORE.test(before) || JOINED_AFTER.test(after)) return false;
+  return !PROSE.test(form) || INTRODUCED.test(before);
 }
 
 function* leavesOf(value: unknown): Iterable<string> {

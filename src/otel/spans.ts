@@ -3,6 +3,7 @@ import {
   type Context,
   context,
   createTraceState,
+  type Exception,
   isSpanContextValid,
   ROOT_CONTEXT,
   type Span,
@@ -13,6 +14,7 @@ import {
   trace,
 } from "@opentelemetry/api";
 import { messageOf } from "../kernel/errors.ts";
+import { looseFields } from "../kernel/unknown-fields.ts";
 import type { Operation, TelemetryNode, TelemetrySpan } from "../runtime/telemetry.ts";
 import { isTraceContext } from "../wire/trace-context.ts";
 
@@ -136,14 +138,32 @@ class OpenSpan implements TelemetrySpan {
       if (requested !== undefined) span.setAttribute("rpc.method_original", requested.method);
       if (failure === undefined || !span.isRecording()) return;
       const { code, error } = failure;
-      const message = error === undefined ? code : messageOf(error);
+      const message = error === undefined ? code : withoutSchemaText(messageOf(error));
       span.setAttribute("error.type", code);
       span.setStatus({ code: SpanStatusCode.ERROR, message });
-      if (error !== undefined) span.recordException(error instanceof Error ? error : message);
+      if (error !== undefined) span.recordException(exceptionOf(error, message));
     } finally {
       span.end();
     }
   }
+}
+
+/**
+ * What follows these words in Rollcall's errors was written by a schema, and may repeat the input in any form. They are found by
+ * text, because an error may have crossed nodes, or been wrapped in another.
+ */
+const SCHEMA_TEXT = /( does not accept it| does not fit its schema: state[^:]*|\bpayload[^:]{0,500} is invalid): .*/s;
+
+function withoutSchemaText(message: string): string {
+  return message.replace(SCHEMA_TEXT, "$1.");
+}
+
+function exceptionOf(error: unknown, message: string): Exception {
+  if (!(error instanceof Error)) return message;
+  if (message === messageOf(error)) return error;
+  // The stack begins with the whole message.
+  const { code } = looseFields<"code">(error);
+  return { name: error.name, message, ...(typeof code === "string" && { code }) };
 }
 
 /** Does not use the global propagator: all nodes must agree on one format, whatever their programs use for HTTP. */

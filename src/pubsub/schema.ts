@@ -1,5 +1,6 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { redact } from "../kernel/redact.ts";
+import { looseFields } from "../kernel/unknown-fields.ts";
 import { syncResult } from "../kernel/user-code.ts";
 
 /** A schema that implements Standard Schema version 1, as zod, valibot, arktype and others do. It must validate synchronously. */
@@ -160,17 +161,32 @@ function validate(schema: StandardSchema, message: unknown, path: string): Valid
   if (issues === undefined) return { fits: true, value: "value" in result ? result.value : undefined };
   if (!Array.isArray(issues)) throw new InvalidArgumentError(path, result, EXPECTED_RESULT);
   const [issue] = issues as readonly (Partial<SchemaIssue> | null | undefined)[];
-  return { fits: false, ...readIssue(issue, message) };
+  const { expected, keys } = readIssue(issue, message);
+  return { fits: false, keys, expected };
 }
 
-/** Returns where and why a schema refuses its input. The reason does not repeat the input, which may be secret. */
+/**
+ * Returns where and why a schema refuses its input. `expected` does not repeat the input, which may be secret. `original` may, so
+ * it is only for the client that sent the input.
+ */
 export function readIssue(
   issue: Partial<SchemaIssue> | null | undefined,
   input: unknown,
-): { readonly keys: readonly PropertyKey[]; readonly expected: string } {
+): { readonly keys: readonly PropertyKey[]; readonly expected: string; readonly original: string } {
   const keys = keysIn(issue?.path);
-  if (typeof issue?.message !== "string") return { keys, expected: "no reason given" };
-  return { keys, expected: redact(issue.message, valueAtPath(input, keys), input) };
+  const original = typeof issue?.message === "string" ? issue.message : "no reason given";
+  return { keys, original, expected: redact(original, [valueAtPath(input, keys), ...valuesIn(issue)]) };
+}
+
+/**
+ * Returns what an issue itself says was refused, which differs from the input after a transform. Valibot has it in `input` and
+ * `received`, and ArkType in `data` and `actual`.
+ */
+function valuesIn(issue: unknown): readonly unknown[] {
+  const { actual, data, input, received } = looseFields<"actual" | "data" | "input" | "received">(issue);
+  // Without a quotation mark these name a type or a length. With one, they may also be a parser's error with a piece of the input.
+  const quotations = [actual, received].filter((text) => typeof text === "string" && /["']/.test(text));
+  return [input, data, ...quotations];
 }
 
 const EXPECTED_RESULT = "a result with a value or a list of issues";

@@ -15,9 +15,11 @@ import { redact } from "../../src/kernel/redact.ts";
 import { parseOptions } from "../../src/node/options.ts";
 import { openTelemetry } from "../../src/otel.ts";
 import { postgresObjects } from "../../src/postgres.ts";
+import { readIssue } from "../../src/pubsub/schema.ts";
 import { redisLeases, redisObjects } from "../../src/redis.ts";
 import { s3Objects } from "../../src/s3.ts";
 import { rollcallHere } from "../support/cli/in-process.ts";
+import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { RedisServer } from "../support/redis-server.ts";
 import { type Served, ServiceStage } from "../support/service-stage.ts";
@@ -55,14 +57,15 @@ const VALUES = [
   })(),
 ];
 
-/** Refuses everything, and repeats the value as Valibot and ArkType do. */
+/** Refuses everything. Like Valibot, it repeats the value as it is after a transform. */
 const echoing: rollcall.StandardSchema = {
   "~standard": {
     version: 1,
     vendor: "test",
     validate(value) {
-      const shown = typeof value === "string" ? value.trim().toUpperCase() : "";
-      return { issues: [{ message: `Expected an email but received ${JSON.stringify(value)} (${shown})` }] };
+      const input = typeof value === "string" ? value.replace("Xq7", "").toUpperCase() : value;
+      const issue = { input, message: `Expected an email but received ${JSON.stringify(input)}` };
+      return { issues: [issue] };
     },
   },
 };
@@ -72,6 +75,13 @@ const Account = rollcall.defineObject("account", {
   calls: {
     zod: rollcall.checked(z.object({ password: z.boolean() }) as rollcall.StandardSchema, () => 1),
     echoing: rollcall.checked(echoing, () => 1),
+    reversing: rollcall.checked(
+      z
+        .string()
+        .transform((text) => [...text].reverse().join(""))
+        .refine(() => false, { error: ({ input }) => `${input} is too weak` }),
+      () => 1,
+    ),
   },
 });
 
@@ -285,6 +295,42 @@ test.each([
   ['received "int" in a printer', "int", 'received "(hidden)" in a printer'],
   ['must be an email (was "abcdefghijk...")', "abcdefghijklmnop", 'must be an email (was "(hidden)...")'],
   ["must be positive, not 0", 0, "must be positive, not 0"],
+  ["hunter2-x is too weak", { password: "hunter2-x" }, "(hidden) is too weak"],
 ])("redact() turns %s into what is left", (message, value, expected) => {
   expect(redact(message, value)).toBe(expected);
+});
+
+test.each([
+  ["Your password must have 12 characters", "password"],
+  ['expected one of "admin"|"user"', "Admin"],
+  ['expected one of "in-progress"|"done"', "in-prog"],
+  ["Quantity must be at least 1", "Quantity surveying"],
+  ["must be below 1000", 1000],
+  ["must end with @example.com", "example.com"],
+])("the message %s stays whole for the input %s", (message, input) => {
+  expect(readIssue({ message }, input).expected).toBe(message);
+});
+
+test.each(["received", "actual"])("a piece of the input in an issue's %s is removed", (field) => {
+  const piece = `Unexpected token 's', ..."pw":swordfish"... is not valid JSON`;
+  const issue = { message: `Invalid JSON (${piece})`, [field]: piece };
+  expect(readIssue(issue, `{"pw":swordfish}`).expected).toBe("Invalid JSON ((hidden))");
+});
+
+test("a channel's client gets the schema's own message", async () => {
+  expect(await validate(echoing, "ann@", "input")).toMatchObject({
+    error: { message: 'input is invalid: Expected an email but received "ANN@"' },
+  });
+});
+
+test("spans have the place of a refused value, and no text of the schema", async () => {
+  exporter.reset();
+  await expect(account().reversing([...SECRET].reverse().join(""))).rejects.toThrow("is too weak");
+  await eventually(() => exporter.getFinishedSpans().filter(({ status }) => status.message).length === 2);
+  const spans = inspect(
+    exporter.getFinishedSpans().map(({ events, status }) => [events, status]),
+    { depth: 6 },
+  );
+  expect(spans).toContain("input is a string of 14 characters");
+  expect(spans).not.toMatch(/swordfish|too weak/);
 });

@@ -2,6 +2,9 @@ import { redact } from "../../kernel/redact.ts";
 import type { RedisAddress } from "./address.ts";
 import { type RedisConnection, toResult } from "./connection.ts";
 
+/** A server without the command AUTH repeats its arguments, and truncates long ones. */
+const ARGUMENTS = /, with args beginning with:.*/s;
+
 /** The problems found during a login, each with advice for the operator. */
 export interface LoginResult {
   readonly userError: string | undefined;
@@ -29,7 +32,7 @@ export async function logIn(
     userError:
       loginError === undefined || needsNone
         ? undefined
-        : `The server refuses the user or password: ${redact(loginError, password)}. ${remedy}.`,
+        : `The server refuses the user or password: ${redact(loginError.replace(ARGUMENTS, ""), password)}. ${remedy}.`,
     databaseError:
       selectError === undefined
         ? undefined

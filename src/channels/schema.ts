@@ -24,11 +24,7 @@ type Root = "input" | "payload";
  * @param path the name of the value in the error: a client's `input`, or the `payload` of an emit
  * @throws what the schema throws
  */
-export function validate(
-  schema: StandardSchema,
-  value: unknown,
-  path: Root,
-): Validated | Promise<Validated> {
+export function validate(schema: StandardSchema, value: unknown, path: Root): Validated | Promise<Validated> {
   return andThen<SchemaResult<unknown>, Validated>(schema["~standard"].validate(value), (result) =>
     result.issues === undefined ? { value: result.value } : { error: errorOf(result.issues[0], value, path) },
   );

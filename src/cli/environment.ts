@@ -155,8 +155,8 @@ function validateRedisUrls(urls: readonly string[]): string | undefined {
   for (const [index, url] of urls.entries()) {
     const address = readRedisAddress(url);
     if ("wrong" in address) return `Server ${index + 1}: ${address.wrong}`;
-    if (addresses.has(address.text)) return `Server ${index + 1} is listed twice: ${address.text}`;
-    addresses.add(address.text);
+    if (addresses.has(address.key)) return `Server ${index + 1} is listed twice: ${address.text}`;
+    addresses.add(address.key);
   }
   if (urls.length % 2 === 1 && urls.length <= MAX_SERVERS) return undefined;
   return `You gave ${urls.length}`;

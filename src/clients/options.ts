@@ -3,6 +3,7 @@ import { describeValue, HIDDEN } from "../kernel/describe.ts";
 import { InvalidArgumentError, messageOf } from "../kernel/errors.ts";
 import { invalidOption } from "../kernel/options.ts";
 import { withoutPollution } from "../kernel/strict-object.ts";
+import { looseFields } from "../kernel/unknown-fields.ts";
 
 /**
  * Validates the options of a bus or store. Throws the first problem as an `InvalidArgumentError` whose path starts with `owner`.
@@ -32,9 +33,17 @@ export function checkBusOptions<T>(
   });
 }
 
-/** True for a host such as `secret10.0.0.1`. No such name resolves, and the error of the lookup would repeat it. */
+/** True for a host such as `secret10.0.0.1`, which may be a password and an address that have lost their `@`. Errors hide it. */
 export function hasLostAtSign(host: string): boolean {
-  return /[^\d.]\d*(?:\.\d{1,3}){3}$/.test(host) && !host.includes(":");
+  return /[^\d.]\d*(?:\.\d{1,3}){3}\.?$/.test(host) && !host.includes(":");
+}
+
+/** Replaces the error of a name lookup, which repeats the name. Callers say which server failed, unless its name may be secret. */
+export function withoutHostName<E>(error: E): E | Error {
+  const { code, syscall } = looseFields<"code" | "syscall">(error);
+  return syscall === "getaddrinfo"
+    ? Object.assign(new Error(`${syscall} ${code}`), { code, syscall })
+    : error;
 }
 
 /** Returns an error's message without the value that Node.js appends for an option of the wrong type, such as a TLS passphrase. */

@@ -87,7 +87,9 @@ const EXPECTED: Readonly<Record<string, string>> = {
 };
 
 /** A URL would fail at the name lookup, whose error repeats it, login and all. */
-const host = z.string().refine((text) => isIP(text) !== 0 || /^[^\s:@/=?,]+$/.test(text));
+const host = z
+  .string()
+  .refine((text) => isIP(text.trim().replace(/%[^@/]*$/, "")) !== 0 || /^[^\s:@/=?,]+$/.test(text));
 const port = z.int().min(0).max(65_535);
 
 const schema = strictObject({

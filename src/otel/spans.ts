@@ -152,7 +152,8 @@ class OpenSpan implements TelemetrySpan {
  * What follows these words in Rollcall's errors was written by a schema, and may repeat the input in any form. They are found by
  * text, because an error may have crossed nodes, or been wrapped in another.
  */
-const SCHEMA_TEXT = /( does not accept it| does not fit its schema: state[^:]*|\bpayload[^:]{0,500} is invalid): .*/s;
+const SCHEMA_TEXT =
+  /( does not accept it| does not fit its schema: state[^:]*|\bpayload[^:]{0,500} is invalid): .*/s;
 
 function withoutSchemaText(message: string): string {
   return message.replace(SCHEMA_TEXT, "$1.");

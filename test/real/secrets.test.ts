@@ -1,12 +1,16 @@
+import dns from "node:dns";
+import { syncBuiltinESMExports } from "node:module";
 import { createSecureContext } from "node:tls";
 import { inspect } from "node:util";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import { stdSerializers } from "pino";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
 import { validate } from "../../src/channels/schema.ts";
 import { createChannels } from "../../src/channels.ts";
 import { readEnvironment } from "../../src/cli/environment.ts";
+import { readGreeting } from "../../src/clients/nats/greeting.ts";
+import { checkNatsOptions } from "../../src/clients/nats/options.ts";
 import { explainTls, tlsOptionsFor } from "../../src/clients/nats/tls.ts";
 import { parseServiceOptions } from "../../src/http/options.ts";
 import * as rollcall from "../../src/index.ts";
@@ -17,6 +21,7 @@ import { openTelemetry } from "../../src/otel.ts";
 import { postgresObjects } from "../../src/postgres.ts";
 import { readIssue } from "../../src/pubsub/schema.ts";
 import { redisLeases, redisObjects } from "../../src/redis.ts";
+import { realClock } from "../../src/runtime/real-clock.ts";
 import { s3Objects } from "../../src/s3.ts";
 import { rollcallHere } from "../support/cli/in-process.ts";
 import { eventually } from "../support/eventually.ts";
@@ -249,11 +254,65 @@ test.each([
   expect(stderr).not.toBe("");
 });
 
-test("a secret never becomes a host name", () => {
-  expect(() => rollcall.natsBus({ servers: `nats://${SECRET}127.0.0.1:1` })).toThrow("valid host name");
-  expect(() => redisLeases(`redis://${SECRET}127.0.0.1:1`)).toThrow("The host must be a name");
-  expect(readEnvironment({ NATS_URL: `nats://${SECRET},x@127.0.0.1:1` }).nats).toHaveLength(1);
-  expect(readEnvironment({ NATS_URL: "nats://a:4222,token@b" }).nats).toHaveLength(2);
+const OBJECT = { type: "t", key: "k", shard: 0 };
+const startWith = (url: string) =>
+  rollcall.startNode({
+    ...rollcall.optionsFromEnvironment({ NATS_URL: url }),
+    cluster: "c",
+    logger: { debug: log, info: log, warn: log, error: log },
+  });
+
+test("unusual hosts are accepted, and told apart", () => {
+  const hosts = ["nats-10.0.0.1", "nats-10.0.0.2", "nats.1.2.3"];
+  expect(checkNatsOptions({ servers: hosts }).servers.map(({ host }) => host)).toEqual(hosts);
+  expect(redisLeases(hosts).servers).toHaveLength(3);
+  expect(readEnvironment({ REDIS_URLS: hosts.join() }).redis).toHaveLength(3);
+  expect(readEnvironment({ NATS_URL: "nats://a,token@b" }).nats).toEqual(["nats://a", "token@b"]);
+  expect(parseServiceOptions({ probes: { host: "fe80::1%br_0", port: 0 } }).probes?.host).toBe(
+    "fe80::1%br_0",
+  );
+});
+
+test.each<Place>([
+  ["NATS", (host) => startWith(`nats://${host}127.0.0.1:1`)],
+  ["NATS, from a token with a comma", (host) => startWith(`nats://${host},x@127.0.0.1:1`)],
+  ["Redis", (host) => redisObjects(`redis://${host}127.0.0.1:1`).claim(OBJECT, undefined)],
+  [
+    "a probe of NATS",
+    async (host) => {
+      const { signal } = new AbortController();
+      throw await readGreeting({ host, port: 1, timeoutMs: 5_000, clock: realClock, signal });
+    },
+  ],
+])("a host that may be a secret is hidden when its lookup fails: %s", async (_, use) => {
+  const failure = (hostname: string) =>
+    Object.assign(new Error(`getaddrinfo ENOTFOUND ${hostname}`), {
+      code: "ENOTFOUND",
+      syscall: "getaddrinfo",
+      hostname,
+    });
+  using _promised = vi
+    .spyOn(dns.promises, "lookup")
+    .mockImplementation((host) => Promise.reject(failure(host)));
+  using _called = vi
+    .spyOn(dns, "lookup")
+    .mockImplementation(((host: string, _: unknown, done: (error: Error) => void) =>
+      process.nextTick(done, failure(host))) as never);
+  syncBuiltinESMExports();
+  onTestFinished(syncBuiltinESMExports);
+  const error = await Promise.resolve(use(SECRET as never)).catch((thrown: unknown) => thrown);
+  const text = printed(error);
+  expect(text).toContain("ENOTFOUND");
+  expect(text).not.toMatch(LEAK);
+});
+
+test("a bucket that may be a URL with a login is used, and hidden", async () => {
+  const bucket = `shop:${SECRET}@states`;
+  const send = ({ input }: { input: { Bucket: string } }) => Promise.reject(new Error(`No ${input.Bucket}`));
+  const store = s3Objects({ client: { send } as never, bucket });
+  const text = printed(await store.claim(OBJECT, undefined).catch((thrown: unknown) => thrown));
+  expect(text).toContain("The S3 bucket (hidden) could not be used: No (hidden).");
+  expect(text).not.toMatch(LEAK);
 });
 
 test("a Redis server that repeats the password is not quoted", async () => {

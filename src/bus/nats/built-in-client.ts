@@ -52,11 +52,15 @@ function failureOf(
   errors: readonly unknown[],
   named: readonly string[],
 ): Error {
-  const reasons = servers.map(({ text }, index) => ({ text, error: errors[index], at: named.indexOf(text) }));
+  const reasons = servers.map(({ label, text }, index) => ({
+    label,
+    error: errors[index],
+    at: named.indexOf(text),
+  }));
   reasons.sort((left, right) => left.at - right.at);
   return new AggregateError(
     reasons.map(({ error }) => error),
-    reasons.map(({ text, error }) => `${text} (${reasonOf(error)})`).join(", "),
+    reasons.map(({ label, error }) => `${label} (${reasonOf(error)})`).join(", "),
   );
 }
 
@@ -202,7 +206,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
       }).catch((error: unknown) => {
         // Warn even if another server accepts the connection, because this one will be unavailable in the next failover.
         if (error instanceof TlsError) {
-          const words = `Cannot connect to the NATS server ${server.text}: ${error.message}. ${error.remedy}`;
+          const words = `Cannot connect to the NATS server ${server.label}: ${error.message}. ${error.remedy}`;
           this.#emit({ kind: "troubled", words });
         }
         throw error;

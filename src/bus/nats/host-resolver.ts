@@ -1,5 +1,6 @@
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
+import { withoutHostName } from "../../clients/options.ts";
 import { afterActiveTime } from "../../kernel/active-time.ts";
 import type { Clock } from "../../kernel/clock.ts";
 
@@ -33,10 +34,9 @@ export class HostResolver {
       return await this.#withTimeout(
         found === undefined ? this.#timeoutMs : REFRESH_TIMEOUT_MS,
         this.#lookUp(host),
-        host,
       );
     } catch (error) {
-      if (found === undefined) throw error;
+      if (found === undefined) throw withoutHostName(error);
       return found;
     }
   }
@@ -54,10 +54,10 @@ export class HostResolver {
     return asking;
   }
 
-  #withTimeout<T>(limitMs: number, work: Promise<T>, host: string): Promise<T> {
+  #withTimeout<T>(limitMs: number, work: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       const cancel = afterActiveTime(this.#clock, limitMs, () =>
-        reject(new Error(`the address of ${host} was not found within ${limitMs} ms`)),
+        reject(new Error(`its address was not found within ${limitMs} ms`)),
       );
       work.then(resolve, reject).finally(cancel);
     });

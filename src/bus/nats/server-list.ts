@@ -4,6 +4,7 @@ export interface KnownServer {
   readonly host: string;
   readonly port: number;
   readonly text: string;
+  readonly label: string;
   /**
    * The server's certificate must be valid for one of these: its own name or, for a discovered server, the name of the configured
    * server that led to it. Servers are usually discovered as IP addresses, which their certificates do not list.
@@ -18,10 +19,11 @@ export class ServerList {
   #last: string | undefined;
 
   constructor(addresses: readonly ServerAddress[]) {
-    this.#configured = addresses.map(({ host, port, text }) => ({
+    this.#configured = addresses.map(({ host, label, port, text }) => ({
       host,
       port,
       text,
+      label,
       certificateNames: [certificateNameOf({ host })],
     }));
   }
@@ -42,8 +44,10 @@ export class ServerList {
     this.#discovered = urls.flatMap((url) => {
       const address = typeof url === "string" ? parseAddress(url) : undefined;
       if (address === undefined || named.has(address.text)) return [];
-      const { host, port, text } = address;
-      return [{ host, port, text, certificateNames: [certificateNameOf(address), configured] as const }];
+      const { host, label, port, text } = address;
+      return [
+        { host, port, text, label, certificateNames: [certificateNameOf(address), configured] as const },
+      ];
     });
   }
 }

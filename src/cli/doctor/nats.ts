@@ -1,6 +1,6 @@
 import type { NatsConnection } from "nats";
 import type { ServerAddress } from "../../clients/nats/address.ts";
-import { parseAddress } from "../../clients/nats/address.ts";
+import { hideSplitToken, parseAddress } from "../../clients/nats/address.ts";
 import { connectTo } from "../../clients/nats/connect.ts";
 import { readGreeting } from "../../clients/nats/greeting.ts";
 import { checkNatsOptions } from "../../clients/nats/options.ts";
@@ -33,7 +33,7 @@ export async function checkBus(environment: Environment): Promise<readonly Findi
   const isAnyReachable = greetings.some(({ info }) => typeof info !== "string");
   return greetings.flatMap(({ address, info }) => {
     if (typeof info !== "string") return checkNatsServer(address, info);
-    const what = `Cannot connect to the NATS server ${address.text}: ${info}`;
+    const what = `Cannot connect to the NATS server ${address.label}: ${info}`;
     const remedy = "Start the server, or correct NATS_URL, or check the network.";
     return [isAnyReachable ? warn("bus", what, remedy) : fail("bus", what, remedy)];
   });
@@ -142,9 +142,9 @@ async function dial({ nats, natsCredentials }: Environment): Promise<NatsConnect
     try {
       if (typeof info !== "string")
         return await connectTo({ address, info }, settings, { name: "rollcall doctor" });
-      failures.push(`${address.text} (${info})`);
+      failures.push(`${address.label} (${info})`);
     } catch (error) {
-      failures.push(`${address.text} (${messageOf(error)})`);
+      failures.push(`${address.label} (${messageOf(error)})`);
     }
   }
   throw new Error(failures.join(", "));
@@ -164,5 +164,8 @@ async function fetchServerInfo({
 }
 
 function natsAddresses({ nats = [] }: Environment): readonly ServerAddress[] {
-  return nats.map(parseAddress).filter((address) => address !== undefined);
+  return hideSplitToken(
+    nats.map(parseAddress).filter((address) => address !== undefined),
+    nats,
+  );
 }

@@ -1,13 +1,16 @@
 import { isIPv6 } from "node:net";
 import { domainToASCII } from "node:url";
+import { HIDDEN } from "../../kernel/describe.ts";
 import { hasLostAtSign } from "../options.ts";
 
 /** A NATS server as users write it: `host`, `host:port`, `nats://user:pass@host:port`, `tls://…`, IPv6 with or without brackets. */
 export interface ServerAddress {
   readonly host: string;
   readonly port: number;
-  /** `host:port` without credentials, for the client and for error messages. */
+  /** `host:port` without credentials, for the client and for comparisons. */
   readonly text: string;
+  /** `text` for errors and logs, without a host that may be a misplaced secret. */
+  readonly label: string;
   readonly tls: boolean;
   readonly user: string | undefined;
   readonly pass: string | undefined;
@@ -48,9 +51,22 @@ export function readAddresses(text: string): readonly ServerAddress[] {
 
 /** Splits the value of `NATS_URL` at its commas. Skips empty entries, as the official NATS clients do. */
 export function splitServers(text: string): readonly string[] {
-  // Otherwise the first half of a token with a comma would become a host name, and appear in errors and name lookups.
-  if (/^[a-z]+:\/\/[^\s:@/.,]*,[^\s:@/]*@[^,]*$/i.test(text)) return [text];
   return text.split(",").flatMap((part) => (part.trim() === "" ? [] : [part.trim()]));
+}
+
+/** Hides the hosts of a list such as `nats://a,b@host`, which may be the pieces of a token that was split at its commas. */
+export function hideSplitToken(
+  servers: readonly ServerAddress[],
+  texts: readonly string[],
+): readonly ServerAddress[] {
+  if (!/^[a-z]+:\/\/[^\s:@/.,]*,[^\s:@/]*@[^,]*$/i.test(texts.join(","))) return servers;
+  return servers.map((server) =>
+    server.user === undefined ? { ...server, label: hidden(server.port) } : server,
+  );
+}
+
+function hidden(port: number): string {
+  return `${HIDDEN}:${port}`;
 }
 
 /** The name to look for in the server's certificate: certificates omit the dot at the end of a fully qualified name. */
@@ -70,10 +86,12 @@ function readAddress(text: string): ServerAddress {
   // Ignore a trailing path. It has no meaning, but is often left in server URLs.
   const [hostPort = ""] = rest.slice(at + 1).split(/[/?#]/, 1);
   const { host, port } = readHostPort(hostPort);
+  const address = `${isIPv6(host) ? `[${host}]` : host}:${port}`;
   return {
     host,
     port,
-    text: `${isIPv6(host) ? `[${host}]` : host}:${port}`,
+    text: address,
+    label: hasLostAtSign(host) ? hidden(port) : address,
     tls: scheme === "tls",
     user: credentials?.user,
     pass: credentials?.pass,
@@ -92,8 +110,7 @@ function readHostPort(hostPort: string): { readonly host: string; readonly port:
     return { host, port };
   }
   const host = NAME.test(name) ? name : domainToASCII(decoded(name, "the host"));
-  if (!NAME.test(host) || hasLostAtSign(host))
-    throw new InvalidAddressError("a server with a valid host name or IP address");
+  if (!NAME.test(host)) throw new InvalidAddressError("a server with a valid host name or IP address");
   return { host, port };
 }
 

@@ -2,6 +2,7 @@ import { createConnection } from "node:net";
 import { afterActiveTime } from "../../kernel/active-time.ts";
 import type { Clock } from "../../kernel/clock.ts";
 import { isRecord } from "../../kernel/unknown-fields.ts";
+import { withoutHostName } from "../options.ts";
 import { NOT_NATS, ServerReader, type ServerSink } from "./server-reader.ts";
 
 type Greeting =
@@ -49,7 +50,7 @@ export function readGreeting(request: GreetingRequest): Promise<Greeting> {
     // A host name with several addresses gives one aggregate error, which has a code but no message.
     socket.on("error", (error: NodeJS.ErrnoException) => {
       const described = error.message === "" ? new Error(error.code ?? "no answer", { cause: error }) : error;
-      settle({ kind: "refused", error: described });
+      settle({ kind: "refused", error: withoutHostName(described) });
     });
     socket.on("close", () =>
       settle({ kind: "refused", error: new Error("the connection was closed before an answer") }),

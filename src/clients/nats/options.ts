@@ -5,7 +5,7 @@ import { stripBomAndNewline } from "../../kernel/bom-and-newline.ts";
 import { InvalidArgumentError, invalidSetting } from "../../kernel/errors.ts";
 import { isRecord, looseFields } from "../../kernel/unknown-fields.ts";
 import { checkBusOptions } from "../options.ts";
-import { InvalidAddressError, readAddresses, type ServerAddress } from "./address.ts";
+import { hideSplitToken, InvalidAddressError, readAddresses, type ServerAddress } from "./address.ts";
 import type { NatsClient } from "./client.ts";
 import { credentialsFromFile, credentialsOf } from "./credentials.ts";
 import type { TlsSetting } from "./tls.ts";
@@ -172,7 +172,7 @@ function chooseTls({ tls }: NatsBusOptions, servers: readonly ServerAddress[], o
   const encrypted = servers.find((address) => address.tls);
   if (tls !== null && tls !== false) return tls ?? (encrypted === undefined ? undefined : {});
   if (encrypted === undefined) return false;
-  const message = `${owner}.tls is ${tls}, but the URL of ${encrypted.text} starts with tls://. Remove the option, or use nats://.`;
+  const message = `${owner}.tls is ${tls}, but the URL of ${encrypted.label} starts with tls://. Remove the option, or use nats://.`;
   throw new InvalidArgumentError(`${owner}.tls`, tls, "left out, or TLS options", message);
 }
 
@@ -188,7 +188,7 @@ function readServers(input: string | readonly string[], owner: string): readonly
     }
   });
   if (servers.length === 0) throw new InvalidArgumentError(`${owner}.servers`, input, EXPECTED.servers);
-  return servers;
+  return hideSplitToken(servers, texts);
 }
 
 function checkConflicts(options: NatsBusOptions, owner: string): void {

@@ -1,4 +1,6 @@
+import { HIDDEN } from "../../kernel/describe.ts";
 import { hasLostAtSign } from "../options.ts";
+
 /** A Redis server as users write it: `redis://user:password@host:port/2`, `rediss://…`, `host:port`, IPv6 in brackets. */
 export interface RedisAddress {
   readonly host: string;
@@ -10,8 +12,10 @@ export interface RedisAddress {
   readonly tls: boolean;
   readonly user: string | undefined;
   readonly password: string | undefined;
-  /** Host, port and database for errors and logs, without the password. */
+  /** Host, port and database for errors and logs, without the password, or a host that may be one. */
   readonly text: string;
+  /** Equal for two addresses of the same database. Lease servers store it, so its form must not change. */
+  readonly key: string;
 }
 
 const DEFAULT_PORT = 6379;
@@ -54,7 +58,7 @@ export function readRedisAddress(text: string): RedisAddress | { readonly wrong:
   const [, host = "", port = `${DEFAULT_PORT}`, path = ""] = HOST_PORT_DB.exec(hostPort) ?? [];
   if (/^[^[\]/]*:[^/]*:/.test(hostPort))
     return { wrong: "Put an IPv6 address in brackets, as in [::1]:6379." };
-  if (!HOST.test(host) || hasLostAtSign(host))
+  if (!HOST.test(host))
     return { wrong: host === "" ? "The host is missing." : "The host must be a name or an IP address." };
   if (!/^\d{1,5}$/.test(port) || Number(port) < 1 || Number(port) > 65_535)
     return { wrong: "The port must be a number from 1 to 65535." };
@@ -62,7 +66,8 @@ export function readRedisAddress(text: string): RedisAddress | { readonly wrong:
   if (!/^\d{1,5}$/.test(database)) return { wrong: "The database must be a number." };
   const name = host.toLowerCase();
   // A fully qualified name refers to the same server with or without its trailing dot.
-  const shown = `${name.replace(/\.$/, "")}:${Number(port)}`;
+  const server = name.replace(/\.$/, "");
+  const place = Number(database) === 0 ? `${Number(port)}` : `${Number(port)}/${Number(database)}`;
   return {
     host: name.startsWith("[") ? name.slice(1, -1) : name,
     port: Number(port),
@@ -70,7 +75,8 @@ export function readRedisAddress(text: string): RedisAddress | { readonly wrong:
     family: family === "4" ? 4 : family === "6" ? 6 : 0,
     tls: tls !== "",
     ...credentials,
-    text: Number(database) === 0 ? shown : `${shown}/${Number(database)}`,
+    text: `${hasLostAtSign(server) ? HIDDEN : server}:${place}`,
+    key: `${server}:${place}`,
   };
 }
 

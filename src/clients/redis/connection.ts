@@ -2,7 +2,7 @@ import { isIP } from "node:net";
 import type { ConnectionOptions } from "node:tls";
 import { Redis } from "ioredis";
 import { messageOf } from "../../kernel/errors.ts";
-import { messageWithoutValue } from "../options.ts";
+import { messageWithoutValue, withoutHostName } from "../options.ts";
 import type { RedisAddress } from "./address.ts";
 
 /** An argument of a Redis command. */
@@ -55,7 +55,7 @@ export class RedisConnection {
       lazyConnect: true,
     });
     this.#client.on("error", (error: unknown) => {
-      this.#lastError ??= messageWithoutValue(error);
+      this.#lastError ??= messageWithoutValue(withoutHostName(error));
     });
     this.#client.once("ready", onOpen);
     this.#ended = new Promise((resolve) => {

@@ -162,7 +162,7 @@ export class JetstreamLink {
       const isTls = error instanceof TlsError;
       this.#onFailed(
         session,
-        isTls ? `${session.address?.text}: ${error.message}. ${error.remedy}` : messageOf(error),
+        isTls ? `${session.address?.label}: ${error.message}. ${error.remedy}` : messageOf(error),
       );
     }
   }

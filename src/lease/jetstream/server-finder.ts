@@ -51,11 +51,11 @@ export class ServerFinder {
       const fallbacks = new Map<ServerAddress, GreetedServer>();
       let left = servers.length;
       for (const address of servers) {
-        const { host, port, text } = address;
+        const { host, label, port } = address;
         const request = { host, port, timeoutMs, clock: this.#clock, signal: search.signal };
         void readGreeting(request).then((greeting) => {
           left -= 1;
-          if (greeting.kind !== "greeted") failures.push(`${text} (${greeting.error.message})`);
+          if (greeting.kind !== "greeted") failures.push(`${label} (${greeting.error.message})`);
           else if (this.#failed.has(address)) fallbacks.set(address, { address, info: greeting.info });
           else resolve({ address, info: greeting.info });
           if (left === 0) resolve([...this.#failed].flatMap((each) => fallbacks.get(each) ?? [])[0]);

@@ -97,13 +97,15 @@ function checkServers(input: unknown): readonly RedisAddress[] {
     );
   });
   const displayValue = addresses.map(({ text }) => text);
-  const duplicate = displayValue.find((text, index) => displayValue.indexOf(text) !== index);
+  const duplicate = addresses.find(
+    ({ key }, index) => addresses.findIndex((other) => other.key === key) !== index,
+  );
   if (duplicate !== undefined)
     throw new InvalidArgumentError(
       path,
       displayValue,
       "a list without duplicates",
-      `${path} contains ${duplicate} twice.`,
+      `${path} contains ${duplicate.text} twice.`,
     );
   if (addresses.length % 2 === 0 || addresses.length > MAX_SERVERS)
     throw new InvalidArgumentError(path, displayValue, EXPECTED_SERVERS);

@@ -99,6 +99,6 @@ class RedisLinks implements LeaseLinks {
 /** Returns the configuration that all nodes must share. It includes the server's index, so that mixed-up servers are refused. */
 function configurationOf({ addresses, lease }: RedisLeasesSettings, server: number): string {
   const { clockRateBound, serverStepMs, ttlMs } = lease;
-  const servers = addresses.map(({ text }) => text);
+  const servers = addresses.map(({ key }) => key);
   return JSON.stringify({ layout: LAYOUT, servers, server, ttlMs, clockRateBound, serverStepMs });
 }

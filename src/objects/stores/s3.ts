@@ -23,8 +23,7 @@ const EXPECTED = {
 
 const schema: z.ZodType<S3ObjectsOptions> = z.strictObject({
   client: z.custom<S3Client>((client) => hasMethod(client, "send")),
-  // Errors name the bucket, so a URL with a login must not pass for one.
-  bucket: z.string().regex(/^[^@?]+$/),
+  bucket: z.string().min(1),
   prefix: z.string().max(256).optional(),
 });
 

@@ -8,6 +8,7 @@ import {
   type S3Client,
 } from "@aws-sdk/client-s3";
 import { pause } from "../../../kernel/clock.ts";
+import { HIDDEN } from "../../../kernel/describe.ts";
 import { messageOf } from "../../../kernel/errors.ts";
 import { quote } from "../../../kernel/quote.ts";
 import type { Random } from "../../../kernel/random.ts";
@@ -57,6 +58,8 @@ export interface ListOptions {
 export class BucketFiles {
   readonly #client: S3Client;
   readonly #bucket: string;
+  /** The bucket in errors. One with `@` or `?` may be a URL with a login. */
+  readonly #label: string;
   readonly #prefix: string;
   readonly #random: Random;
   readonly #conditionsCheck = new CachedCheck((request) => this.#checkConditions(request));
@@ -68,6 +71,7 @@ export class BucketFiles {
   constructor(client: S3Client, bucket: string, prefix: string, random: Random) {
     this.#client = client;
     this.#bucket = bucket;
+    this.#label = /[@?]/.test(bucket) ? HIDDEN : bucket;
     this.#prefix = prefix;
     this.#listedPrefix = prefix;
     this.#random = random;
@@ -80,7 +84,7 @@ export class BucketFiles {
 
   /** Describes a file's location for error messages. */
   describe(name: string): string {
-    return `${this.#prefix}${name} in the S3 bucket ${this.#bucket}`;
+    return `${this.#prefix}${name} in the S3 bucket ${this.#label}`;
   }
 
   /** @returns undefined if there is no such file */
@@ -158,7 +162,7 @@ export class BucketFiles {
       (await isWritten("conditions", undefined)) && (await isWritten("conditions", undefined));
     if (ignoresNoneMatch || (await isWritten("conditions", WRONG_ETAG)))
       throw new Error(
-        `The S3 bucket ${this.#bucket} cannot keep objects, because its server ignores If-Match or If-None-Match. Use one with conditional writes.`,
+        `The S3 bucket ${this.#label} cannot keep objects, because its server ignores If-Match or If-None-Match. Use one with conditional writes.`,
       );
     const missing = this.#unusedName();
     this.#refusesMissing = !(await isWritten(missing, WRONG_ETAG));
@@ -183,7 +187,7 @@ export class BucketFiles {
       await this.discard(name);
     }
     throw new Error(
-      `Alarms cannot be found in the S3 bucket ${this.#bucket}, because its server changes names with the prefix ${quote(this.#prefix)}. Set prefix to the form that the server uses.`,
+      `Alarms cannot be found in the S3 bucket ${this.#label}, because its server changes names with the prefix ${quote(this.#prefix)}. Set prefix to the form that the server uses.`,
     );
   }
 
@@ -239,9 +243,13 @@ export class BucketFiles {
 
   #explain(error: unknown): Error {
     const code = error instanceof Error ? error.name : "";
-    const message = messageOf(error).replace(/\.$/, "");
+    const message = messageOf(error)
+      .replaceAll(this.#bucket, () => this.#label)
+      .replace(/\.$/, "");
     const what = code === "" || code === "Error" || message === code ? message : `${code}: ${message}`;
-    return new Error(`The S3 bucket ${this.#bucket} could not be used: ${what}.`, { cause: error });
+    // The cause may repeat the bucket.
+    const options = this.#label === this.#bucket ? { cause: error } : {};
+    return new Error(`The S3 bucket ${this.#label} could not be used: ${what}.`, options);
   }
 }
 

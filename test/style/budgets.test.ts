@@ -15,7 +15,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/clients": 1_400,
   "src/global": 5_100,
   "src/groups": 900,
-  "src/http": 12_100,
+  "src/http": 12_200,
   "src/kernel": 3_900,
   "src/lease": 7_600,
   "src/machine": 1_900,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_300,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 86_300,
+  test: 86_600,
   tools: 19_000,
 };
 

@@ -13,9 +13,10 @@ const TIMED_OUT_FRACTION = 0.01;
  * Refuses calls that an overloaded queue would answer too late, so that its time goes to calls that can still be answered.
  *
  * 1. Until a call has timed out in the queue, nothing is refused.
- * 2. From then on, a call is refused at the front of the queue if it has waited so long that it could not finish in time.
- * 3. If that happens to a call that arrived during the overload, it is no mere burst. New calls are then refused on arrival if they
- *    would wait for half their timeout.
+ * 2. From then on, a call is refused at the front of the queue if it has less time left than recent calls took. Some run anyway, as
+ *    a trial.
+ * 3. If that happens to a call that arrived during the overload, it is no mere burst. Calls then need a margin too, and new ones are
+ *    refused on arrival if they would wait for half their timeout.
  *
  * `MissedDeadlines` says for which calls this holds, and for how long. The overload also ends when the queue has been idle.
  */
@@ -30,6 +31,8 @@ export class LoadShedder {
   #busySinceMs = 0;
   #emptiedAtMs = 0;
   readonly #missed = new MissedDeadlines();
+  /** The last call that ran against the estimate. */
+  #trial: { readonly atMs: number; readonly leftMs: number; tookMs: number | undefined } | undefined;
   /** The latest expiry of any queued call. No queued call starts after this time. */
   #lastExpiryMs = 0;
 
@@ -82,16 +85,39 @@ export class LoadShedder {
     return true;
   }
 
-  /** Whether a call that has reached the front of the queue has enough time left. */
-  mayBegin(call: CallDeadline, nowMs: number, parallel: number): boolean {
+  /** Whether a call that has reached the front of the queue has enough time left. `queued` items wait behind it. */
+  mayBegin(call: CallDeadline, nowMs: number, parallel: number, queued: number): boolean {
     const { expiresAtMs, timeoutMs } = call;
-    if (!this.#missed.covers(timeoutMs, nowMs)) return true;
-    // The margin covers the reply's trip back, a save, and handlers that are slower than average.
-    const neededMs = 1.25 * this.#itemMs * parallel + 0.15 * timeoutMs;
+    if (!this.#missed.covers(timeoutMs, nowMs)) {
+      this.#trial = undefined;
+      return true;
+    }
+    const leftMs = expiresAtMs - nowMs;
+    const runMs = 1.25 * this.#itemMs * parallel;
+    // The margin covers the reply's trip back, a save, and handlers that are slower than average. A queue that is about to run
+    // empty gains nothing from it.
+    const marginMs = Math.min(0.15 * timeoutMs, this.waitMs(queued));
     // A call that has barely waited always starts, so that a stale estimate corrects itself.
-    if (expiresAtMs - nowMs >= Math.min(neededMs, 0.9 * timeoutMs)) return true;
-    this.#missed.record(call, nowMs);
-    return false;
+    const mayBegin =
+      leftMs >= Math.min(runMs + marginMs, 0.9 * timeoutMs) ||
+      (!this.#missed.isSustained(timeoutMs, nowMs) &&
+        (leftMs >= runMs || this.#tries(leftMs, nowMs, parallel)));
+    if (!mayBegin) this.#missed.record(call, nowMs);
+    return mayBegin;
+  }
+
+  /**
+   * Lets a call run against the estimate if the last such call was quick, or had less than half as much time left. So a few late
+   * calls are the price for finding out whether fast calls have followed the slow ones.
+   */
+  #tries(leftMs: number, nowMs: number, parallel: number): boolean {
+    const trial = this.#trial;
+    if (trial !== undefined) {
+      trial.tookMs ??= (nowMs - trial.atMs) * parallel;
+      if (leftMs < 1.25 * trial.tookMs && leftMs < 2 * trial.leftMs) return false;
+    }
+    this.#trial = { atMs: nowMs, leftMs, tookMs: undefined };
+    return true;
   }
 
   /** Records that the caller of a queued call gave up. This indicates overload only if it happened at the call's timeout. */

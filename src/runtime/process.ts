@@ -310,7 +310,9 @@ export class LocalProcess implements Process, Runnable {
     const parallel = this.#handling + 1;
     let mayBegin = !this.#expire(reply, nowMs);
     if (mayBegin && !this.isInternal) {
-      mayBegin = shedder?.mayBegin(reply, nowMs, parallel) !== false && this.#host.runQueue.mayBegin(reply);
+      mayBegin =
+        shedder?.mayBegin(reply, nowMs, parallel, mailbox.length) !== false &&
+        this.#host.runQueue.mayBegin(reply);
       if (!mayBegin) {
         this.#host.runQueue.skipped(reply);
         this.#shed(reply);

@@ -219,7 +219,7 @@ export class RunQueue {
   /** Whether a call that may have waited for the CPU has enough time left. */
   mayBegin(call: CallDeadline): boolean {
     if (!this.#isBacklogged) return true;
-    const mayBegin = this.#shedder.mayBegin(call, this.#budget.nowMs, 1);
+    const mayBegin = this.#shedder.mayBegin(call, this.#budget.nowMs, 1, this.#waiting);
     this.#hasBegun ||= mayBegin;
     return mayBegin;
   }

@@ -91,7 +91,9 @@ describe.each([3, 10])("at %i times its capacity", (load) => {
     expect(String(refused[0]?.error)).toMatch(/has not begun.*too busy.*timeoutMs is 1000/);
     if (!name.includes("many")) expect(begun).toEqual(begun.toSorted((one, other) => one - other));
     expect(server.stats()).toMatchObject({ inboundBytes: 0 });
-    expect(server.stats().messages.shedCalls).toBeGreaterThanOrEqual(refused.length);
+    // A refusal in the last turn before the timeout may be for a call that the server's busy clock shows as expired.
+    const shed = refused.filter(({ tookMs }) => tookMs < 1_000 - costMs);
+    expect(server.stats().messages.shedCalls).toBeGreaterThanOrEqual(shed.length);
   });
 });
 
@@ -119,6 +121,28 @@ describe.each([
     await shells.run(1_000);
     expect(ended.filter(({ error }) => isRefusal(error)).length).toBeGreaterThan(200);
     expect(ended.filter(({ error, number }) => patient.has(number) && error !== undefined)).toEqual([]);
+  });
+
+  test.each([
+    ["one job that outlasts the timeout", [5_100, 0], 700],
+    ["many jobs, of which the last are late", Array(25).fill(260), 500],
+    ["a few long jobs", Array(5).fill(1_700), 900],
+  ])("answers the lookups that wait behind %s", async (_what, jobs: number[], afterMs) => {
+    const { ended, send, shells } = await setUp(callee, (number) => jobs[number] ?? 0);
+    void send(jobs.length, 5_000);
+    await shells.run(afterMs);
+    await shells.until(send(50, 5_000));
+    expect(ended.some(({ error }) => error !== undefined)).toBe(true);
+    expect(ended.filter(({ error, number }) => number >= jobs.length && error !== undefined)).toEqual([]);
+  });
+
+  test("refuses none of the calls that are left after a long stall", async () => {
+    const { ended, send, shells } = await setUp(callee, (number) => (number === 0 ? 3_000 : 0));
+    for (let tick = 0; tick < 200; tick += 1) {
+      void send(1, 1_000);
+      await shells.run(20);
+    }
+    expect(ended.filter(({ error }) => isRefusal(error))).toEqual([]);
   });
 
   test("after a burst that timed out, answers the next one up to the end of its timeout", async () => {

@@ -84,7 +84,8 @@ export class TurnBacklog {
     const nowMs = this.#now();
     this.#count(turn, -1);
     const mayBegin =
-      !this.#isExpired(turn, nowMs) && (caller === undefined || this.#shedder.mayBegin(caller, nowMs, 1));
+      !this.#isExpired(turn, nowMs) &&
+      (caller === undefined || this.#shedder.mayBegin(caller, nowMs, 1, this.#turns.length));
     if (mayBegin) this.#shedder.started(nowMs, 1, 1);
     if (this.#turns.length === 0) this.#shedder.emptied(nowMs);
     return mayBegin;

@@ -3,15 +3,7 @@ import { describeValue } from "../kernel/describe.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkText } from "../kernel/text.ts";
 import { createValidator, formatPath, type StandardSchema, valueAtPath } from "../pubsub/schema.ts";
-import type {
-  AnyObjectType,
-  CallableDefinition,
-  Calls,
-  ObjectDefinition,
-  ObjectType,
-  Reads,
-  Self,
-} from "./types.ts";
+import type { AnyObjectType, Calls, ObjectDefinition, ObjectType, Reads, Self } from "./types.ts";
 
 const FIELD_TYPES: Readonly<Record<keyof ObjectDefinition<unknown, Calls<unknown>, Reads<unknown>>, string>> =
   {
@@ -50,9 +42,7 @@ export function defineObject<S, C extends Calls<S>, R extends Reads<S>>(
   if (!(Number.isInteger(version) && version >= 1))
     throw new InvalidArgumentError("definition.version", version, "a whole number of at least 1");
   if (!(idleMs > 0)) throw new InvalidArgumentError("definition.idleMs", idleMs, "milliseconds above 0");
-  // Inferring whether the functions are async would take a type parameter with a default. With one, TypeScript no longer infers the
-  // state from `state: (key) => …`.
-  return { name, definition: definition as CallableDefinition<S, C, R> };
+  return { name, definition };
 }
 
 function checkField(definition: object, key: string): void {

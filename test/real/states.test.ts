@@ -281,6 +281,23 @@ test("the guide's edit keeps the remembered ids", async () => {
   expect((await host.node.states(List).get("home"))?.state).toStrictEqual({ todos: [] });
 });
 
+test("the guide's conversion for 0.2.0 removes only the type and the marks of Buffers", async () => {
+  const Blob = typeNamed("blob");
+  host.node.host(Blob);
+  await host.node
+    .object(Blob, "a")
+    .set([Buffer.from("hi"), { type: 1, as: { $view: "Buffer" } }, { as: null }]);
+  await writeFile(join(folder, "lists.jsonl"), (await states("export blob")).stdout);
+  const guide = await readFile("docs/guides/back-up-objects.md", "utf8");
+  const [, recipe = ""] = /## Restore into 0.2.0.*?```sh\n(.*?)```/s.exec(guide) ?? [];
+  expect(await run(recipe)).toMatchObject({ code: 0 });
+  expect(JSON.parse(await readFile(join(folder, "old.jsonl"), "utf8"))).toStrictEqual({
+    key: "a",
+    version: 1,
+    state: [{ $bytes: "aGk=" }, { type: 1, as: { $object: { $view: "Buffer" } } }, { as: null }],
+  });
+});
+
 test("a state of millions of objects moves with a small heap and no temporary folder", async () => {
   host.node.host(typeNamed("many"), { store: memoryObjects() });
   const line = `{"key":"a","version":1,"state":[${"{},".repeat(4_000_000)}{}],"type":"many"}\n`;
@@ -300,7 +317,7 @@ test("an input that fits neither the temporary folder nor memory is refused", as
   );
 });
 
-test.each(["fails", "stops"])("an HTTP/1.0 client can tell when an export %s", async (how) => {
+test("an HTTP/1.0 client can tell when the service stops during an export", async () => {
   const store = memoryObjects();
   const { promise: isWaiting, resolve: onWaiting } = deferred();
   const { promise: mayFail, resolve: fail } = deferred();
@@ -314,22 +331,42 @@ test.each(["fails", "stops"])("an HTTP/1.0 client can tell when an export %s", a
     throw new Error("The store is down.");
   };
   const served = await stage.serve({ tokens: TOKENS });
-  served.node.host(typeNamed(how), { store });
-  await served.node.states(how).import('{"key":"a","state":1}{"key":"b","state":2}');
+  served.node.host(typeNamed("stops"), { store });
+  await served.node.states("stops").import('{"key":"a","state":1}{"key":"b","state":2}');
   const socket = connect(served.service.port, "127.0.0.1");
   socket.write(
-    `GET /v1/states-export/${how} HTTP/1.0\r\nHost: 127.0.0.1\r\nAuthorization: Bearer admin-0123456789abcdef\r\n\r\n`,
+    `GET /v1/states-export/stops HTTP/1.0\r\nHost: 127.0.0.1\r\nAuthorization: Bearer admin-0123456789abcdef\r\n\r\n`,
   );
   const [[received]] = await Promise.all([once(socket, "data"), isWaiting]);
   // This much is also what a killed service leaves.
-  const [, body = ""] = String(received).split("\r\n\r\n");
+  const [head, body = ""] = String(received).split("\r\n\r\n");
+  expect(head).toContain("x-accel-buffering: no");
   expect(body).toContain('"state":');
-  await expect(served.node.states(how).import(body)).rejects.toThrow("incomplete");
+  await expect(served.node.states("stops").import(body)).rejects.toThrow("incomplete");
   const ended = once(socket, "close");
-  if (how === "fails") fail();
-  else void served.service.close({ deadlineMs: 1 });
+  void served.service.close({ deadlineMs: 1 });
   await expect(ended).rejects.toMatchObject({ code: "ECONNRESET" });
   fail();
+});
+
+test("a failed export is reset, and stays unfinished if a proxy drops its buffer", async () => {
+  const store = memoryObjects();
+  const read = store.read?.bind(store) as NonNullable<ObjectStore["read"]>;
+  store.read = (id, request) => (id.key === "good" ? read(id, request) : Promise.reject(new Error("Down.")));
+  host.node.host(typeNamed("fails"), { store });
+  await host.node.states("fails").import('{"key":"good","state":1}{"key":"bad","state":2}');
+  await host.node.settled();
+  expect((await request("GET", "states-export/fails?prefix=bad")).status).toBeGreaterThanOrEqual(500);
+  const url = `${front.service.url}/v1/states-export/fails`;
+  const { code, stdout } = await run(
+    `curl -sf --http1.0 -H "Authorization: Bearer admin-0123456789abcdef" ${url}`,
+  );
+  // The exit code of curl for a reset.
+  expect(code).toBe(56);
+  const proxyBufferBytes = 65_536;
+  await expect(host.node.states("fails").import(stdout.slice(0, -proxyBufferBytes))).rejects.toThrow(
+    "incomplete",
+  );
 });
 
 function deferred() {

@@ -16,6 +16,8 @@ const IMPORT_PATH = "/v1/states-import/";
 /** A long line is written in slices, so that it is not copied whole. */
 const SLICE_CHARS = 1_048_576;
 const LINE_END = "}\n";
+/** More than a socket's send buffer (4 MiB at most, by Linux's default) and a proxy's read buffer hold together. */
+const PADDING_CHARS = 8 * 1_048_576;
 
 const flag = z.enum(["true", "false"]).default("false");
 const ofType = z.object({ type: z.string().openapi({ example: "list" }) });
@@ -168,6 +170,8 @@ async function sendLines(
   // Up to the first line, an error can still become a problem response.
   const first = await lines.next();
   c.header("content-type", JSON_LINES);
+  // Otherwise nginx keeps the newest bytes in a buffer, which it drops if the connection is reset.
+  c.header("x-accel-buffering", "no");
   const empty = c.body(null, 200);
   if (first.done === true || c.env.incoming.method === "HEAD") return empty;
   const { outgoing } = c.env;
@@ -184,10 +188,10 @@ async function sendLines(
   } catch (error) {
     if (outgoing.destroyed) return RESPONSE_ALREADY_SENT;
     logger.warn({ error, path: c.req.path }, "An export of states failed.");
-    // The client gets the last state, and the start of a line that never ends. Not before a reset, though: clients that use
-    // libuv report an ordinary end if a reset arrives together with data.
-    if (outgoing.chunkedEncoding) outgoing.write(`${LINE_END}{`, () => cutConnection(socket));
-    else cutConnection(socket);
+    // The client gets the last state, and the start of a line that never ends. A reset drops what is still in buffers, which could
+    // leave whole lines or nothing. So spaces follow, until those are all that it can drop.
+    const padding = outgoing.chunkedEncoding ? "" : " ".repeat(PADDING_CHARS);
+    outgoing.write(`${LINE_END}{${padding}`, "latin1", () => cutConnection(socket));
   }
   return RESPONSE_ALREADY_SENT;
 }

@@ -73,6 +73,14 @@ export class PackedReader {
   skip(): void {
     this.at = skipValue(this.bytes, this.at);
   }
+
+  /** Skips these bytes if they come next. */
+  skipIf(expected: Uint8Array): boolean {
+    for (let index = 0; index < expected.length; index += 1)
+      if (this.bytes[this.at + index] !== expected[index]) return false;
+    this.at += expected.length;
+    return true;
+  }
 }
 
 /** Thrown by a `ByteWriter` at its limit. */

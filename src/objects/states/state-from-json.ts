@@ -3,15 +3,21 @@ import { ERRORS } from "../../kernel/value-builtins.ts";
 import { isBytes, MAX_TREE_BUFFER, packBytes } from "../../kernel/value-bytes.ts";
 import { flatten, NODE } from "../../kernel/value-graph.ts";
 import { MAX_DEPTH, MAX_HOLES, type PathSegment, ValueWalk } from "../../kernel/value-walk.ts";
+import { DecimalConverter } from "./decimal.ts";
 import { formatPath, keyForPath } from "./json-parser.ts";
 import { ByteWriter, GRAPH_PREFIX, PackedReader, TooLargeError } from "./packed.ts";
+import { checkRegExp } from "./regexp.ts";
 import { StepCounter, type Steps } from "./steps.ts";
-import { INVALID, readLeaf, readTag, TAGS, type Tag } from "./tags.ts";
+import { INVALID, readBufferFields, readLeaf, readTag, readTextPair, TAGS, type Tag } from "./tags.ts";
 
 /** As in `encodeState`. */
 export const MAX_STATE_BYTES = 16 * 1_048_576;
 /** Above the base64 and the decimal digits of the largest state. A longer text is not decoded. */
 const MAX_LEAF_CHARS = 1.5 * MAX_STATE_BYTES;
+/** A state holds a large bigint as hexadecimal text. */
+const MAX_BIGINT_DIGITS = Math.ceil(MAX_STATE_BYTES * Math.log10(16));
+/** The digits of 2 ** 64. A tree holds no longer bigint. */
+const MAX_TREE_DIGITS = 20;
 const NO_LIMIT = { name: "", bytes: Number.POSITIVE_INFINITY } as const;
 const UNSHAREABLE_TAGS: readonly unknown[] = ["$undefined", "$number", "$bigint", "$ref", "$shared"];
 const PROTOTYPE_KEYS = new Set([...Object.getOwnPropertyNames(Object.prototype), "__proto__"]);
@@ -119,7 +125,8 @@ class StateEncoder {
     const tag = kind === "map" && size === 1 ? readTag(reader) : undefined;
     if (tag !== undefined) return this.#tagged(tag, depth);
     if (kind === "array") return this.#container(NODE.ARRAY, size, depth);
-    return this.#container(NODE.OBJECT, size, depth);
+    const base64At = size === 2 ? readBufferFields(reader) : undefined;
+    return base64At === undefined ? this.#container(NODE.OBJECT, size, depth) : this.#buffer(base64At);
   }
 
   #tagged(tag: Tag, depth: number): Steps | undefined {
@@ -146,10 +153,46 @@ class StateEncoder {
       case "$ref":
         return this.#reference(tag, depth);
     }
-    if (skipValue(reader.bytes, at) - at > MAX_LEAF_CHARS) throw new TooLargeError();
+    this.#checkLeafSize(at);
+    if (tag === "$bigint") return this.#bigint();
+    if (tag === "$regexp") return this.#regexp();
     const value = readLeaf(tag, reader);
     if (value === INVALID) throw this.#invalid(tag, at);
     return this.#leaf(value);
+  }
+
+  #checkLeafSize(at: number): void {
+    if (skipValue(this.#reader.bytes, at) - at > MAX_LEAF_CHARS) throw new TooLargeError();
+  }
+
+  #buffer(at: number): undefined {
+    this.#checkLeafSize(at);
+    const bytes = readLeaf("$bytes", new PackedReader(this.#reader.bytes, at));
+    if (!(bytes instanceof Uint8Array)) throw this.#invalid("$bytes", at);
+    return this.#leaf(Buffer.from(bytes.buffer));
+  }
+
+  *#bigint(): Steps {
+    const { at } = this.#reader;
+    const text = this.#reader.primitive();
+    if (typeof text !== "string" || !/^-?\d+$/.test(text)) throw this.#invalid("$bigint", at);
+    const digits = text.replace(/^-?0*(?=\d)/, "");
+    if (digits.length > MAX_BIGINT_DIGITS) throw new TooLargeError();
+    if (digits.length <= MAX_TREE_DIGITS) return this.#leaf(BigInt(text));
+    if (this.#shared === undefined) throw NEEDS_GRAPH;
+    const value = yield* new DecimalConverter(this.#steps).parse(digits);
+    this.#leaf(text.startsWith("-") ? -value : value);
+  }
+
+  *#regexp(): Steps {
+    const from = this.#reader.at;
+    const index = this.#newNode();
+    const pair = readTextPair(this.#reader);
+    const fields = pair && (yield* checkRegExp(...pair, this.#steps));
+    if (fields === undefined) throw this.#invalid("$regexp", from);
+    const at = this.#out.length;
+    this.#out.copy(pack([NODE.REGEXP, ...fields]));
+    this.#finishNode(index, at);
   }
 
   #leaf(value: unknown): undefined {

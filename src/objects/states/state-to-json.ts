@@ -5,9 +5,10 @@ import { viewBytes } from "../../kernel/value-bytes.ts";
 import { NODE } from "../../kernel/value-graph.ts";
 import { rebuild } from "../../kernel/value-rebuild.ts";
 import { MAX_DEPTH } from "../../kernel/value-walk.ts";
+import { DecimalConverter } from "./decimal.ts";
 import { type ByteWriter, GRAPH_PREFIX, PackedReader } from "./packed.ts";
 import { StepCounter, type Steps } from "./steps.ts";
-import { readTag, tagOfLeaf } from "./tags.ts";
+import { readTag, taggedLeaf } from "./tags.ts";
 
 /** The escapes of `JSON.stringify`, by character code. Empty for a character that stands for itself. */
 const ASCII_ESCAPES = Array.from({ length: 0x7f }, (_, code) => {
@@ -123,8 +124,8 @@ class JsonWriter {
 
   #leaf(value: unknown): void {
     const out = this.#out;
-    const tagged = tagOfLeaf(value);
-    if (tagged !== undefined) out.ascii(`{"${tagged[0]}":${JSON.stringify(tagged[1])}}`);
+    const tagged = taggedLeaf(value);
+    if (tagged !== undefined) out.ascii(JSON.stringify(tagged));
     else if (typeof value === "string") writeText(value, out);
     else out.ascii(String(value));
   }
@@ -238,8 +239,14 @@ class JsonWriter {
     }
     const node = [kind];
     while (node.length <= Math.min(size, MAX_LEAF_FIELDS)) node.push(reader.primitive());
-    this.#leaf(rebuild([node]).value);
+    const { value } = rebuild([node]);
+    if (typeof value === "bigint") return this.#bigint(value);
+    this.#leaf(value);
     return undefined;
+  }
+
+  *#bigint(value: bigint): Steps {
+    this.#out.ascii(`{"$bigint":"${yield* new DecimalConverter(this.#steps).format(value)}"}`);
   }
 
   *#error(size: number, depth: number): Steps {

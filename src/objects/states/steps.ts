@@ -10,10 +10,12 @@ const PARTS_PER_STEP = 32_768;
 export class StepCounter {
   #parts = 0;
 
-  /** Counts one part of a value. */
-  isDue(): boolean {
-    this.#parts += 1;
-    return this.#parts % PARTS_PER_STEP === 0;
+  /** Counts one part of a value, or other work that takes as long as that many parts. */
+  isDue(parts = 1): boolean {
+    this.#parts += parts;
+    if (this.#parts < PARTS_PER_STEP) return false;
+    this.#parts = 0;
+    return true;
   }
 }
 

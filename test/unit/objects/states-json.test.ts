@@ -3,13 +3,26 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { indentJson } from "../../../src/cli/indent-json.ts";
 import { encodeState, packState, unpackState } from "../../../src/objects/host/activation/record.ts";
+import { DecimalConverter } from "../../../src/objects/states/decimal.ts";
 import { formatLine } from "../../../src/objects/states/line.ts";
 import { type Line, readLines } from "../../../src/objects/states/read-lines.ts";
 import { MAX_STATE_BYTES } from "../../../src/objects/states/state-from-json.ts";
-import { runSteps } from "../../../src/objects/states/steps.ts";
+import { runSteps, StepCounter } from "../../../src/objects/states/steps.ts";
 import { realClock } from "../../../src/runtime/real-clock.ts";
 
-const pace = { clock: { ...realClock, endOfTurn: (run: () => void) => run() } };
+let turns = 0;
+const endOfTurn = (run: () => void): void => {
+  turns += 1;
+  run();
+};
+const pace = { clock: { ...realClock, endOfTurn } };
+
+/** Returns how often the work lets the event loop go round. */
+async function turnsOf(work: () => Promise<unknown>): Promise<number> {
+  const before = turns;
+  await work();
+  return turns - before;
+}
 
 async function read(input: string | Buffer, blockBytes = Number.POSITIVE_INFINITY): Promise<Line[]> {
   const bytes = Buffer.from(input);
@@ -107,6 +120,51 @@ test("show indents as JSON.stringify does, and escapes what a terminal would obe
   expect([...indentJson(line)].join("")).toBe(`${expected}\n`);
 });
 
+test("a Buffer is $bytes with a mark, which no other value has", async () => {
+  const bytes = Buffer.from("hi");
+  const marked = { $bytes: "aGk=", as: { $view: "Buffer" } };
+  expect(JSON.parse(await lineOf(bytes)).state).toStrictEqual(marked);
+  await expectState(withState('{"as":{"$view":"Buffer"},"$bytes":"aGk="}'), bytes);
+  for (const value of [marked, { $bytes: "aGk=", as: "Buffer" }, { $bytes: [1], as: 1 }, [bytes, bytes]])
+    await expectState(await lineOf(value), value);
+});
+
+test("a long bigint is converted in steps, and exactly", async () => {
+  const value = -(7n ** 400_000n);
+  const line = `{"key":"k","version":1,"state":{"$bigint":"${value}"},"type":"list"}\n`;
+  expect(await turnsOf(() => expectState(line, value))).toBeGreaterThan(3);
+  expect(await turnsOf(async () => expect((await lineOf(value)) === line).toBe(true))).toBeGreaterThan(3);
+  for (const round of [10n ** 40_001n, 10n ** 40_001n - 1n]) await expectState(await lineOf(round), round);
+  await expectState(withState(`{"$bigint":"-${"0".repeat(30)}5"}`), -5n);
+});
+
+test("a bigint whose halves are too long for one operation keeps its digits", async () => {
+  const converter = new DecimalConverter(new StepCounter());
+  const value = await runSteps(converter.parse("9".repeat(1_300_000)), pace);
+  expect(value === 10n ** 1_300_000n - 1n).toBe(true);
+  expect((await runSteps(converter.format(value), pace)) === "9".repeat(1_300_000)).toBe(true);
+});
+
+test("a bigint that no state can hold is refused before it is converted", async () => {
+  const line = withState(`{"$bigint":"${"7".repeat(20_300_000)}"}`);
+  expect(await turnsOf(() => expect(read(line)).rejects.toThrow("too large"))).toBe(0);
+});
+
+test("a costly pattern is checked in steps", async () => {
+  const long = new RegExp("(?:[(]|\\))".repeat(200_000), "gi");
+  expect(await turnsOf(async () => expectState(await lineOf(long), long))).toBeGreaterThan(3);
+  const patternOf = (source: string, flags: string): string => JSON.stringify({ $regexp: [source, flags] });
+  const many = Array(64).fill(patternOf("\\p{L}".repeat(8), "u"));
+  expect(await turnsOf(() => read(withState(`[${many}]`)))).toBeGreaterThan(16);
+  const sets = "[[\\p{L}]--[a]]".repeat(100);
+  expect(await read(withState(patternOf(sets, "v")))).toHaveLength(1);
+  for (const bad of [
+    patternOf(sets, "vv"),
+    ...["(", ")(", "[[]", "\\"].map((end) => patternOf(sets + end, "v")),
+  ])
+    await expect(read(withState(bad))).rejects.toThrow("$regexp is not valid");
+});
+
 test("a $ref may come before its $shared", async () => {
   const state = '{"a":{"$ref":2},"b":{"$shared":[1,[{"$shared":[2,{"n":1}]}]]},"c":{"$ref":1}}';
   const list = [shared];
@@ -161,6 +219,8 @@ test.each([
   ...[
     '{"$date":"2030-02-30T00:00:00Z"}',
     '{"$bytes":"secret!"}',
+    '{"$bytes":"secret!","as":{"$view":"Buffer"}}',
+    '{"$bigint":"0xsecret"}',
     '{"$ref":1}',
     '{"$shared":[1,"secret"]}',
     '[{"$shared":[1,[]]},{"$shared":[1,[]]}]',

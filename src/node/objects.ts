@@ -38,9 +38,9 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
     mailboxBytes: core.memory.mailbox,
     pending: core.memory.pending,
     ...{ callbacks: core.callbacks, failures: core.failures, runQueue: core.runQueue },
-    onShed: (type) => {
+    onShed: (type, trace) => {
       core.counts.messages.shedCalls += 1;
-      log.warn({ object: type }, LOAD_SHED_WARNING);
+      log.warn({ object: type }, LOAD_SHED_WARNING, trace);
     },
     drainDeadline: core.drainDeadline,
     spawn: (handler, options) =>

@@ -26,6 +26,7 @@ import { MachineRequests } from "../runtime/machine-requests.ts";
 import { OutgoingCalls } from "../runtime/metrics.ts";
 import { ProcessTable } from "../runtime/process-table.ts";
 import { Pump } from "../runtime/pump.ts";
+import type { ReplyChannel } from "../runtime/reply.ts";
 import { RequestQueue } from "../runtime/request-queue.ts";
 import { ResolverTable } from "../runtime/resolver-table.ts";
 import { RunQueue } from "../runtime/run-queue.ts";
@@ -320,9 +321,9 @@ function makeInbox(
       counts.messages.tooEarly += segments;
     },
   });
-  const onReplyDropped = (error: unknown): void => {
+  const onReplyDropped: ReplyChannel["onReplyDropped"] = (error, trace) => {
     counts.messages.repliesDropped += 1;
-    log.warn({ error }, "An answer to a call was dropped.");
+    log.warn({ error }, "An answer to a call was dropped.", trace);
   };
   return new Inbox({
     core,

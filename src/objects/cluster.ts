@@ -1,3 +1,4 @@
+import type { GroupEvent } from "../groups/types.ts";
 import type { ByteBudget, MemoryLimit } from "../kernel/byte-budget.ts";
 import type { Clock } from "../kernel/clock.ts";
 import type { GaugeReader } from "../kernel/gauges.ts";
@@ -11,6 +12,7 @@ import type { Failures } from "../runtime/failures.ts";
 import type { TracingLogger } from "../runtime/logger.ts";
 import type { OutgoingCalls } from "../runtime/metrics.ts";
 import type { RunQueue } from "../runtime/run-queue.ts";
+import type { TracePosition } from "../runtime/span-context.ts";
 import type { Tracer } from "../runtime/tracer.ts";
 import type { Handler, Process, SpawnOptions, WaitingOptions } from "../runtime/types.ts";
 import type { ObjectCounts } from "./counts.ts";
@@ -81,7 +83,7 @@ export interface Cluster {
   readonly failures: Failures;
   readonly runQueue: RunQueue;
   /** Counts a call that was refused because it would have been answered too late. */
-  onShed(type: string): void;
+  onShed(type: string, trace: TracePosition | undefined): void;
   readonly drainDeadline: DrainDeadline;
   spawn(handler: Handler, options: SpawnOptions): Process;
   scope(
@@ -95,7 +97,7 @@ export interface Cluster {
   groups(): readonly string[];
   hosts(group: string): readonly HostView[];
   /** Calls `changed` after each change of the group's members. Returns a function that unsubscribes. */
-  watch(group: string, changed: () => void): () => void;
+  watch(group: string, changed: (event: GroupEvent) => void): () => void;
   /** Calls `onChange` when a node comes up or goes down. Returns a function that unsubscribes. */
   watchNodes(onChange: (change: NodeChange) => void): () => void;
   /** True if this node's process holds a name or a strict name, or is in a group. */

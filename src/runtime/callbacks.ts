@@ -1,4 +1,5 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
+import type { NodeId } from "../kernel/ids.ts";
 import { inEmptyContext, isInEmptyContext, isThenable } from "../kernel/user-code.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
 import type { TracingLogger } from "./logger.ts";
@@ -16,6 +17,8 @@ const WARNINGS = { count: 10, windowMs: 60_000 } as const;
 
 /** A call that waits for a callback. */
 export interface BlockedCall extends CallDeadline {
+  /** The caller's node, unless it is this one. */
+  readonly node?: NodeId;
   /** Gives the caller a sentence for its `TimeoutError`. Only the first one is sent. */
   explain(reason: string): void;
 }

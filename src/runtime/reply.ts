@@ -19,6 +19,7 @@ import { attachTrace, trace, traceOf } from "../wire/trace-wire.ts";
 import type { BlockedCall } from "./callbacks.ts";
 import type { PendingCall } from "./calls.ts";
 import { markNotStarted } from "./not-started.ts";
+import { spanOf, type TracePosition } from "./span-context.ts";
 
 /** Why a call was not answered. */
 export interface Failure {
@@ -90,7 +91,7 @@ export interface ReplyChannel {
   readonly outbox: Outbox;
   readonly message: ByteLimit;
   /** Called if neither a reply nor an error could be sent to the caller. */
-  onReplyDropped(error: unknown): void;
+  onReplyDropped(error: unknown, trace: TracePosition | undefined): void;
 }
 
 /** A reply of this size is no larger than the error that would replace it, so it may use the outbox space reserved for errors. */
@@ -104,6 +105,7 @@ interface IncomingCall {
   readonly atMs: number;
   /** The estimated transit delay of the call, or 0 if it is unknown. */
   readonly lateMs: number;
+  readonly trace?: TracePosition | undefined;
 }
 
 /** Replies to a caller on another node. */
@@ -126,6 +128,10 @@ export class RemoteReply implements ReplyTo {
 
   get timeoutMs(): number {
     return this.#call.timeoutMs;
+  }
+
+  get node(): NodeId {
+    return this.#call.from;
   }
 
   /** Called when the caller cancels the call. */
@@ -197,7 +203,10 @@ export class RemoteReply implements ReplyTo {
 
   #sendBrief(message: UserMessage): void {
     if (!this.#trySend(message))
-      this.#channel.onReplyDropped(new Error("Too much data is waiting for the bus."));
+      this.#channel.onReplyDropped(
+        new Error("Too much data is waiting for the bus."),
+        spanOf(this) ?? this.#call.trace,
+      );
   }
 }
 

@@ -3,6 +3,7 @@ import { plainView } from "../../kernel/msgpack.ts";
 import { Envelope, Value } from "../../kernel/value.ts";
 import type { BlockedCall } from "../../runtime/callbacks.ts";
 import { callerOf, discardMessage } from "../../runtime/handler-context.ts";
+import { attachSpan } from "../../runtime/span-context.ts";
 import type { Span } from "../../runtime/tracer.ts";
 import type { HandlerContext } from "../../runtime/types.ts";
 import { isTraceContext } from "../../wire/trace-context.ts";
@@ -94,6 +95,7 @@ export class IncomingCall implements PendingRequest, Turn {
     this.span = isTraceContext(parent)
       ? cluster.tracer?.start({ kind: "handleCall", type, key: textOfKey(key), method }, parent)
       : undefined;
+    if (this.span !== undefined && caller !== undefined) attachSpan(caller, this.span);
     this.#definition = definition;
     this.name = method;
     this.caller = caller;
@@ -184,7 +186,8 @@ export class IncomingCall implements PendingRequest, Turn {
 
   refuse(answer: HostReply): HostReply {
     if (answer[0] === NOT_OWNER) this.#onSentBack?.();
-    if (answer[0] === FULL && answer[1] === "timeoutMs" && this.isAwaited()) this.#cluster.onShed(this.#type);
+    if (answer[0] === FULL && answer[1] === "timeoutMs" && this.isAwaited())
+      this.#cluster.onShed(this.#type, this.span);
     this.#recordRefusal(answer);
     this.#resolve(answer);
     return answer;
@@ -214,6 +217,7 @@ export class IncomingCall implements PendingRequest, Turn {
     this.#cluster.logger.warn(
       { object: this.#type, key: id.key, method: this.name },
       `A call of ${this.#type}.${this.name} repeats the id of an earlier call, but its arguments differ. It was not run. Give each call its own id.`,
+      this.span,
     );
   }
 

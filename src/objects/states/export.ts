@@ -40,7 +40,7 @@ export async function* exportLines(job: ExportJob): AsyncGenerator<string, void,
         const record = (results[index] === TOO_LARGE ? await read(key) : results[index]) as
           | ObjectRecord
           | undefined;
-        // Without a record, the object was deleted after it was listed.
+        // Without a record, the object was deleted after it was listed. If its host was lost instead, the read throws.
         if (record === undefined) continue;
         largest = Math.max(largest, record.state.length);
         const line = await job.format(key, record).catch((error: unknown) => {

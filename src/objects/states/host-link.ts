@@ -7,7 +7,8 @@ import {
   NotSupportedError,
   TimeoutError,
 } from "../../kernel/errors.ts";
-import type { Pid } from "../../kernel/ids.ts";
+import { getOrCreate } from "../../kernel/get-or-create.ts";
+import type { NodeId, Pid } from "../../kernel/ids.ts";
 import { pack, unpack } from "../../kernel/msgpack.ts";
 import { quote } from "../../kernel/quote.ts";
 import type { Cluster, HostView } from "../cluster.ts";
@@ -32,11 +33,46 @@ export interface RequestLimits {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** What one node has seen of the hosts of a type without a store, since it first listed its states. */
+interface Losses {
+  /** The host that most recently took its states with it. A new object for each loss. */
+  latest?: { readonly node: NodeId } | undefined;
+  /** `latest` when a listing last began here. The pages of a listing are separate operations. */
+  beforeListing?: Losses["latest"];
+}
+
+/** By node and type, because a `HostLink` lasts only as long as one `node.states()`. */
+const lossesOfNodes = new WeakMap<Cluster, Map<string, Losses>>();
+
+function lossesOf(cluster: Cluster, type: string): Losses {
+  const types = getOrCreate(lossesOfNodes, cluster, () => new Map<string, Losses>());
+  return getOrCreate(types, type, () => {
+    const losses: Losses = {};
+    const group = groupOf(type);
+    let known: readonly HostView[] = cluster.hosts(group);
+    cluster.watch(group, (event) => {
+      const hosts = cluster.hosts(group);
+      const lose = (host: Pick<HostView, "meta" | "node">): void => {
+        if (hostMetaOf(host)?.hasServed !== false) losses.latest = { node: host.node };
+      };
+      // A host leaves the group by itself only after it has handed its states over, which takes a host that accepts them.
+      if (event.kind === "left" && event.reason.kind !== "released") lose(event.member);
+      else if (!hosts.some((host) => hostMetaOf(host)?.isAble === true)) known.forEach(lose);
+      else if (event.kind === "resync")
+        known.filter(({ pid }) => !hosts.some((host) => host.pid === pid)).forEach(lose);
+      known = hosts;
+    });
+    return losses;
+  });
+}
+
 /** Sends requests about states to the hosts of one type, and repeats them across moves. Every request is safe to repeat. */
 export class HostLink {
   readonly #cluster: Cluster;
   readonly #type: string;
   readonly #ownerOf: (shard: number) => Pid | undefined;
+  /** For each listing or export of a type without a store, identified by its limits: throws if states were lost since it began. */
+  readonly #lossChecks = new WeakMap<RequestLimits, () => void>();
 
   constructor(cluster: Cluster, type: string, ownerOf: (shard: number) => Pid | undefined) {
     this.#cluster = cluster;
@@ -68,8 +104,10 @@ export class HostLink {
     request: StateRequest,
     firstShard: number | undefined,
     operation: string,
-    { signal, timeoutMs }: RequestLimits,
+    limits: RequestLimits,
   ): Promise<unknown> {
+    const { signal, timeoutMs } = limits;
+    const checkLosses = this.#lossCheckFor(request, limits);
     const { clock } = this.#cluster;
     const bytes = pack(request);
     const endsAtMs = monotonicNow(clock) + timeoutMs;
@@ -91,6 +129,8 @@ export class HostLink {
         }
         if (!(error instanceof NodeDownError || error instanceof NoSuchProcessError)) throw error;
       }
+      // The next owner of a lost host's shards answers as if they had always been empty.
+      checkLosses?.();
       if (reply.kind === "done") return reply.result;
       const mayGiveUp = request.kind === "read" && request.maxBytes !== undefined;
       if (reply.kind === "large" || (reply === LOST && mayGiveUp)) return TOO_LARGE;
@@ -109,6 +149,21 @@ export class HostLink {
     }
     const outcome = request.kind === "change" ? " It may have happened." : "";
     throw new TimeoutError(operation, timeoutMs, [], `${reason ? ` ${reason}` : ""}${outcome}`, blockedBy);
+  }
+
+  #lossCheckFor(request: StateRequest, limits: RequestLimits): (() => void) | undefined {
+    if (request.kind !== "list" || request.shard === undefined) return this.#lossChecks.get(limits);
+    return getOrCreate(this.#lossChecks, limits, () => {
+      const losses = lossesOf(this.#cluster, this.#type);
+      if (request.shard === 0 && request.query.after === undefined) losses.beforeListing = losses.latest;
+      const before = losses.beforeListing;
+      return () => {
+        if (losses.latest === undefined || losses.latest === before) return;
+        const error = new NodeDownError(losses.latest.node);
+        error.message += ` It held states of ${quote(this.#type)}, which has no store, so this listing or export is incomplete. Start it again.`;
+        throw error;
+      };
+    });
   }
 
   get #hosts(): readonly HostView[] {

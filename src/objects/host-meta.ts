@@ -8,6 +8,9 @@ import { hasBit, SHARDS } from "./shards.ts";
 export type LeaveStage = (typeof LEAVE_STAGES)[number];
 const LEAVE_STAGES = ["working", "stopping", "waiting", "idle"] as const;
 
+/** `slow`: the hooks have run for so long that they may be waiting for a call. */
+export type OnStopStage = "running" | "slow";
+
 /** The metadata that a host advertises with its group membership. Newer versions may add fields. */
 export interface HostMeta {
   /** Bitmap of the shards that the host owns. */
@@ -31,6 +34,8 @@ export interface HostMeta {
   readonly awaitsStore?: true;
   /** Set once the host has begun to leave. Missing for nodes of earlier versions. */
   readonly leaving?: LeaveStage;
+  /** Set while a leaving host runs `onStop` hooks. Missing for nodes of earlier versions. */
+  readonly onStop?: OnStopStage;
 }
 
 export const TOGETHER_DIFFERS =
@@ -59,8 +64,18 @@ export function displayHostMeta(group: string, meta: unknown): object | undefine
 /** Parses a group member's metadata. Returns undefined if it is not valid host metadata. */
 export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefined {
   if (typeof meta !== "object" || meta === null) return undefined;
-  const { awaitsStore, deployment, hasServed, hasTogether, isAble, isStored, leaving, shards, strict } =
-    meta as Partial<HostMeta>;
+  const {
+    awaitsStore,
+    deployment,
+    hasServed,
+    hasTogether,
+    isAble,
+    isStored,
+    leaving,
+    onStop,
+    shards,
+    strict,
+  } = meta as Partial<HostMeta>;
   if (!(shards instanceof Uint8Array) || shards.length !== SHARDS / 8) return undefined;
   if (typeof deployment !== "number") return undefined;
   return {
@@ -73,5 +88,6 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     ...(typeof hasTogether === "boolean" && { hasTogether }),
     ...(awaitsStore === true && { awaitsStore }),
     ...(leaving !== undefined && LEAVE_STAGES.includes(leaving) && { leaving }),
+    ...((onStop === "running" || onStop === "slow") && { onStop }),
   };
 }

@@ -1,7 +1,7 @@
 import { monotonicNow, pause } from "../../kernel/clock.ts";
-import type { Pid } from "../../kernel/ids.ts";
+import type { NodeId, Pid } from "../../kernel/ids.ts";
 import type { Cluster } from "../cluster.ts";
-import { type HostMeta, hostMetaOf, type LeaveStage, typeOfGroup } from "../host-meta.ts";
+import { type HostMeta, hostMetaOf, type LeaveStage, type OnStopStage, typeOfGroup } from "../host-meta.ts";
 import { FINISH_MS } from "./activation/activation.ts";
 import type { Membership } from "./membership.ts";
 import type { ObjectTable } from "./object-table.ts";
@@ -30,6 +30,7 @@ export interface DepartureHost {
 }
 
 interface Peer extends HostMeta {
+  readonly node: NodeId;
   readonly isRemote: boolean;
 }
 
@@ -45,6 +46,10 @@ export class Departure {
   #groups: readonly string[] | undefined;
   /** Set while a last host stops its objects: the number of rounds started, and whether one is running. */
   #finalStop: { rounds: number; isRunning: boolean } | undefined;
+  /** When the running round of stops began, or else when the host began to give up its shards. */
+  #stopsSinceMs: number | undefined;
+  #slowRounds = 0;
+  #hasStoppedAll = false;
 
   constructor(host: DepartureHost, membership: Membership, pid: Pid) {
     this.#host = host;
@@ -53,9 +58,25 @@ export class Departure {
     this.#beganAtMs = monotonicNow(host.cluster.clock);
   }
 
-  /** True while a last host stops its objects. It then serves only calls from other objects. */
+  /** True once a last host stops its objects. It then serves only calls from other objects, and those of `servesPlainCall`. */
   get isStoppingAll(): boolean {
-    return this.#finalStop !== undefined;
+    return this.#finalStop !== undefined || this.#hasStoppedAll;
+  }
+
+  /**
+   * True if a call that names no calling object is served although this host stops its objects. An `onStop` makes such calls through
+   * `node.object()` or through a process, and nothing tells them from the other calls of a leaving node. If this type has an `onStop`
+   * too, serving one costs another round, so it waits until some `onStop` seems to depend on it.
+   *
+   * @param from undefined for this node
+   */
+  servesPlainCall(from: NodeId | undefined): boolean {
+    if (!this.isStoppingAll) return false;
+    const peers = this.#peers;
+    if (from !== undefined && !peers.some(({ leaving, node }) => node === from && leaving !== undefined))
+      return false;
+    const stages = [this.#onStopStage, ...peers.map(({ onStop }) => onStop)];
+    return stages.includes("slow") || (!this.#host.hasOnStop && stages.includes("running"));
   }
 
   /** Resolves when the host may give up its shards. Never rejects. @param exited aborts when the host is gone */
@@ -68,11 +89,12 @@ export class Departure {
     if (!this.#membership.isLastHost || this.#hasRemotePeers) await this.notifyPeers();
     await this.#serveCallers();
     await this.#stopObjects();
+    this.#stopsSinceMs = this.#elapsedMs;
   }
 
   /** Tells the other hosts what this one is waiting for. */
   publishStage(): void {
-    this.#membership.setLeaving(this.#stage);
+    this.#membership.setLeaving(this.#stage, this.#onStopStage);
   }
 
   /** Resolves when the other nodes know this host's changes, or have taken too long. */
@@ -90,6 +112,17 @@ export class Departure {
     return hasObjectsToStop ? "stopping" : "idle";
   }
 
+  get #onStopStage(): OnStopStage | undefined {
+    const { hasObjectsToStop, hasOnStop } = this.#host;
+    if (this.#stopsSinceMs === undefined || !hasOnStop || !hasObjectsToStop) return undefined;
+    // Each slow round lets calls in that can cause another, so steady calls would use up all rounds.
+    return this.#isSlow && this.#slowRounds + 1 < STOP_ROUNDS ? "slow" : "running";
+  }
+
+  get #isSlow(): boolean {
+    return this.#stopsSinceMs !== undefined && this.#elapsedMs - this.#stopsSinceMs >= STOP_PAUSE_MS;
+  }
+
   /** The other hosts of all types. */
   get #peers(): readonly Peer[] {
     const { cluster } = this.#host;
@@ -97,7 +130,7 @@ export class Departure {
     return this.#groups.flatMap((group) =>
       cluster.hosts(group).flatMap((host) => {
         const meta = host.pid === this.#pid ? undefined : hostMetaOf(host);
-        return meta === undefined ? [] : { ...meta, isRemote: host.node !== cluster.id };
+        return meta === undefined ? [] : { ...meta, node: host.node, isRemote: host.node !== cluster.id };
       }),
     );
   }
@@ -156,8 +189,12 @@ export class Departure {
       if (this.#stage === "waiting" && mayStart()) {
         last.rounds += 1;
         last.isRunning = true;
+        this.#stopsSinceMs = this.#elapsedMs;
         void this.#stopAll(finishMs).then(() => {
           last.isRunning = false;
+          if (this.#finalStop === undefined) return;
+          if (this.#isSlow) this.#slowRounds += 1;
+          this.#stopsSinceMs = undefined;
         });
       }
       this.publishStage();
@@ -167,6 +204,8 @@ export class Departure {
       // An `onStop` that has just ended may have started an object on a third node, whose news is still on its way.
       await (isQuiet ? this.notifyPeers() : pause(clock, POLL_MS));
     }
+    // Otherwise the calls that were sent back would start objects again, whose `onStop` has no host left to call.
+    this.#hasStoppedAll = this.#membership.isLastHost;
     this.#finalStop = undefined;
   }
 

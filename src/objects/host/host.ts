@@ -3,6 +3,7 @@ import { messageOf, ObjectMovedError } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal.ts";
 import type { ByteLimit } from "../../kernel/value-walk.ts";
+import { callerOf } from "../../runtime/handler-context.ts";
 import type { HandlerContext, Process } from "../../runtime/types.ts";
 import type { Cluster, NodeChange } from "../cluster.ts";
 import { type CycleProbe, continueCycleSearch } from "../deadlock-detector.ts";
@@ -112,6 +113,7 @@ export class TypeHost
       type: settings.type,
       strict: settings.definition.strict === true,
       process: this.#process,
+      hold: () => this.#membership.storeWait,
       onChanged: () => this.#membership.publishSoon(),
       close: async (shard, why, isVoluntary, winner) =>
         this.#handover.handOver(shard, await this.#closer.close(shard, why, isVoluntary), winner),
@@ -206,6 +208,10 @@ export class TypeHost
     return this.#membership.awaitsStore;
   }
 
+  get standsBy(): boolean {
+    return this.#membership.standsBy;
+  }
+
   get storeProbe(): StoreProbe | undefined {
     return this.#membership.storeProbe;
   }
@@ -257,7 +263,9 @@ export class TypeHost
     const hosts = this.cluster.hosts(this.#group);
     if (this.#splits.recordHosts(hosts)) this.#reloadObjects();
     else this.#checkRejoins();
-    if (!this.#placement.update(hosts)) return;
+    const isReassigned = this.#placement.update(hosts);
+    this.#ownership.redirectCalls((shard) => this.#isOwnedElsewhere(shard));
+    if (!isReassigned) return;
     // A new host may come from the other side of a network split, where alarms were set in any shard.
     this.#alarms?.invalidateAll();
     const other = hosts.find(
@@ -269,7 +277,11 @@ export class TypeHost
       (shard) => this.#placement.assignedTo(shard)?.pid === this.#process.pid,
     );
     // A host without a working store has no running objects to keep, and fails the calls that reach it.
-    this.#ownership.assign(new Set(own), this.storeProbe?.status === "silent");
+    this.#ownership.assign(new Set(own), this.standsBy);
+  }
+
+  #isOwnedElsewhere(shard: number): boolean {
+    return this.#placement.otherOwnerOf(shard, this.#process.pid) !== undefined;
   }
 
   /**
@@ -336,15 +348,20 @@ export class TypeHost
     const { calls, reads = {} } = this.definition;
     const { type } = this.#settings;
     const sendBack = (): HostReply => [NOT_OWNER, shard, this.#refusals.record(request)];
-    if (!this.accepts(shard, chain) || this.#refusals.wouldOvertake(request)) return sendBack();
+    const isServed =
+      this.accepts(shard, chain) ||
+      (!this.#ownership.isClosing(shard) &&
+        this.#departure?.servesPlainCall(callerOf(context)?.node) === true);
+    if (!isServed || this.#refusals.wouldOvertake(request)) return sendBack();
     if (!this.#ownership.owns(shard)) {
       // A caller without `together` may reach this host for a shard that its current owner still serves.
-      if (this.#placement.otherOwnerOf(shard, this.#process.pid) !== undefined) return sendBack();
+      if (this.#isOwnedElsewhere(shard)) return sendBack();
       return new Promise((resolve) => {
         const notify = (isOwned: boolean): void =>
           resolve(isOwned ? this.#call(request, key, shard, context) : sendBack());
         const { mailbox } = this.cluster;
-        if (this.#ownership.acquire(shard, { isAwaited: context.isAwaited, notify })) return;
+        if (this.#ownership.acquire(shard, { isAwaited: context.isAwaited, followsOwner: true, notify }))
+          return;
         this.observer.metrics.refused(undefined, "mailbox");
         resolve([FULL, "mailbox", mailbox]);
       });
@@ -387,8 +404,7 @@ export class TypeHost
   /** Starts the objects whose alarms were found in a shard. They then run their own alarm timers. */
   wake(shard: number, keys: readonly Key[]): void {
     // A shard that was just assigned to this host stays with its previous owner for a few seconds.
-    const isElsewhere =
-      !this.ownsShard(shard) && this.#placement.otherOwnerOf(shard, this.#process.pid) !== undefined;
+    const isElsewhere = !this.ownsShard(shard) && this.#isOwnedElsewhere(shard);
     const here: Key[] = [];
     for (const key of keys) {
       try {

@@ -1,7 +1,7 @@
 import { type Cancel, monotonicNow, pause } from "../../kernel/clock.ts";
 import type { Process } from "../../runtime/types.ts";
 import type { Cluster } from "../cluster.ts";
-import { groupOf, type HostMeta, hostMetaOf, type LeaveStage } from "../host-meta.ts";
+import { groupOf, type HostMeta, hostMetaOf, type LeaveStage, type OnStopStage } from "../host-meta.ts";
 import { bitsOf } from "../shards.ts";
 import type { HostSettings } from "./host-settings.ts";
 import { StoreProbe } from "./store-probe.ts";
@@ -32,10 +32,10 @@ export class Membership {
   readonly #closing = new AbortController();
   #cancelPublish: Cancel | undefined;
   #isAvailable = true;
-  /** True while this host's store has not answered, and it leaves the shards to a host whose store has. */
   #standsBy: boolean;
   #hasServed = false;
   #leaving: LeaveStage | undefined;
+  #onStop: OnStopStage | undefined;
   #hasLeft = false;
 
   constructor(host: MembershipHost, settings: HostSettings, process: Process) {
@@ -52,7 +52,7 @@ export class Membership {
     const hasWorkingPeer = (): boolean => this.#hasWorkingPeer;
     this.storeProbe =
       client && new StoreProbe({ cluster, type, client, signal: this.closing, hasWorkingPeer, onChanged });
-    this.#standsBy = this.awaitsStore && this.#hasWorkingPeer;
+    this.#standsBy = this.#mustStandBy;
     // The node may stop without draining first.
     void process.exited.then(() => this.#closing.abort());
   }
@@ -65,6 +65,20 @@ export class Membership {
   /** True if the type has a store that has not answered this host yet. */
   get awaitsStore(): boolean {
     return this.storeProbe !== undefined && this.storeProbe.status !== "answered";
+  }
+
+  /** True while this host's store has not answered, and it leaves the shards to a host whose store has. */
+  get standsBy(): boolean {
+    return this.#standsBy;
+  }
+
+  /**
+   * Set while the store's first answer is due and another host may get one sooner. Calls then wait without a shard, so that they can
+   * go to that host without leaving a claim behind.
+   */
+  get storeWait(): Promise<void> | undefined {
+    const outcome = this.storeProbe?.outcome;
+    return outcome !== undefined && this.#ablePeers.length > 0 ? outcome : undefined;
   }
 
   /** True if no host that stays can take this one's place. Hosts that leave together are all last hosts. */
@@ -86,9 +100,10 @@ export class Membership {
     this.#publish();
   }
 
-  setLeaving(stage: LeaveStage): void {
-    if (stage === this.#leaving) return;
+  setLeaving(stage: LeaveStage, onStop: OnStopStage | undefined): void {
+    if (stage === this.#leaving && onStop === this.#onStop) return;
     this.#leaving = stage;
+    this.#onStop = onStop;
     this.#publish();
   }
 
@@ -125,8 +140,7 @@ export class Membership {
 
   /** Without a working peer the host takes shards anyway, so that callers get the store's error, or succeed once it is back. */
   get #mustStandBy(): boolean {
-    const status = this.storeProbe?.status;
-    return (status === "silent" || (status === "asked" && this.#standsBy)) && this.#hasWorkingPeer;
+    return this.awaitsStore && this.#hasWorkingPeer;
   }
 
   #meta(): HostMeta {
@@ -144,6 +158,7 @@ export class Membership {
       isAble: this.#isAble,
       ...(this.awaitsStore && { awaitsStore: true }),
       ...(this.#leaving !== undefined && { leaving: this.#leaving }),
+      ...(this.#onStop !== undefined && { onStop: this.#onStop }),
     };
   }
 

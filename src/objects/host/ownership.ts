@@ -38,6 +38,8 @@ interface HeldShard {
 export interface ShardWaiter {
   /** True if the caller is still waiting. */
   isAwaited(): boolean;
+  /** True for a call, which can go to whichever host owns the shard. */
+  readonly followsOwner?: boolean;
   notify(isOwned: boolean): void;
 }
 interface RequestedShard {
@@ -53,6 +55,8 @@ export interface OwnershipOptions {
   readonly type: string;
   readonly strict: boolean;
   readonly process: Process;
+  /** Returns a promise if the node must wait for it before it acquires a shard. */
+  hold?(): Promise<void> | undefined;
   /** Called when the set of owned shards changes. */
   onChanged(): void;
   /**
@@ -82,6 +86,7 @@ export class Ownership {
   /** The shards that this node should own. */
   #assigned: ReadonlySet<number> = new Set();
   #assignedAtMs = Number.NEGATIVE_INFINITY;
+  #isUrgent = false;
   #moves = 0;
   /** Number of concurrent moves allowed on top of `MAX_MOVES`. */
   #extraMoves = 0;
@@ -147,10 +152,25 @@ export class Ownership {
     return this.#assigned;
   }
 
-  /** @param isUrgent true to release the other shards at once */
+  /**
+   * Sends back the calls that wait for a shard which another host has got first. That host keeps the shard for
+   * `REBALANCE_DELAY_MS` even if it is assigned here, which is as long as most callers wait.
+   */
+  redirectCalls(isOwnedElsewhere: (shard: number) => boolean): void {
+    for (const [shard, held] of this.#shards) {
+      if (held.phase !== "asked" || held.waiting.length === 0 || !isOwnedElsewhere(shard)) continue;
+      for (const waiter of held.waiting.splice(0)) {
+        if (waiter.followsOwner === true) waiter.notify(false);
+        else held.waiting.push(waiter);
+      }
+    }
+  }
+
+  /** @param isUrgent true to release the other shards now, and all at once */
   assign(shards: ReadonlySet<number>, isUrgent: boolean): void {
     this.#assigned = shards;
     this.#assignedAtMs = isUrgent ? Number.NEGATIVE_INFINITY : this.#nowMs;
+    this.#isUrgent = isUrgent;
     this.#reconcile();
   }
 
@@ -196,7 +216,7 @@ export class Ownership {
       if (this.#assigned.has(shard)) continue;
       if (held.phase === "asked") held.controller.abort();
       else if (held.phase === "held" && steadyInMs > 0) isLate = true;
-      else if (held.phase === "held" && this.#moves < MAX_MOVES + this.#extraMoves)
+      else if (held.phase === "held" && (this.#isUrgent || this.#moves < MAX_MOVES + this.#extraMoves))
         void this.#close(shard, true);
     }
     this.#cancelReconcile?.();
@@ -213,6 +233,11 @@ export class Ownership {
     this.#shards.set(shard, { phase: "asked", controller: controller, waiting, sinceMs: this.#nowMs });
     const wait = { wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: controller.signal } as const;
     try {
+      const hold = this.#options.hold?.();
+      if (hold !== undefined) {
+        await Promise.race([hold, new Promise((done) => controller.signal.addEventListener("abort", done))]);
+        controller.signal.throwIfAborted();
+      }
       const { names, strictNames } = await this.#names();
       const lease = strict
         ? await strictNames.register(this.#nameOf(shard), process, asInternal({ ...wait, onLost: "notify" }))

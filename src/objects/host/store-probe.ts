@@ -1,5 +1,6 @@
 import { monotonicNow, pause } from "../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { deferred } from "../../runtime/waits.ts";
 import type { Cluster } from "../cluster.ts";
 import { reasonOf, STORE_CHECK_MS } from "../host-report.ts";
 import { shardOf } from "../shards.ts";
@@ -11,7 +12,7 @@ import { TAKES_ANY_KEY } from "../stores/id.ts";
 
 /** The key that a probe claims. It never gets a state, so no listing or export shows it. */
 const PROBE_KEY = "rollcall.store-probe";
-/** Hosts that start together get this long for their first answer, before those that have one take their shards. */
+/** A store that takes longer than this counts as silent. */
 const PATIENCE_MS = 1_000;
 const RETRY_MS = { first: 100, last: 2_000 } as const;
 const WARN_EVERY_MS = 30_000;
@@ -41,6 +42,7 @@ export class StoreProbe {
   /** `silent`: the store has failed, or has kept the host waiting. */
   status: "asked" | "silent" | "answered" = "asked";
   readonly #options: StoreProbeOptions;
+  readonly #outcome = deferred<void>();
   #needsClaim: boolean;
   #hasClaimed = false;
   /** Aborts when the store has answered. Undefined if no probe is running. */
@@ -50,6 +52,11 @@ export class StoreProbe {
   constructor(options: StoreProbeOptions) {
     this.#options = options;
     this.#needsClaim = TAKES_ANY_KEY in options.client.store;
+  }
+
+  /** Resolves when the status is no longer `asked`. Undefined from then on. */
+  get outcome(): Promise<void> | undefined {
+    return this.status === "asked" ? this.#outcome.promise : undefined;
   }
 
   start(): void {
@@ -135,6 +142,7 @@ export class StoreProbe {
   #setStatus(status: StoreProbe["status"]): void {
     if (status === this.status) return;
     this.status = status;
+    this.#outcome.resolve();
     this.#options.onChanged();
   }
 }

@@ -79,3 +79,64 @@ test.each(Array.from({ length: SEEDS }, (_, seed) => seed))(
     expect(shells.log.filter(({ level }) => level !== "debug")).toEqual([]);
   },
 );
+
+test.each([
+  { via: "node", hosts: 1, totalStops: false },
+  { via: "node", hosts: 2, totalStops: true },
+  { via: "process", hosts: 2, totalStops: false },
+  { via: "process", hosts: 1, totalStops: true },
+])(
+  "onStop of the last hosts reaches objects without self.object() (%o)",
+  async ({ hosts, totalStops, via }) => {
+    const { shells, start } = setUp("plain calls");
+    const store = memoryObjects();
+    const Total = defineObject("total", {
+      state: () => 0,
+      calls: { add: (self, amount: number) => (self.state += amount) },
+      ...(totalStops && { onStop: () => undefined }),
+    });
+    const [first, later] = [await start("first"), await start("later")];
+    const nodes = hosts === 1 ? [first] : [first, await start("second")];
+    const clerk = first.spawn(() => first.object(Total, "all").add(1));
+    for (const node of nodes) {
+      const onStop = async (): Promise<void> => {
+        await (via === "node" ? node.object(Total, "all").add(1) : node.call(clerk, 1));
+      };
+      node.host(Total, { store });
+      node.host(defineObject("adder", { ...Adder.definition, onStop }), { store });
+    }
+    await shells.run(100);
+    await shells.until(
+      Promise.all(Array.from({ length: KEYS }, (_, key) => later.object(Adder, `${key}`).add(1))),
+    );
+    await shells.until(Promise.all(nodes.map((node) => node.drain())), totalStops ? 2_000 : 1_000);
+    later.host(Total, { store });
+    expect(await shells.until(later.object(Total, "all").add(0))).toBe(KEYS);
+  },
+);
+
+test.each([
+  { from: "another node", stopMs: 1_500, rounds: 1 },
+  { from: "the leaving node", stopMs: 500, rounds: 1 },
+  { from: "the leaving node", stopMs: 1_500, rounds: 3 },
+])(
+  "steady calls from $from cause $rounds rounds of an onStop of $stopMs ms",
+  async ({ from, rounds, stopMs }) => {
+    const { shells, start } = setUp("steady calls");
+    const [host, other] = [await start("host"), await start("other")];
+    host.host(defineObject("adder", { ...Adder.definition, onStop: () => pause(shells.clock, stopMs) }));
+    const caller = from === "another node" ? other : host;
+    let isDrained = false;
+    const call = async (key: number): Promise<unknown> => caller.object(Adder, `${key}`).add(1);
+    const callSteadily = async (): Promise<void> => {
+      for (let key = 0; !isDrained; key += 1) {
+        call(key).catch(() => undefined);
+        await pause(shells.clock, 50);
+      }
+    };
+    void callSteadily();
+    await shells.run(200);
+    const drained = host.drain().finally(() => (isDrained = true));
+    await expect(shells.until(drained, rounds * stopMs + 400)).resolves.toBeUndefined();
+  },
+);

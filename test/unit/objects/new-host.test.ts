@@ -1,6 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { checkObjects } from "../../../src/cli/doctor/objects.ts";
 import { Readiness } from "../../../src/http/health.ts";
+import { pause } from "../../../src/kernel/clock.ts";
 import { objectTypesOf } from "../../../src/node/overview.ts";
 import type { ClusterNode } from "../../../src/node/types.ts";
 import { defineObject } from "../../../src/objects/define.ts";
@@ -147,4 +148,39 @@ test("the doctor and the readiness check name a store that has never answered", 
   link.isBroken = false;
   await shells.run(2_500);
   expect((await shells.until(ofAdded.status())).ready).toBe(true);
+});
+
+test.each([
+  ["with it", 0, 200],
+  ["later", 1_500, 2_500],
+])(
+  "calls that wait for a hanging store go to a working host that starts %s",
+  async (_, afterMs, timeoutMs) => {
+    const { added, broken, old, shells, store } = await setUp("hangs");
+    added.host(Counter, { store: broken });
+    if (afterMs === 0) old.host(Counter, { store });
+    else shells.clock.after(afterMs, () => old.host(Counter, { store }));
+    const calls = Array.from({ length: 200 }, (_, key) =>
+      added.object(Counter, `${key}`, { timeoutMs }).add(),
+    );
+    expect(new Set(await shells.until(Promise.all(calls)))).toEqual(new Set([1]));
+  },
+);
+
+test("a host whose store connects slowly leaves no claim that takes an object from another host", async () => {
+  const { added, addToAll, old, shells, store } = await setUp();
+  const connectingFor = (ms: number): ObjectStore => {
+    const connected = pause(shells.clock, ms);
+    return {
+      claim: (...given) => connected.then(() => store.claim(...given)),
+      save: (...given) => store.save(...given),
+      due: (...given) => connected.then(() => store.due(...given)),
+    };
+  };
+  old.host(Counter, { store: connectingFor(100) });
+  added.host(Counter, { store: connectingFor(900) });
+  await shells.run(50);
+  expect(await addToAll(old)).toEqual(all(1));
+  await shells.run(1_000);
+  expect(await addToAll(old)).toEqual(all(2));
 });

@@ -51,7 +51,8 @@ function setUp({ closeMs = 0, isBusy = false } = {}) {
     for (const shard of shards) acquire(shard);
     await shells.run(1);
     seen.closing = 0;
-    ownership.assign(new Set(), true);
+    ownership.assign(new Set(), false);
+    await shells.run(5_000);
   };
   return { acquire, names, ownership, seen, shells, takeAllAndRelease };
 }

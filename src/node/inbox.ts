@@ -228,7 +228,7 @@ export class Inbox {
     const lateMs = sentAtMs === undefined ? 0 : this.#clocks.observe(node, sentAtMs, atMs);
     const decoded = withTrace(readPayload(payload, 0, payload.length), message.span);
     const trace = tracer?.at(decoded.trace?.context);
-    const arrived = { from: node, id: call, timeoutMs, atMs, lateMs: lateMs ?? 0, trace };
+    const arrived = { from: node, id: call, timeoutMs, atMs, trace, lateMs: lateMs ?? 0 };
     const reply = new RemoteReply(this.#options.replies, arrived, this.#pendingRepliesOf(node));
     const delivery = new Delivery(decoded, from, keyOfHolding(holding), reply, chain);
     delivery.isLate = lateMs === undefined || lateMs > LATE_MS;

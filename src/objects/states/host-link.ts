@@ -57,13 +57,20 @@ function lossesOf(cluster: Cluster, type: string): Losses {
       };
       // A host leaves the group by itself only after it has handed its states over, which takes a host that accepts them.
       if (event.kind === "left" && event.reason.kind !== "released") lose(event.member);
-      else if (!hosts.some((host) => hostMetaOf(host)?.isAble === true)) known.forEach(lose);
+      else if (!hosts.some((host) => hostMetaOf(host)?.isAble === true))
+        known.filter((host) => hasGivenUpShards(host, hosts)).forEach(lose);
       else if (event.kind === "resync")
         known.filter(({ pid }) => !hosts.some((host) => host.pid === pid)).forEach(lose);
       known = hosts;
     });
     return losses;
   });
+}
+
+function hasGivenUpShards(before: HostView, hosts: readonly HostView[]): boolean {
+  const host = hosts.find(({ pid }) => pid === before.pid);
+  const shards = host && hostMetaOf(host)?.shards;
+  return hostMetaOf(before)?.shards.some((bits, index) => (bits & ~(shards?.[index] ?? 0)) !== 0) === true;
 }
 
 /** Sends requests about states to the hosts of one type, and repeats them across moves. Every request is safe to repeat. */

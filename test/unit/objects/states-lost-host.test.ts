@@ -33,9 +33,14 @@ test("an export without a store fails if a host is lost, and a new listing succe
   expect((await shells.until(reader.states(Counter).list({ limit: 1 }))).keys).toHaveLength(1);
 });
 
-test("an export without a store is whole if a host drains", async () => {
-  const { b, exportWith } = await setUp();
-  expect(await exportWith(() => void b.drain())).toEqual({ resolved: KEYS });
+test("an export without a store is whole if its hosts drain just as another starts", async () => {
+  const { a, b, exportWith, reader } = await setUp();
+  const replaceHosts = async (): Promise<void> => {
+    await b.drain();
+    reader.host(Counter);
+    await a.drain();
+  };
+  expect(await exportWith(() => void replaceHosts())).toEqual({ resolved: KEYS });
 });
 
 test("an export without a store fails if the last hosts drain before another starts", async () => {

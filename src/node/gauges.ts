@@ -6,7 +6,7 @@ import type { NodeParts } from "./parts.ts";
 /** Reads the gauges of a node. Parts that are made later, such as topics and object types, expose their own. */
 export function readNodeGauges({ core, inbox, leases, monitors, scopes }: NodeParts, gauges: Gauges): void {
   const { calls, counts, machine, processes, waits } = core;
-  for (const part of [machine, inbox, monitors, leases, core.requests, ...processes.all()])
+  for (const part of [machine, inbox, monitors, leases, core.outbox, core.requests, ...processes.all()])
     part?.readGauges(gauges);
   readWatchGauges(core.watchQuota, gauges);
   gauges.counts({ subscriptions: counts.subscriptions });

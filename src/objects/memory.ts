@@ -1,5 +1,6 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import type { Cancel, Clock } from "../kernel/clock.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import type { ObjectCounts } from "./counts.ts";
 import { type LruEntry, LruList } from "./lru-list.ts";
 import { FULL, type HostReply } from "./messages.ts";
@@ -135,6 +136,17 @@ export class ObjectMemory {
 
   markUsed(entry: Evictable): void {
     this.#recent.push(entry);
+  }
+
+  readGauges(gauges: Gauges): void {
+    const { stoppingBytes, storelessBytes, unsavedBytes, used } = this;
+    gauges.releases({ objectBytes: used, stoppingBytes, storelessBytes, unsavedBytes });
+    for (const list of [this.#recent, this.#spared]) {
+      gauges.counts({ evictableBytes: list.bytes });
+      for (let entry = list.oldest; entry !== undefined; entry = entry.newer)
+        gauges.holds({ evictableBytes: entry.bytes });
+      gauges.releases({ evictableBytes: list.bytes });
+    }
   }
 
   /** True if the used bytes, less `exceptBytes`, are above a share of the limit. */

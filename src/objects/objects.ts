@@ -250,8 +250,7 @@ export class Objects {
   }
 
   #readGauges(gauges: Gauges): void {
-    const { stoppingBytes, storelessBytes, unsavedBytes, used } = this.#cluster.memory;
-    gauges.releases({ objectBytes: used, stoppingBytes, storelessBytes, unsavedBytes });
+    this.#cluster.memory.readGauges(gauges);
     this.#watches.readGauges(gauges);
   }
 

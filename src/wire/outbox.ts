@@ -1,5 +1,6 @@
 import type { BusConnection } from "../bus/port.ts";
 import type { LimitExceededError } from "../kernel/errors.ts";
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import type { Stamp } from "../kernel/hlc.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import { FlowControl, type FlowOptions } from "./flow-control.ts";
@@ -231,7 +232,7 @@ export class Outbox {
 
   /** Sends the open frames, and those that have waited for room. */
   flush(): void {
-    if (this.#expectsState) this.#fetchState();
+    this.#flushState();
     this.#closeDirect();
     this.#closeBroadcast();
     this.flow.drain();
@@ -254,10 +255,8 @@ export class Outbox {
   /** Called when the peers can receive again. Sends the held frames before anything newer. */
   release(): void {
     this.#holding = false;
-    const waiting = this.#waiting;
-    this.#waiting = [];
     this.#waitingBytes = 0;
-    for (const frame of waiting) {
+    for (const frame of this.#waiting.splice(0)) {
       frame.dropCancelled(this.#cancelled);
       if (frame.userMessages > 0) this.#send(frame);
     }
@@ -298,6 +297,11 @@ export class Outbox {
     this.#window.close();
     this.#waiting = [];
     this.#waitingBytes = 0;
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.counts({ outboxWaitingBytes: this.#waitingBytes });
+    gauges.holds({ outboxWaitingBytes: sumOf(this.#waiting, ({ bytes }) => bytes) });
   }
 
   #sendBroadcast(
@@ -462,10 +466,7 @@ export class Outbox {
 
   /** Sends pending state first, so that the receiver of a user message already sees the sender's earlier table changes. */
   #flushState(): void {
-    if (this.#expectsState) this.#fetchState();
-  }
-
-  #fetchState(): void {
+    if (!this.#expectsState) return;
     this.#expectsState = false;
     this.#options.pump.feed({ kind: "flush" });
   }

@@ -84,3 +84,35 @@ test("a process that handles one broadcast twice at once releases both", async (
   await shells.run(10);
   expect(node.stats().inboundBytes).toBe(0);
 });
+
+test("messages that waited for the bus and for a handshake release their bytes", async () => {
+  const { leaks, node, shells } = await setUp();
+  const sender = await shells.start("b", { failureDetection: { busGraceMs: 120_000 } });
+  const received: unknown[] = [];
+  const { pid } = node.spawn((message) => void received.push(message));
+  await shells.run(1_000);
+  shells.network.disconnectUnnoticed("b");
+  sender.send(pid, "unconfirmed");
+  await shells.run(10);
+  shells.network.noticeDrop("b");
+  sender.send(pid, "queued");
+  await shells.run(12_000);
+  expect(node.nodes()).toHaveLength(1);
+  expect(await leaks()).toEqual([]);
+  shells.network.reconnect("b");
+  await shells.eventually(() => received.length === 2);
+  expect(received).toEqual(["unconfirmed", "queued"]);
+  expect(await leaks()).toEqual([]);
+});
+
+test("messages that waited for a node that is now down release their bytes", async () => {
+  const { core, leaks, node, shells } = await setUp();
+  const { pid } = (await shells.start("b")).spawn();
+  shells.network.disconnect("a");
+  node.send(pid, "queued");
+  await shells.run(10);
+  expect(core.outbox.queuedBytes).toBeGreaterThan(0);
+  await shells.run(12_000);
+  expect(node.nodes()).toHaveLength(1);
+  expect(await leaks()).toEqual([]);
+});

@@ -1,5 +1,7 @@
 import { expect, test } from "vitest";
 import { History, type HistoryParts } from "../../../src/channels/history/history.ts";
+import { exposeGauges } from "../../../src/kernel/gauges.ts";
+import { partsOf } from "../../../src/node/running-node.ts";
 import type { ClusterNode } from "../../../src/node/types.ts";
 import { failureOf, startStage } from "../objects/stage.ts";
 
@@ -22,6 +24,8 @@ async function start(seed: string, given: Partial<HistoryParts["limits"]> = {}) 
       random: () => `t${tags++}`,
     });
   const history = open(node);
+  // There is no channel server here that would report them to the leak check.
+  exposeGauges(partsOf(node).core, (gauges) => history.readGauges(gauges));
   const say = (n: number, text = "") => history.append("room", "said", JSON.stringify({ n, text }));
   /** Joins, and returns the numbers of the messages or the resets that arrive, and the last cursor. */
   const visit = async (since?: unknown) => {

@@ -157,12 +157,14 @@ test("hosts and candidates ignore other members of their groups", async () => {
 });
 
 test.each(["rollcall:objects", "rollcall.service"])(
-  "clients cannot use names in the scope %s",
+  "clients cannot use names or groups in the scope %s",
   async (scope) => {
     using socket = await SocketClient.connect(here.service.url);
     for (const [operation, fields] of [
       ["register", { scope, name: "x", takeOver: true }],
       ["registerStrict", { scope, name: "x" }],
+      ["join", { scope, group: "x" }],
+      ["publish", { scope, group: "x", message: 1 }],
       ["call", { to: { scope, name: "x" }, message: 1 }],
       ["send", { to: { scope, strictName: "x" }, message: 1 }],
     ] as const)

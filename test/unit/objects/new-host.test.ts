@@ -114,6 +114,18 @@ test("a user's store that works is asked for no foreign key", async () => {
   expect(claim).not.toHaveBeenCalled();
 });
 
+test("a sole host's store is asked for no foreign key after a failed load", async () => {
+  const { added, addToAll, broken, link, shells } = await setUp();
+  link.isBroken = false;
+  const claim = vi.fn(broken.claim).mockImplementationOnce(FAULTS.refuses);
+  added.host(Counter, { store: { ...broken, claim } });
+  await shells.run(100);
+  expect(await addToAll(added, 5_000)).toEqual(all(1));
+  expect(new Set(claim.mock.calls.map(([{ key }]) => key))).toEqual(
+    new Set(Array.from({ length: 8 }, (_, key) => `key ${key}`)),
+  );
+});
+
 test("a broken store behind a stub due() loses its shards at the first load", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });

@@ -142,6 +142,13 @@ test("a run of large states after small ones is exported", async () => {
   expect(await shells.until(count())).toBe(63);
 });
 
+test("an import goes on after more bytes than it may have in flight", async () => {
+  const { shells, states } = await open("window");
+  // The window is 16 MiB, so the last state has to wait for the release of an earlier one.
+  const lines = ["a", "b"].map((key) => line(key, "x".repeat(8 * 1_048_576)));
+  expect(await shells.until(states.import([...lines, line("c", 0)]))).toMatchObject({ imported: 3 });
+});
+
 test("an import repairs an object that cannot start", async () => {
   const { counter, shells, states } = await open("repair");
   await shells.until(states.import(line("k", { count: -1 })));

@@ -2,8 +2,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { processorMs } from "./event-loop.ts";
 
 const TICK_MS = 2;
-/** The most processor time that one tick may spend on starting operations. It is checked once per batch. */
-const BUSY_MS = 25;
+/**
+ * The most processor time that one tick may spend on starting operations, checked once per batch. Within these bounds, it is as long as
+ * the rest of the process has run since the last tick. A busy process has few ticks, and would otherwise offer only a fraction of the rate.
+ */
+const BUSY_MS = { min: 25, max: 150 } as const;
 const BATCH = 16;
 /** Operations that are later than this are skipped, and not made up for in one burst. */
 const BACKLOG_MS = 2_000;
@@ -18,14 +21,17 @@ export async function runOpenLoop(perSecond: number, durationMs: number, start: 
   const beganMs = performance.now();
   const dueAt = (ms: number): number => Math.floor(((ms - beganMs) * perSecond) / 1_000);
   let [next, started] = [0, 0];
+  let pausedAtMs = processorMs();
   for (let nowMs = beganMs; nowMs < beganMs + durationMs; nowMs = performance.now()) {
     next = Math.max(next, dueAt(nowMs - BACKLOG_MS));
-    const busyUntilMs = processorMs() + BUSY_MS;
+    const busyUntilMs =
+      processorMs() + Math.min(BUSY_MS.max, Math.max(BUSY_MS.min, processorMs() - pausedAtMs));
     for (const due = dueAt(nowMs); next <= due; next += 1) {
       if (started % BATCH === 0 && processorMs() > busyUntilMs) break;
       start();
       started += 1;
     }
+    pausedAtMs = processorMs();
     await sleep(TICK_MS);
   }
   return started;

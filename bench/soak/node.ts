@@ -4,6 +4,7 @@ import { monitorEventLoopDelay } from "node:perf_hooks";
 import { createPubSub, LimitExceededError, type Logger, natsBus, RollcallError, startNode } from "rollcall";
 import { redisObjects } from "rollcall/redis";
 import { measureCapacity, runOpenLoop } from "../open-loop.ts";
+import { percentile } from "../statistics.ts";
 import {
   Counter,
   ObjectChanges,
@@ -67,15 +68,19 @@ function causeOf(error: unknown): string {
   return error instanceof RollcallError ? error.code : String(error);
 }
 
-/** The mean of a few operations, one after another. Infinity if one fails. */
+/** The median of a few operations, one after another, so that one garbage collection does not count. Infinity if one fails. */
 async function latencyMsOf(workload: Workload): Promise<number> {
-  const beganMs = performance.now();
+  const tookMs: number[] = [];
   try {
-    for (let probe = 0; probe < PROBES; probe += 1) await workload.run();
+    while (tookMs.length < PROBES) {
+      const beganMs = performance.now();
+      await workload.run();
+      tookMs.push(performance.now() - beganMs);
+    }
   } catch {
     return Number.POSITIVE_INFINITY;
   }
-  return (performance.now() - beganMs) / PROBES;
+  return percentile(tookMs, 0.5);
 }
 
 const commands = {

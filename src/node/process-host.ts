@@ -81,11 +81,12 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     this.#options.counts.messages.expiredCalls += 1;
   }
 
-  shed(process: LocalProcess): void {
+  shed(process: LocalProcess, { trace }: Delivery): void {
     this.#options.counts.messages.shedCalls += 1;
     this.#options.log.warn(
       { pid: process.pid },
       "A process gets more calls than it can answer in time. Some are refused before they begin.",
+      this.#options.tracer?.at(trace?.context),
     );
   }
 

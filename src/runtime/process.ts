@@ -262,7 +262,7 @@ export class LocalProcess implements Process, Runnable {
   }
 
   #queueCall(mailbox: Mailbox, delivery: Delivery, reply: ReplyTo): boolean {
-    if (!this.#admits(mailbox, reply)) return false;
+    if (!this.#admits(mailbox, delivery, reply)) return false;
     mailbox.push(delivery);
     if (this.#site !== undefined) this.#host.callbacks.onCallQueued(this.#site, reply);
     if (delivery.isLate && !this.#isDeferred) this.#deferToEndOfTurn();
@@ -288,7 +288,7 @@ export class LocalProcess implements Process, Runnable {
   }
 
   /** Returns false, and refuses the call, if it would wait too long. */
-  #admits(mailbox: Mailbox, reply: ReplyTo): boolean {
+  #admits(mailbox: Mailbox, delivery: Delivery, reply: ReplyTo): boolean {
     // Rollcall's own processes only forward calls. The queues of objects have their own load shedders.
     if (this.isInternal) return true;
     const { calls, length } = mailbox;
@@ -298,13 +298,13 @@ export class LocalProcess implements Process, Runnable {
     const isAdmitted =
       this.#host.runQueue.admits(reply) &&
       (!isBusy || this.#shedder?.admits(reply, this.#host.nowMs(), calls, length - calls) === true);
-    if (!isAdmitted) this.#shed(reply);
+    if (!isAdmitted) this.#shed(delivery, reply);
     else if (isBusy) this.#sweepLater();
     return isAdmitted;
   }
 
   /** True if the call at the front of the mailbox may start. Otherwise it has been refused or has expired. */
-  #mayBegin(mailbox: Mailbox, reply: ReplyTo): boolean {
+  #mayBegin(mailbox: Mailbox, delivery: Delivery, reply: ReplyTo): boolean {
     const nowMs = this.#host.nowMs();
     const shedder = this.#shedder;
     const parallel = this.#handling + 1;
@@ -315,7 +315,7 @@ export class LocalProcess implements Process, Runnable {
         this.#host.runQueue.mayBegin(reply);
       if (!mayBegin) {
         this.#host.runQueue.skipped(reply);
-        this.#shed(reply);
+        this.#shed(delivery, reply);
       }
     }
     if (mayBegin || mailbox.calls === 0) this.#measure(mailbox, nowMs);
@@ -328,9 +328,9 @@ export class LocalProcess implements Process, Runnable {
     if (mailbox.calls === 0) this.#shedder?.emptied(nowMs);
   }
 
-  #shed(reply: ReplyTo): void {
+  #shed(delivery: Delivery, reply: ReplyTo): void {
     reply.fail({ cause: "mailboxFull", limit: "timeoutMs", allowed: Math.ceil(reply.timeoutMs) });
-    this.#host.shed(this);
+    this.#host.shed(this, delivery);
   }
 
   /** Returns true, and counts the call as expired, if its caller has given up. */
@@ -382,7 +382,7 @@ export class LocalProcess implements Process, Runnable {
   #handle(mailbox: Mailbox, delivery: Delivery): boolean {
     const { handler } = this.#settings;
     const { reply } = delivery;
-    if (reply !== undefined && !this.#mayBegin(mailbox, reply)) return false;
+    if (reply !== undefined && !this.#mayBegin(mailbox, delivery, reply)) return false;
     this.#started += 1;
     this.#host.beforeHandler();
     const token = delivery.strictKey === undefined ? undefined : this.#host.tokenOf(this, delivery.strictKey);

@@ -230,6 +230,18 @@ test("while memory is short, what a mailbox has taken beyond its default is miss
   expect(join).not.toThrow();
 });
 
+test("name operations stop queueing before memory is full, and calls go on", async () => {
+  const { memory, node, shells } = await start("pendingBytes");
+  const holder = node.spawn(() => "answer");
+  const register = (index: number) =>
+    node.names.register(`${index}`, holder, { meta: TEXT }).catch((error) => error.limit);
+  const burst = Array.from({ length: 1_200 }, (_, index) => register(index));
+  memory.collect(0.65);
+  const [refused, called] = [register(-1), node.call(holder, TEXT)];
+  expect(await shells.until(Promise.all([refused, called]))).toEqual(["pendingBytes", "answer"]);
+  expect(await shells.until(Promise.all(burst))).not.toContain("pendingBytes");
+});
+
 test("by default, idle objects are evicted only while memory is short", async () => {
   const { memory, node, shells } = await start("objectBytes");
   node.host(Note, { store: memoryObjects() });

@@ -1,5 +1,5 @@
 import { readdirSync, readFileSync } from "node:fs";
-import { writeFile } from "node:fs/promises";
+import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Page } from "playwright-core";
 import { beforeAll, expect, test } from "vitest";
@@ -209,6 +209,10 @@ follow("docs/guides/back-up-objects.md", "an export restores an edited state", a
   await reader.run("npx rollcall states import");
   host.type("restored");
   await host.says('restored: ["milk"]');
+  await reader.run("jq -c 'del(.type");
+  const forRollback = JSON.parse(await readFile(join(reader.folder, "old.jsonl"), "utf8"));
+  expect(forRollback).toHaveProperty("state");
+  expect(forRollback).not.toHaveProperty("type");
 });
 
 follow("docs/guides/troubleshooting.md", "the doctor checks the bus", async (reader) => {

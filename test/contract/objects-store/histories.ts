@@ -42,6 +42,8 @@ export function describeHistories(test: StoreTest): void {
       ["one", "two", "three"].map(async (key) => {
         const history: History = { saved: [], superseded: [] };
         await Promise.all(clients.map((client, who) => addEntries(client, idOf(key), `${who}`, history)));
+        // On a slow store, the clients may have superseded each other every time.
+        await addEntries(clients[0], idOf(key), "last", history);
         const entries = entriesOf(await read(clients[0], idOf(key)));
         expect([...entries].sort()).toEqual([...history.saved].sort());
         return history;

@@ -11,8 +11,13 @@ export const WIRE: readonly Mutant[] = [
     edits: [
       {
         file: "src/wire/outbox.ts",
-        find: "#flushState(): void {\n    if (this.#expectsState) this.#fetchState();",
-        replace: "#flushState(): void {",
+        find: "#flushState(): void {",
+        replace: "#flushState(): void {}\n\n  #flushStateAtEndOfTurn(): void {",
+      },
+      {
+        file: "src/wire/outbox.ts",
+        find: "flush(): void {\n    this.#flushState();",
+        replace: "flush(): void {\n    this.#flushStateAtEndOfTurn();",
       },
     ],
     by: ["who hears a message knows what its sender wrote before"],

@@ -1,4 +1,4 @@
-import type { Clock } from "../../kernel/clock.ts";
+import { type Cancel, type Clock, monotonicNow } from "../../kernel/clock.ts";
 import { messageOf, ObjectMovedError } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal.ts";
@@ -20,6 +20,7 @@ import {
   type HostReply,
   type HostRequest,
   NOT_OWNER,
+  NOT_STARTED,
   PROBE,
   REPORT,
   readRequest,
@@ -47,6 +48,7 @@ import { Ownership } from "./ownership.ts";
 import { SentBackCalls } from "./sent-back-calls.ts";
 import { ShardCloser, type ShardCloserHost } from "./shard-closer.ts";
 import { SplitDetector } from "./split-detector.ts";
+import { replyDeadline } from "./starting-object.ts";
 import { StateRequests } from "./states/state-requests.ts";
 import { reportWithStore } from "./store-check.ts";
 import type { StoreProbe } from "./store-probe.ts";
@@ -357,11 +359,20 @@ export class TypeHost
       // A caller without `together` may reach this host for a shard that its current owner still serves.
       if (this.#isOwnedElsewhere(shard)) return sendBack();
       return new Promise((resolve) => {
-        const notify = (isOwned: boolean): void =>
-          resolve(isOwned ? this.#call(request, key, shard, context) : sendBack());
+        let isRefused = false;
+        const cancel = this.#beforeTimeoutInStoreWait(context, () => {
+          isRefused = true;
+          const slow = new Error("The object has not started yet. Its store has not answered this host.");
+          resolve(new IncomingCall(this, request, context, type, sendBack).refuse([NOT_STARTED, slow]));
+        });
+        const notify = (isOwned: boolean): void => {
+          cancel?.();
+          if (!isRefused) resolve(isOwned ? this.#call(request, key, shard, context) : sendBack());
+        };
         const { mailbox } = this.cluster;
         if (this.#ownership.acquire(shard, { isAwaited: context.isAwaited, followsOwner: true, notify }))
           return;
+        cancel?.();
         this.observer.metrics.refused(undefined, "mailbox");
         resolve([FULL, "mailbox", mailbox]);
       });
@@ -380,6 +391,17 @@ export class TypeHost
     // The caller's host may leave once it has the answer, so it must know by then that the object has yet to stop.
     this.#departure?.publishStage();
     return call.answered;
+  }
+
+  /** Runs `refuse` just before the caller times out, if the host is still waiting for its store's first answer by then. */
+  #beforeTimeoutInStoreWait(context: HandlerContext, refuse: () => void): Cancel | undefined {
+    const caller = callerOf(context);
+    if (caller === undefined || this.storeProbe?.outcome === undefined) return undefined;
+    const { clock } = this.cluster;
+    const nowMs = monotonicNow(clock);
+    return clock.after(Math.max(0, replyDeadline(caller.expiresAtMs, nowMs) - nowMs), () => {
+      if (this.storeProbe?.outcome !== undefined) refuse();
+    });
   }
 
   #report(checksStore: boolean): HostReply | Promise<HostReply> {

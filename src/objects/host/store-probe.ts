@@ -42,7 +42,8 @@ export class StoreProbe {
   /** `silent`: the store has failed, or has kept the host waiting. */
   status: "asked" | "silent" | "answered" = "asked";
   readonly #options: StoreProbeOptions;
-  readonly #outcome = deferred<void>();
+  /** Undefined once the store has answered or failed. */
+  #outcome: ReturnType<typeof deferred<void>> | undefined = deferred<void>();
   #needsClaim: boolean;
   #hasClaimed = false;
   /** Aborts when the store has answered. Undefined if no probe is running. */
@@ -54,9 +55,9 @@ export class StoreProbe {
     this.#needsClaim = TAKES_ANY_KEY in options.client.store;
   }
 
-  /** Resolves when the status is no longer `asked`. Undefined from then on. */
+  /** Resolves when the store has answered, or a claim has failed or timed out. Undefined from then on. */
   get outcome(): Promise<void> | undefined {
-    return this.status === "asked" ? this.#outcome.promise : undefined;
+    return this.#outcome?.promise;
   }
 
   start(): void {
@@ -127,11 +128,13 @@ export class StoreProbe {
   #onAnswered(): void {
     this.#running?.abort();
     this.#running = undefined;
+    this.#endWait();
     this.#setStatus("answered");
   }
 
   #onFailed(error: unknown): void {
     const { cluster, type } = this.#options;
+    this.#endWait();
     this.#setStatus("silent");
     const nowMs = monotonicNow(cluster.clock);
     if (nowMs - this.#warnedAtMs < WARN_EVERY_MS) return;
@@ -139,10 +142,14 @@ export class StoreProbe {
     cluster.logger.warn({ object: type, error: reasonOf(error) }, NO_ANSWER);
   }
 
+  #endWait(): void {
+    this.#outcome?.resolve();
+    this.#outcome = undefined;
+  }
+
   #setStatus(status: StoreProbe["status"]): void {
     if (status === this.status) return;
     this.status = status;
-    this.#outcome.resolve();
     this.#options.onChanged();
   }
 }

@@ -179,20 +179,40 @@ test.each([
   },
 );
 
-test("a host whose store connects slowly leaves no claim that takes an object from another host", async () => {
-  const { added, addToAll, old, shells, store } = await setUp();
-  const connectingFor = (ms: number): ObjectStore => {
-    const connected = pause(shells.clock, ms);
-    return {
-      claim: (...given) => connected.then(() => store.claim(...given)),
-      save: (...given) => store.save(...given),
-      due: (...given) => connected.then(() => store.due(...given)),
+test.each([
+  [100, 900],
+  [1_500, 2_500],
+  [3_500, 4_200],
+])(
+  "stores that connect after %d and %d ms leave no claim that takes an object from its host",
+  async (firstMs, secondMs) => {
+    const { added, addToAll, old, shells, store } = await setUp();
+    const connectingFor = (ms: number): ObjectStore => {
+      const connected = pause(shells.clock, ms);
+      return {
+        claim: (...given) => connected.then(() => store.claim(...given)),
+        save: (...given) => store.save(...given),
+        due: (...given) => connected.then(() => store.due(...given)),
+      };
     };
-  };
-  old.host(Counter, { store: connectingFor(100) });
-  added.host(Counter, { store: connectingFor(900) });
+    old.host(Counter, { store: connectingFor(firstMs) });
+    added.host(Counter, { store: connectingFor(secondMs) });
+    await shells.run(50);
+    expect(await addToAll(old, 5_000)).toEqual(all(1));
+    await shells.run(1_500);
+    expect(await addToAll(old)).toEqual(all(2));
+  },
+);
+
+test("if the stores of all hosts hang, a call fails with an error that names the store, and never runs", async () => {
+  const { added, addToAll, broken, link, old, shells } = await setUp("hangs");
+  for (const node of [old, added]) node.host(Counter, { store: broken });
   await shells.run(50);
-  expect(await addToAll(old)).toEqual(all(1));
-  await shells.run(1_000);
-  expect(await addToAll(old)).toEqual(all(2));
+  for (const timeoutMs of [500, 5_000, 5_000])
+    await expect(addToAll(old, timeoutMs)).rejects.toMatchObject({
+      message: expect.stringContaining("store"),
+      outcome: "none",
+    });
+  link.isBroken = false;
+  expect(await addToAll(old, 30_000)).toEqual(all(1));
 });

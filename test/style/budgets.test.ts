@@ -21,7 +21,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/machine": 1_900,
   "src/monitor": 3_000,
   "src/node": 8_800,
-  "src/objects": 17_900,
+  "src/objects": 18_000,
   "src/otel": 300,
   "src/pubsub": 600,
   "src/replication": 900,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_300,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 87_000,
+  test: 87_100,
   tools: 19_000,
 };
 

@@ -8,12 +8,13 @@ import {
   TimeoutError,
 } from "../../kernel/errors.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
-import type { NodeId, Pid } from "../../kernel/ids.ts";
+import type { Pid } from "../../kernel/ids.ts";
 import { pack, unpack } from "../../kernel/msgpack.ts";
 import { quote } from "../../kernel/quote.ts";
 import type { Cluster, HostView } from "../cluster.ts";
 import { groupOf, hostMetaOf } from "../host-meta.ts";
 import { type HostRequest, STATES, VALUE } from "../messages.ts";
+import { type HostsMark, LostHosts } from "./lost-hosts.ts";
 import { chunkBytesOf, type StateReply, type StateRequest, stateVersionOf } from "./protocol.ts";
 
 const RETRY_MS = 50;
@@ -31,46 +32,6 @@ export const TOO_LARGE: unique symbol = Symbol("too large");
 export interface RequestLimits {
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
-}
-
-/** What one node has seen of the hosts of a type without a store, since it first listed its states. */
-interface Losses {
-  /** The host that most recently took its states with it. A new object for each loss. */
-  latest?: { readonly node: NodeId } | undefined;
-  /** `latest` when a listing last began here. The pages of a listing are separate operations. */
-  beforeListing?: Losses["latest"];
-}
-
-/** By node and type, because a `HostLink` lasts only as long as one `node.states()`. */
-const lossesOfNodes = new WeakMap<Cluster, Map<string, Losses>>();
-
-function lossesOf(cluster: Cluster, type: string): Losses {
-  const types = getOrCreate(lossesOfNodes, cluster, () => new Map<string, Losses>());
-  return getOrCreate(types, type, () => {
-    const losses: Losses = {};
-    const group = groupOf(type);
-    let known: readonly HostView[] = cluster.hosts(group);
-    cluster.watch(group, (event) => {
-      const hosts = cluster.hosts(group);
-      const lose = (host: Pick<HostView, "meta" | "node">): void => {
-        if (hostMetaOf(host)?.hasServed !== false) losses.latest = { node: host.node };
-      };
-      // A host leaves the group by itself only after it has handed its states over, which takes a host that accepts them.
-      if (event.kind === "left" && event.reason.kind !== "released") lose(event.member);
-      else if (!hosts.some((host) => hostMetaOf(host)?.isAble === true))
-        known.filter((host) => hasGivenUpShards(host, hosts)).forEach(lose);
-      else if (event.kind === "resync")
-        known.filter(({ pid }) => !hosts.some((host) => host.pid === pid)).forEach(lose);
-      known = hosts;
-    });
-    return losses;
-  });
-}
-
-function hasGivenUpShards(before: HostView, hosts: readonly HostView[]): boolean {
-  const host = hosts.find(({ pid }) => pid === before.pid);
-  const shards = host && hostMetaOf(host)?.shards;
-  return hostMetaOf(before)?.shards.some((bits, index) => (bits & ~(shards?.[index] ?? 0)) !== 0) === true;
 }
 
 /** Sends requests about states to the hosts of one type, and repeats them across moves. Every request is safe to repeat. */
@@ -114,7 +75,7 @@ export class HostLink {
     limits: RequestLimits,
   ): Promise<unknown> {
     const { signal, timeoutMs } = limits;
-    const checkLosses = this.#lossCheckFor(request, limits);
+    const checkLosses = this.#lossChecks.get(limits);
     const { clock } = this.#cluster;
     const bytes = pack(request);
     const endsAtMs = monotonicNow(clock) + timeoutMs;
@@ -158,19 +119,18 @@ export class HostLink {
     throw new TimeoutError(operation, timeoutMs, [], `${reason ? ` ${reason}` : ""}${outcome}`, blockedBy);
   }
 
-  #lossCheckFor(request: StateRequest, limits: RequestLimits): (() => void) | undefined {
-    if (request.kind !== "list" || request.shard === undefined) return this.#lossChecks.get(limits);
-    return getOrCreate(this.#lossChecks, limits, () => {
-      const losses = lossesOf(this.#cluster, this.#type);
-      if (request.shard === 0 && request.query.after === undefined) losses.beforeListing = losses.latest;
-      const before = losses.beforeListing;
-      return () => {
-        if (losses.latest === undefined || losses.latest === before) return;
-        const error = new NodeDownError(losses.latest.node);
-        error.message += ` It held states of ${quote(this.#type)}, which has no store, so this listing or export is incomplete. Start it again.`;
-        throw error;
-      };
-    });
+  /**
+   * Makes the requests with these limits fail if a host has taken its states with it since `mark`, or does so from now on.
+   *
+   * @returns a function that returns the mark for the next page
+   */
+  watchLosses(limits: RequestLimits, mark: HostsMark | undefined): () => HostsMark {
+    const lost = LostHosts.of(this.#cluster, this.#type);
+    const check = getOrCreate(this.#lossChecks, limits, () => lost.checkSince(mark));
+    return () => {
+      check();
+      return lost.mark;
+    };
   }
 
   get #hosts(): readonly HostView[] {

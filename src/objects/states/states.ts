@@ -7,6 +7,7 @@ import type { WaitingOptions } from "../../runtime/types.ts";
 import type { Cluster } from "../cluster.ts";
 import { checkKey, SHARDS, shardOf } from "../shards.ts";
 import type { Key, KeyPage, KeyQuery, ObjectRecord } from "../store.ts";
+import { formatCursor, parseCursor } from "./cursor.ts";
 import { exportLines } from "./export.ts";
 import { HostLink, type RequestLimits, type TOO_LARGE } from "./host-link.ts";
 import { EMPTY_INPUT, importLines, isEmptyImport } from "./import.ts";
@@ -46,9 +47,6 @@ const OPTIONS = {
     onProgress: true,
   }),
 };
-
-/** Where a listing continues: the shard, which is 0 for a type with a store, and the cursor of the store or shard. */
-type Position = readonly [shard: number, after?: string | undefined];
 
 /** Implements `node.states()`. */
 export class TypeStates implements States {
@@ -139,7 +137,10 @@ export class TypeStates implements States {
     const operation = `Listing the states of ${quote(this.#type)}`;
     const keys: Key[] = [];
     const unreadable: string[] = [];
-    let [shard, cursor] = after === undefined ? [0] : positionOf(after, shards);
+    const start = after === undefined ? undefined : parseCursor(after, shards);
+    const nextMark = isStored ? undefined : this.#link.watchLosses(limits, start?.mark);
+    let shard = start?.shard ?? 0;
+    let cursor = start?.cursor;
     let width = 1;
     do {
       const room = limit - keys.length;
@@ -168,7 +169,7 @@ export class TypeStates implements States {
     } while (shard < shards && keys.length < limit && monotonicNow(clock) < endsAtMs);
     return {
       keys,
-      ...(shard < shards && { next: Buffer.from(`${shard},${cursor ?? ""}`).toString("base64url") }),
+      ...(shard < shards && { next: formatCursor({ shard, cursor, mark: nextMark?.() }) }),
       ...(unreadable.length > 0 && { unreadable }),
     };
   }
@@ -210,11 +211,4 @@ function limitsOf(method: keyof typeof OPTIONS, options: WaitingOptions | undefi
 function checkPrefix(prefix: unknown = ""): string {
   if (typeof prefix === "string" && prefix.isWellFormed()) return prefix;
   throw new InvalidArgumentError("prefix", prefix, "a string (valid Unicode)");
-}
-
-function positionOf(after: unknown, shards: number): Position {
-  const text = typeof after === "string" ? Buffer.from(after, "base64url").toString() : "";
-  const [, shard, cursor] = /^(\d+),(.*)$/s.exec(text) ?? [];
-  if (Number(shard) < shards) return [Number(shard), cursor || undefined];
-  throw new InvalidArgumentError("after", after, "`next` of the previous page");
 }

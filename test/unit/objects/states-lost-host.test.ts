@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import type { ClusterNode } from "../../../src/node/types.ts";
 import { defineObject } from "../../../src/objects/define.ts";
 import { failureOf, startStage } from "./stage.ts";
 
@@ -24,7 +25,16 @@ async function setUp() {
     };
     return shells.until(failureOf(count()));
   };
-  return { a, b, exportWith, reader, shells };
+  const firstPage = (node: ClusterNode) => shells.until(node.states(Counter).list({ limit: 5 }));
+  /** Counts the keys that follow a cursor. */
+  const restOf = (node: ClusterNode, next: string | undefined): Promise<unknown> => {
+    const count = async (after: string | undefined): Promise<number> => {
+      const page = await node.states(Counter).list({ after });
+      return page.keys.length + (page.next === undefined ? 0 : await count(page.next));
+    };
+    return shells.until(failureOf(count(next)));
+  };
+  return { a, b, exportWith, firstPage, restOf, reader, shells };
 }
 
 test("an export without a store fails if a host is lost, and a new listing succeeds", async () => {
@@ -49,12 +59,39 @@ test("an export without a store fails if the last hosts drain before another sta
   expect(await exportWith(replaceHosts)).toMatchObject(INCOMPLETE);
 });
 
-test("a listing without a store fails if a host is lost between its pages", async () => {
-  const { b, reader, shells } = await setUp();
-  const { next } = await shells.until(reader.states(Counter).list({ limit: 5 }));
+test("a listing without a store fails on any node if a host is lost between its pages, also after another has begun", async () => {
+  const { a, b, firstPage, reader, restOf, shells } = await setUp();
+  const { next } = await firstPage(reader);
   await shells.until(b.stop());
   await shells.run(100);
-  expect(await shells.until(failureOf(reader.states(Counter).list({ after: next })))).toMatchObject(
-    INCOMPLETE,
-  );
+  await firstPage(reader);
+  for (const node of [reader, a])
+    expect(await restOf(node, next)).toMatchObject({ ...INCOMPLETE, node: b.id });
+});
+
+test("a listing without a store does not fail on another node for a loss before it began", async () => {
+  const { a, b, firstPage, reader, restOf, shells } = await setUp();
+  await firstPage(a);
+  await shells.until(b.stop());
+  await shells.run(100);
+  const { next } = await firstPage(reader);
+  expect(await restOf(a, next)).toEqual({ resolved: a.stats().objects.active - 5 });
+});
+
+test("a listing without a store continues on the nodes that saw a host drain", async () => {
+  const { a, b, firstPage, reader, restOf, shells } = await setUp();
+  await firstPage(a);
+  const { next } = await firstPage(reader);
+  await shells.until(b.drain());
+  await shells.run(100);
+  for (const node of [reader, a]) expect(await restOf(node, next)).toEqual({ resolved: KEYS - 5 });
+});
+
+test("a cursor in the form of 0.2.0 continues a listing, and a damaged one is refused", async () => {
+  const { firstPage, reader, restOf } = await setUp();
+  const { next = "" } = await firstPage(reader);
+  const asReadByOldNode = Buffer.from(next, "base64url").toString("base64url");
+  expect(next.startsWith(`${asReadByOldNode}=`)).toBe(true);
+  expect(await restOf(reader, asReadByOldNode)).toEqual({ resolved: KEYS - 5 });
+  expect(await restOf(reader, `${asReadByOldNode}=abcd`)).toMatchObject({ code: "INVALID_ARGUMENT" });
 });

@@ -45,6 +45,8 @@ export class MemoryLimit {
 /** Counts the memory that a queue or table holds, against one option under `limits`. */
 export class ByteBudget extends MemoryLimit {
   used = 0;
+  /** The part of `used` that the owner frees by itself when memory is short. It takes nothing away from other budgets. */
+  evictableBytes = (): number => 0;
 
   constructor(limit: string, bytes: number, gauge?: MemoryGauge) {
     super(limit, bytes, gauge);

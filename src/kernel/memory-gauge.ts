@@ -25,6 +25,8 @@ interface TrackedBudget {
   readonly used: number;
   /** Its share of the heap. */
   readonly bytes: number;
+  /** The part of `used` that it frees by itself when memory is short. */
+  readonly evictableBytes?: () => number;
 }
 
 /** Tells the default byte limits how short memory really is. */
@@ -58,7 +60,10 @@ export class MemoryGauge {
     const reading = this.#source.read();
     if (reading !== this.#last) this.#update(reading, false);
     const countedBytes = this.#countedBytes;
-    this.borrowedBytes = this.#budgets.reduce((sum, { bytes, used }) => sum + Math.max(0, used - bytes), 0);
+    this.borrowedBytes = this.#budgets.reduce(
+      (sum, budget) => sum + Math.max(0, budget.used - (budget.evictableBytes?.() ?? 0) - budget.bytes),
+      0,
+    );
     let fraction = 0;
     for (const [index, { limitBytes, usedBytes }] of reading.entries()) {
       const estimatedBytes = Math.min(usedBytes, (this.#uncountedBytes[index] ?? 0) + countedBytes);

@@ -8,7 +8,7 @@ const MIN_CHARS = 3;
 const PREFIX_CHARS = 8;
 /** Words and round numbers, which a message may contain by itself: "Your password needs 100 characters". */
 const PROSE = /^(?:[\p{L} ]{1,12}|-?\d{1,3}0*)$/u;
-const INTRODUCED = /\b(?:received|was|got):? $/i;
+const INTRODUCED = /(?:\b(?:received|was|got)|:) $/i;
 const QUOTE = /["'`]/;
 /** What makes a match a part of a longer word, number or address. */
 const JOINED_BEFORE = /(?:[\p{L}\p{N}_@]|[\p{L}\p{N}][.-])$/u;
@@ -17,11 +17,17 @@ const JOINED_AFTER = /^[.@-]?[\p{L}\p{N}_]/u;
 /**
  * Removes the strings and numbers of a value from a message in which another library or a server repeats them, as Valibot, ArkType
  * and Redis do. Text that only happens to equal the value stays: a gap there would garble the message, and give the value away.
+ *
+ * @param surroundings the whole input that the value is a part of. Its unmistakable parts are removed too, also in another case
  */
-export function redact(message: string, value: unknown): string {
+export function redact(message: string, value: unknown, surroundings?: unknown): string {
   const text = message.slice(0, MAX_MESSAGE_CHARS);
   const isHidden = new Uint8Array(text.length);
   for (const form of formsOf(value)) markRepetitions(text, form, isHidden);
+  for (const form of formsOf(surroundings))
+    if (form.length >= PREFIX_CHARS && !PROSE.test(form))
+      for (const cased of new Set([form, form.toLowerCase(), form.toUpperCase()]))
+        markRepetitions(text, cased, isHidden);
   let result = "";
   for (let index = 0; index < text.length; index += 1) {
     if (isHidden[index] === 0) result += text[index];

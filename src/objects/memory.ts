@@ -74,6 +74,7 @@ export class ObjectMemory {
 
   constructor(budget: ByteBudget, clock: Clock, counts: ObjectCounts) {
     this.#budget = budget;
+    budget.evictableBytes = () => this.#recent.bytes + this.#spared.bytes;
     this.#clock = clock;
     this.#counts = counts;
   }
@@ -113,6 +114,7 @@ export class ObjectMemory {
   add(bytes: number): void {
     this.#budget.take(bytes);
     if (this.#waitingStarts.length > 0 || this.#paused.size > 0 || this.#mustEvict) this.#passSoon();
+    else if (this.#hasGrown) this.#retryLater();
   }
 
   hasRoomFor(start: ObjectStart): boolean {
@@ -194,8 +196,16 @@ export class ObjectMemory {
       this.#stalledRetries = 0;
       for (const { resolve } of this.#waitingStarts.splice(0)) resolve(true);
     }
-    if (this.#mustEvict || this.#waitingStarts.length > 0)
-      this.#cancelRetry ??= this.#clock.after(RETRY_MS, () => this.#retry());
+    if (this.#mustEvict || this.#waitingStarts.length > 0 || this.#hasGrown) this.#retryLater();
+  }
+
+  /** True if evictable objects exceed a default's share. Other code may then make memory short while no object changes. */
+  get #hasGrown(): boolean {
+    return this.#budget.used > this.#budget.bytes && this.#recent.bytes + this.#spared.bytes > 0;
+  }
+
+  #retryLater(): void {
+    this.#cancelRetry ??= this.#clock.after(RETRY_MS, () => this.#retry());
   }
 
   #evict(list: LruList<Evictable>, isNeeded: () => boolean): void {

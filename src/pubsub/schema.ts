@@ -175,7 +175,11 @@ export function readIssue(
 ): { readonly keys: readonly PropertyKey[]; readonly expected: string; readonly original: string } {
   const keys = keysIn(issue?.path);
   const original = typeof issue?.message === "string" ? issue.message : "no reason given";
-  return { keys, original, expected: redact(original, [valueAtPath(input, keys), ...valuesIn(issue)]) };
+  return {
+    keys,
+    original,
+    expected: redact(original, [valueAtPath(input, keys), ...valuesIn(issue)], input),
+  };
 }
 
 /**

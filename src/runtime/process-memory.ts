@@ -3,6 +3,7 @@ import { freemem, totalmem } from "node:os";
 import { getHeapSpaceStatistics, getHeapStatistics, type HeapInfo } from "node:v8";
 import { resourceLimits } from "node:worker_threads";
 import { monotonicNow } from "../kernel/clock.ts";
+import { sumOf } from "../kernel/gauges.ts";
 import type { MemorySource, MemoryUse } from "../kernel/memory-gauge.ts";
 import { realClock } from "./real-clock.ts";
 
@@ -69,9 +70,14 @@ export class ProcessMemory implements MemorySource {
 export function containerBytes(limitBytes: number, files = CGROUP_FILES): number {
   for (const file of files) {
     try {
-      const bytes = Number(/^(?:anon|total_rss) (\d+)$/m.exec(readFileSync(file, "latin1"))?.[1]);
+      // Files on a volume in memory count as `shmem`, and cannot be given up.
+      const lines = [
+        ...readFileSync(file, "latin1").matchAll(/^(anon|shmem|total_rss|total_shmem) (\d+)$/gm),
+      ];
+      const isVersion1 = lines.some(([, name]) => name === "total_rss");
+      const bytes = sumOf(lines, ([, name, value]) => (isVersion1 && name === "shmem" ? 0 : Number(value)));
       // Outside a container, as in a service with a memory limit, the file describes the whole machine.
-      if (bytes <= limitBytes) return bytes;
+      if (bytes > 0 && bytes <= limitBytes) return bytes;
     } catch {
       // The file is that of the other version, or may not be read.
     }

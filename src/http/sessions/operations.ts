@@ -86,7 +86,7 @@ export class Operations {
 
   /** Unregisters a name, regardless of which process holds it. */
   async evict(scope: string, name: string): Promise<void> {
-    const { names } = this.scope(scope);
+    const { names } = this.#usableScope(scope);
     if (!(await this.#withWaitLimit(() => names.unregister(name)))) throw new NoSuchNameError(name);
   }
 

@@ -81,12 +81,14 @@ export class StartingObject implements WaitGraphNode {
 
   /**
    * True if a stopping object may be waiting for this start. A call through `node.object()` does not tell who makes it. Such calls
-   * borrow only while no object of their own type is stopping, or slow stops could make the debt grow without end.
+   * borrow early only while no object of their own type is stopping, or slow stops would make the debt grow quickly. Otherwise they
+   * borrow as a last resort, just before they would be refused.
    */
   mayBorrow(isTypeStopping: boolean): boolean {
     if (this.turns.some(isForOnStop)) return true;
     this.#fullSinceMs ??= this.#nowMs;
-    return !isTypeStopping && this.#nowMs - this.#fullSinceMs >= BORROW_AFTER_MS;
+    if (this.#nowMs - this.#fullSinceMs < BORROW_AFTER_MS) return false;
+    return !isTypeStopping || this.#nextExpiryMs - this.#nowMs < BORROW_AFTER_MS;
   }
 
   /** Records which hook of the definition the start is waiting for, now that the store has replied. */

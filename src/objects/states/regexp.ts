@@ -6,7 +6,8 @@ import type { StepCounter, Steps } from "./steps.ts";
 /** Costs are in parts of a value. A character costs one. */
 const MAX_PARSE_COST = 262_144;
 const UNICODE_SET_COST = 2_048;
-const UNICODE_SET = /\\[pPwW]|\[/;
+/** Classes are costly only if V8 has to add the other case of each character. */
+const UNICODE_SET = { exact: /\\[pP]/, ignoringCase: /\\[pPwW]|\[/ } as const;
 
 /**
  * Returns the source and flags to store, or undefined if they are invalid. Of a pattern that is too costly to parse, only the
@@ -17,9 +18,8 @@ export function* checkRegExp(
   flags: string,
   steps: StepCounter,
 ): Steps<readonly [source: string, flags: string] | undefined> {
-  const sets = /[uv]/.test(flags)
-    ? source.split(UNICODE_SET, MAX_PARSE_COST / UNICODE_SET_COST + 1).length - 1
-    : 0;
+  const set = flags.includes("i") ? UNICODE_SET.ignoringCase : UNICODE_SET.exact;
+  const sets = /[uv]/.test(flags) ? source.split(set, MAX_PARSE_COST / UNICODE_SET_COST + 1).length - 1 : 0;
   const cost = source.length + sets * UNICODE_SET_COST;
   if (steps.isDue(cost)) yield;
   let parsed: RegExp;

@@ -100,7 +100,7 @@ test.each([
 });
 
 test.each([
-  ["anon 1000\nfile 9000\ninactive_anon 5\n", 1_000],
+  ["anon 900\nshmem 100\nfile 9000\ninactive_anon 5\n", 1_000],
   ["cache 9000\nrss 7\ntotal_rss 2000\ntotal_rss_huge 0\n", 2_000],
 ])("a container's use is read from %j, without its file cache", (text, bytes) => {
   const folder = mkdtempSync(join(tmpdir(), "cgroup-"));
@@ -249,6 +249,19 @@ test("by default, idle objects are evicted only while memory is short", async ()
   expect(node.stats().objects).toMatchObject({ active: 100, evictions: 0 });
   memory.collect(0.1, 0.8);
   await shells.until(node.object(Note, "next").write());
+  expect(node.stats().objects.evictions).toBeGreaterThan(50);
+});
+
+test("idle objects take nothing from the mailboxes' default, and go when other code needs the memory", async () => {
+  const { memory, node, shells } = await start("objectBytes", {}, "inboundBytes");
+  node.host(Note, { store: memoryObjects() });
+  for (let key = 0; key < 100; key += 1) await shells.until(node.object(Note, `${key}`).write());
+  await shells.run(100);
+  memory.collect(0.8);
+  const stuck = node.spawn(() => NEVER);
+  for (let sent = 0; sent < 12; sent += 1) node.send(stuck, TEXT);
+  expect(node.stats().messages.mailboxFull).toBe(0);
+  await shells.run(100);
   expect(node.stats().objects.evictions).toBeGreaterThan(50);
 });
 

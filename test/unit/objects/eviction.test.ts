@@ -112,6 +112,26 @@ test.each(["self", "node"])(
   },
 );
 
+test("evicted objects can call their own type from onStop, through node.object()", async () => {
+  const { node, shells, store } = await start();
+  const results: unknown[] = [];
+  const Folder = defineObject("folder", {
+    state: (key) => ({ page: `${key}`.startsWith("parent") ? "" : PAGE, count: 0 }),
+    calls: { add: (self) => ++self.state.count },
+    async onStop(self): Promise<void> {
+      if (self.state.page !== "") results.push(await addToParent(`${self.key}`).catch((error) => error.code));
+    },
+  });
+  const addToParent = (key: string): Promise<number> => node.object(Folder, `parent of ${key}`).add();
+  node.host(Folder, { store });
+  for (const round of upTo(4)) {
+    await shells.until(Promise.all(upTo(12).map((key) => node.object(Folder, `${round} ${key}`).add())));
+    await shells.run(6_000);
+  }
+  expect(results.length).toBeGreaterThan(25);
+  expect(new Set(results)).toEqual(new Set([1]));
+});
+
 test("a start waits for a slow onStop to free memory, and the limit holds meanwhile", async () => {
   const { node, shells, store } = await start();
   const Session = defineObject("session", {

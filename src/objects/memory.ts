@@ -28,8 +28,6 @@ const FIXED_SHARE = {
 const EVICTIONS_PER_PASS = 128;
 /** While objects have to be evicted or starts are waiting, a pass comes at least this often. */
 const RETRY_MS = 50;
-/** After this many retries in which no other object could go, objects with names or groups are evicted for waiting starts. */
-const MAX_STALLED_RETRIES = 20;
 
 /** An object with a store. */
 export interface Evictable extends LruEntry<Evictable> {
@@ -47,6 +45,8 @@ export interface ObjectStart {
    * hold their memory until it returns.
    */
   mayBorrow(): boolean;
+  /** True if a caller is about to be refused. */
+  isUrgent(): boolean;
 }
 
 interface WaitingStart {
@@ -66,7 +66,7 @@ export class ObjectMemory {
   readonly #recent = new LruList<Evictable>();
   /** Objects that were due for eviction, but have names or groups. They go last. */
   readonly #spared = new LruList<Evictable>();
-  #stalledRetries = 0;
+  #hasUrgentStart = false;
   #waitingStarts: WaitingStart[] = [];
   readonly #paused = new Set<() => void>();
   #isPassDue = false;
@@ -168,10 +168,11 @@ export class ObjectMemory {
     );
   }
 
-  /** True if evicting all other objects would not be enough, or if they stay busy while starts are waiting. */
+  /** True if evicting all other objects would not be enough, or if they stay busy and a call would fail for it. */
   get #mustEvictSpared(): boolean {
     if (this.#exceeds(this.stoppingBytes + this.#recent.bytes, SHARE.evict)) return true;
-    return this.#stalledRetries >= MAX_STALLED_RETRIES && this.#exceeds(this.stoppingBytes, 1);
+    const wouldHelp = !this.#exceeds(this.stoppingBytes + this.#spared.bytes, 1);
+    return this.#hasUrgentStart && wouldHelp && this.#exceeds(this.stoppingBytes, 1);
   }
 
   #passSoon(): void {
@@ -193,7 +194,7 @@ export class ObjectMemory {
       resume();
     }
     if (!this.#exceeds(0, 1)) {
-      this.#stalledRetries = 0;
+      this.#hasUrgentStart = false;
       for (const { resolve } of this.#waitingStarts.splice(0)) resolve(true);
     }
     if (this.#mustEvict || this.#waitingStarts.length > 0 || this.#hasGrown) this.#retryLater();
@@ -228,14 +229,13 @@ export class ObjectMemory {
 
   #retry(): void {
     this.#cancelRetry = undefined;
-    const isStalled = this.#waitingStarts.length > 0 && this.stoppingBytes + this.unsavedBytes === 0;
-    this.#stalledRetries = isStalled ? this.#stalledRetries + 1 : 0;
     // Only here, and not in every pass, because thousands of starts may be waiting.
     for (const waiting of this.#waitingStarts.splice(0)) {
       if (!waiting.start.isAwaited()) waiting.resolve(false);
       else if (this.hasRoomFor(waiting.start)) waiting.resolve(true);
       else this.#waitingStarts.push(waiting);
     }
+    this.#hasUrgentStart = this.#waitingStarts.some(({ start }) => start.isUrgent());
     this.#pass();
   }
 }

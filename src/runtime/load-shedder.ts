@@ -6,8 +6,8 @@ const WINDOW_MS = 100;
 const MIN_SAMPLES = 8;
 /** A queue shorter than this accepts every call, because it would otherwise run empty between two arrivals. */
 const MIN_QUEUE = 4;
-/** A caller that gives up with less than this fraction of its timeout left has timed out: the two nodes' clocks differ slightly. */
-const TIMED_OUT_FRACTION = 0.01;
+/** The weight that the mean time per item keeps after each window. */
+const MEAN_DECAY = 0.9;
 
 /**
  * Refuses calls that an overloaded queue would answer too late, so that its time goes to calls that can still be answered.
@@ -24,6 +24,9 @@ export class LoadShedder {
   /** The time per item in the last two windows. The smaller value is used, so that one slow item has no effect. */
   #lastMs = 0;
   #previousMs = 0;
+  /** Decaying sums over many windows. Their quotient includes the rare slow items, which decide how long a full queue takes. */
+  #sumMs = 0;
+  #sumItems = 0;
   /** Undefined if the queue has run empty. The next item then starts a new window. */
   #windowStartMs: number | undefined;
   #windowItems = 0;
@@ -48,6 +51,8 @@ export class LoadShedder {
     if (elapsedMs < WINDOW_MS || this.#windowItems < parallel) return;
     this.#previousMs = this.#lastMs;
     this.#lastMs = elapsedMs / this.#windowItems;
+    this.#sumMs = this.#sumMs * MEAN_DECAY + elapsedMs;
+    this.#sumItems = this.#sumItems * MEAN_DECAY + this.#windowItems;
     this.#windowStartMs = nowMs;
     this.#windowItems = 0;
   }
@@ -62,6 +67,8 @@ export class LoadShedder {
     if (this.isOverloadedAt(nowMs)) return;
     this.#lastMs = 0;
     this.#previousMs = 0;
+    this.#sumMs = 0;
+    this.#sumItems = 0;
   }
 
   /** Records that an item has to wait in a queue that was empty. */
@@ -75,8 +82,9 @@ export class LoadShedder {
     // Accept a burst into an empty queue: the estimate comes from earlier items, which may have been slower.
     const hasBacklog = calls + others >= MIN_QUEUE && nowMs - this.#busySinceMs >= WINDOW_MS;
     if (hasBacklog && this.#missed.isSustained(call.timeoutMs, nowMs)) {
-      const callsMs = Math.min(this.waitMs(calls), Math.max(0, this.#lastExpiryMs - nowMs));
-      if (this.waitMs(others) + callsMs > (call.expiresAtMs - nowMs) / 2) {
+      const itemMs = this.#sumMs / Math.max(1, this.#sumItems);
+      const callsMs = Math.min(calls * itemMs, Math.max(0, this.#lastExpiryMs - nowMs));
+      if (others * itemMs + callsMs > (call.expiresAtMs - nowMs) / 2) {
         this.#missed.record(call, nowMs);
         return false;
       }
@@ -120,9 +128,12 @@ export class LoadShedder {
     return true;
   }
 
-  /** Records that the caller of a queued call gave up. This indicates overload only if it happened at the call's timeout. */
+  /**
+   * Records that the caller of a queued call gave up. After half its timeout that counts as a timeout, because callers often set their
+   * real deadline with a signal. Earlier, it is more likely that they have lost interest.
+   */
   expired(call: CallDeadline, nowMs: number): void {
-    if (call.expiresAtMs - nowMs < call.timeoutMs * TIMED_OUT_FRACTION) this.#missed.record(call, nowMs);
+    if (call.expiresAtMs - nowMs < call.timeoutMs / 2) this.#missed.record(call, nowMs);
   }
 
   /** True if the queue is overloaded for any calls. */

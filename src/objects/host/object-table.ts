@@ -171,6 +171,7 @@ export class ObjectTable {
     const { store } = this.#host;
     const isMoving = why === "drained" || (why === "moved" && this.#host.isClosing(id.shard));
     const retained = store === undefined ? (isMoving && saver.latest) || undefined : saver.saved;
+    this.#loader?.noteStopped(retained?.state.length ?? 0);
     // Keep the state for the shard's next owner, or for the next activation on this node.
     if (store === undefined && retained !== undefined) this.receiveState(id, retained);
     // Skip entries that are not awaited, such as an alarm's. The object would not start for them, and would refuse the calls
@@ -431,6 +432,7 @@ export class ObjectTable {
         span: this.#host.observer.startLoad(id),
         isAwaited: () => starting.turns.some((request) => request.isAwaited()),
         mayBorrow: () => starting.mayBorrow(this.#stopping > 0),
+        isUrgent: () => starting.isUrgent,
         onFull: (isFull) => {
           starting.noRoom = isFull ? this.#host.cluster.memory.refusal : undefined;
         },

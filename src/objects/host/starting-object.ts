@@ -21,6 +21,8 @@ const REPLY_MARGIN_SHARE = 0.2;
 
 /** After waiting for memory this long, a start may be one that an `onStop` needs without saying so. */
 const BORROW_AFTER_MS = 250;
+/** The time that a start needs after it has found room. */
+const URGENT_MS = 500;
 
 /** Returns the latest time to reply to a caller that times out at `expiresAtMs`, on the monotonic clock. */
 export function replyDeadline(expiresAtMs: number, nowMs: number): number {
@@ -88,7 +90,12 @@ export class StartingObject implements WaitGraphNode {
     if (this.turns.some(isForOnStop)) return true;
     this.#fullSinceMs ??= this.#nowMs;
     if (this.#nowMs - this.#fullSinceMs < BORROW_AFTER_MS) return false;
-    return !isTypeStopping || this.#nextExpiryMs - this.#nowMs < BORROW_AFTER_MS;
+    return !isTypeStopping || this.isUrgent;
+  }
+
+  /** True if a waiting call is about to be refused. */
+  get isUrgent(): boolean {
+    return this.#nextExpiryMs - this.#nowMs < URGENT_MS;
   }
 
   /** Records which hook of the definition the start is waiting for, now that the store has replied. */

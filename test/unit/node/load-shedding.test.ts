@@ -9,14 +9,15 @@ import { useShortStacks } from "../short-stacks.ts";
 useShortStacks();
 
 type Job = (number: number) => unknown;
-type Call = (number: number, timeoutMs: number) => Promise<unknown>;
+type Call = (number: number, timeoutMs: number, signal?: AbortSignal) => Promise<unknown>;
 type Callee = (server: ClusterNode, client: ClusterNode, job: Job) => Call;
 
 const processes =
   (count: number, concurrency = 1): Callee =>
   (server, client, job) => {
     const pids = Array.from({ length: count }, () => server.spawn(job, { concurrency }).pid);
-    return (number, timeoutMs) => client.call(pids[number % count] as never, number, { timeoutMs });
+    return (number, timeoutMs, signal) =>
+      client.call(pids[number % count] as never, number, { timeoutMs, signal });
   };
 
 const objects =
@@ -28,7 +29,8 @@ const objects =
       reads: { read: (_state, number: number) => job(number) },
     });
     server.host(type);
-    return (number, timeoutMs) => client.object(type, `${number % count}`, { timeoutMs })[method](number);
+    return (number, timeoutMs, signal) =>
+      client.object(type, `${number % count}`, { timeoutMs, signal })[method](number);
   };
 
 async function setUp(callee: Callee, costMs: (number: number) => number, usesCpu = false) {
@@ -46,11 +48,11 @@ async function setUp(callee: Callee, costMs: (number: number) => number, usesCpu
   const nowMs = () => shells.clock.now().monotonicMs;
   const startMs = nowMs();
   let sent = 0;
-  const send = (count: number, timeoutMs: number): Promise<unknown> =>
+  const send = (count: number, timeoutMs: number, signal?: AbortSignal): Promise<unknown> =>
     Promise.all(
       Array.from({ length: count }, async () => {
         const [number, sentMs] = [sent++, nowMs()];
-        const error = await call(number, timeoutMs).then(
+        const error = await call(number, timeoutMs, signal).then(
           () => undefined,
           (thrown: unknown) => thrown,
         );
@@ -107,6 +109,32 @@ describe.each([
     await shells.run(1_000);
     expect(ended.filter(({ error }) => error === undefined)).toHaveLength(124);
     expect(begun).toHaveLength(125);
+  });
+
+  test("keeps answering callers that give up by a signal, before their timeout", async () => {
+    const { ended, send, shells } = await setUp(callee, () => 40);
+    for (let tick = 0; tick < 150; tick += 1) {
+      const controller = new AbortController();
+      shells.clock.after(700, () => controller.abort());
+      void send(3, 1_000, controller.signal);
+      await shells.run(40);
+    }
+    const answered = ended.filter(({ atMs, error }) => atMs >= 4_000 && error === undefined);
+    expect(answered.length).toBeGreaterThan(45);
+    await shells.run(1_000);
+  });
+
+  test("answers rare slow calls in time during an overload", async () => {
+    // Every twentieth call that runs takes 300 ms.
+    let runs = 0;
+    const { begun, ended, send, shells } = await setUp(callee, () => (++runs % 20 === 0 ? 300 : 5));
+    for (let tick = 0; tick < 200; tick += 1) {
+      void send(6, 1_000);
+      await shells.run(40);
+    }
+    await shells.run(1_500);
+    const steady = new Set(begun.slice(200));
+    expect(ended.filter(({ error, number }) => steady.has(number) && error !== undefined)).toEqual([]);
   });
 
   test("refuses no patient call while impatient ones time out", async () => {

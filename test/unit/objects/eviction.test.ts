@@ -76,7 +76,7 @@ describe("objects with names or groups", () => {
       await shells.run(10);
     }
     const edited = node.object(Doc, "new").edit();
-    await shells.run(500);
+    await shells.run(3_500);
     expect(stopped).toEqual([]);
     await shells.until(edited);
     expect(stopped).toEqual(["0"]);

@@ -89,6 +89,12 @@ test("the least recently used objects are evicted, and start again with their st
   expect(stats().bytes).toBe(0);
 });
 
+test("small objects are soon loaded many at a time", async () => {
+  const { loads, shells, stored } = await start();
+  await shells.until(Promise.all(upTo(40).map((key) => stored(key).size())));
+  expect(loads.most).toBeGreaterThan(10);
+});
+
 test("a burst of large objects is loaded a few at a time, and all are served", async () => {
   const { loads, shells, stored } = await start();
   for (const key of upTo(40)) await shells.until(stored(key).fill(100_000));

@@ -9,8 +9,8 @@ import { readClaim } from "../../stores/client/replies.ts";
 import { readTimeoutMs, sendInSpan } from "../../stores/client/send-to-store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 
-/** Assumed size of a state until the first one has been loaded. */
-const FIRST_ESTIMATE_BYTES = 1_048_576;
+/** Assumed size of a state before any has been loaded, and the factor by which that guess shrinks with each load. */
+const GUESS = { bytes: 1_048_576, decay: 0.7 } as const;
 /** Factor by which the size estimate shrinks with each load of a smaller state. */
 const DECAY = 0.95;
 /** Retry backoff for failed loads. */
@@ -24,8 +24,9 @@ interface LoadCallbacks {
   /** The span of the load, which the loader ends. */
   readonly span?: Span | undefined;
   isAwaited(): boolean;
-  /** See `ObjectStart`. Default: never. */
+  /** See `ObjectStart` for these two. Default: never. */
   readonly mayBorrow?: () => boolean;
+  readonly isUrgent?: () => boolean;
   /** Called when a wait for memory begins, and when it ends with room. */
   readonly onFull?: (isFull: boolean) => void;
   /** Called when an attempt fails. A retry may follow. */
@@ -37,7 +38,8 @@ export class Loader {
   readonly #cluster: Cluster;
   readonly #client: StoreClient;
   /** Expected size of the next state, estimated from recent loads. The real size is known only after the load. */
-  #estimateBytes = FIRST_ESTIMATE_BYTES;
+  #estimateBytes = 0;
+  #guessBytes: number = GUESS.bytes;
   /** Load timeouts by object key. Kept between calls, because a load may take longer than any one caller waits. */
   readonly #timeouts = new Map<string, number>();
 
@@ -72,13 +74,13 @@ export class Loader {
   async #load(
     id: ObjectId,
     token: bigint | undefined,
-    { isAwaited, mayBorrow = () => false, onFailed, onFull, span }: LoadCallbacks,
+    { isAwaited, isUrgent = () => false, mayBorrow = () => false, onFailed, onFull, span }: LoadCallbacks,
   ): Promise<Claimed | undefined> {
     const { clock, logger, memory } = this.#cluster;
     const client = this.#client;
     const text = textOfKey(id.key);
     const late = new LateReply<Claimed | "superseded">();
-    const start = { isAwaited, mayBorrow };
+    const start = { isAwaited, isUrgent, mayBorrow };
     let sent = 0;
     let failures = 0;
     while (isAwaited()) {
@@ -92,7 +94,7 @@ export class Loader {
         isRetry: failures > 0 || timeouts > 0,
         // The object may have moved while the load was queued. Sending the claim then would take it from its new owner.
         isWanted: () => late.reply === undefined && memory.hasRoomFor(start) && isAwaited(),
-        bytes: () => Math.ceil(this.#estimateBytes),
+        bytes: () => Math.ceil(Math.max(this.#estimateBytes, this.#guessBytes)),
         timeoutMs: () => readTimeoutMs(timeouts),
         send: (request) => {
           sent += 1;
@@ -123,8 +125,14 @@ export class Loader {
     return undefined;
   }
 
+  /** Records the size of an object that has stopped. It may have grown since its load, and may be loaded again. */
+  noteStopped(bytes: number): void {
+    this.#estimateBytes = Math.max(this.#estimateBytes, bytes);
+  }
+
   #read(reply: unknown): Claimed | "superseded" {
     const claimed = readClaim(reply);
+    this.#guessBytes *= GUESS.decay;
     if (claimed !== "superseded")
       this.#estimateBytes = Math.max(claimed.record?.state.length ?? 0, this.#estimateBytes * DECAY);
     return claimed;

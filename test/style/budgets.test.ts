@@ -21,7 +21,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/machine": 1_900,
   "src/monitor": 3_000,
   "src/node": 8_800,
-  "src/objects": 18_000,
+  "src/objects": 18_100,
   "src/otel": 300,
   "src/pubsub": 600,
   "src/replication": 900,

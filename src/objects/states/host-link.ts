@@ -144,7 +144,8 @@ export class HostLink {
       const usable = hosts.filter(
         (host) => stateVersionOf(host) !== undefined && this.#cluster.isUp(host.node),
       );
-      return usable.map(({ pid }) => pid).sort()[0];
+      const working = usable.filter((host) => hostMetaOf(host)?.awaitsStore !== true);
+      return (working.length > 0 ? working : usable).map(({ pid }) => pid).sort()[0];
     }
     const pid = this.#ownerOf(shard);
     const owner = hosts.find((host) => host.pid === pid);

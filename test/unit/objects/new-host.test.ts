@@ -62,6 +62,15 @@ test.each([
   },
 );
 
+test("states are read by a working host, not by a broken one", async () => {
+  const { added, addToAll, broken, old, shells, store } = await setUp();
+  old.host(Counter, { store });
+  await addToAll(old);
+  added.host(Counter, { store: { ...broken, list: FAULTS.refuses, read: FAULTS.refuses } });
+  await shells.run(100);
+  expect(await shells.until(old.states(Counter).get("key 0"))).toMatchObject({ state: { count: 1 } });
+});
+
 test("a broken host gives up its shards when a healthy one starts at the same time", async () => {
   const { added, addToAll, broken, old, store } = await setUp();
   added.host(Counter, { store: broken, deployment: 1 });

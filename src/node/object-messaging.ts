@@ -18,6 +18,7 @@ const MESSAGE_KEYS = keysOf<ObjectMessage>({ call: true, args: true, id: true })
 const MAX_TYPE_BYTES = 200;
 
 const SEND_FAILED_WARNING = "A one-way message to an object failed.";
+const SEND_LOST_WARNING = "A one-way message to an object got no answer during the drain, and may be lost.";
 
 /** True if the value has the shape of an object address. It does not validate the address. */
 export function isObjectAddress(to: unknown): to is ObjectAddress {
@@ -42,15 +43,15 @@ export class ObjectMessaging {
   send(to: ObjectAddress, message: unknown, options: SendOptions | undefined): void {
     const { core, log } = this.#parts;
     const answer = this.call(to, message, options);
+    this.#objects.onSend(answer);
     answer.catch((error: unknown) => {
-      if (!(error instanceof CallFailedError)) {
-        core.counts.messages.undelivered += 1;
-        return;
-      }
-      core.counts.messages.handlerErrors += 1;
+      const hasRun = error instanceof CallFailedError;
+      core.counts.messages[hasRun ? "handlerErrors" : "undelivered"] += 1;
+      // The counts of a draining node are gone before anyone reads them.
+      if (!hasRun && !core.drainDeadline.isSet) return;
       log.warn(
         { object: to.object, key: to.key, error: messageOf(error) },
-        SEND_FAILED_WARNING,
+        hasRun ? SEND_FAILED_WARNING : SEND_LOST_WARNING,
         spanOf(answer),
       );
     });

@@ -231,6 +231,11 @@ export class Objects {
     return undefined;
   };
 
+  /** Lets leaving hosts wait for a one-way message to an object, which their `onStop` may have sent. */
+  onSend(answer: Promise<unknown>): void {
+    for (const host of this.#hosts.values()) host.onSend(answer);
+  }
+
   /** During a drain, resolves when every host has stopped taking new shards. */
   waitForFinalStops(): Promise<unknown> {
     return Promise.all([...this.#hosts.values()].map((host) => host.finalStops));

@@ -16,6 +16,8 @@ const TOGETHER_MS = 250;
  * that trickle in would use them all up.
  */
 const LAST_ROUNDS = 8;
+/** How long a host waits for the messages that its `onStop` hooks sent. Their target may hold them back for `STOP_PAUSE_MS`. */
+const SENDS_MS = 2 * STOP_PAUSE_MS;
 /** How often a leaving host checks its stage and that of others, and how many shards it stops in one turn of the event loop. */
 const POLL_MS = 20;
 const SHARDS_PER_TURN = 16;
@@ -43,6 +45,8 @@ export class Departure {
   readonly #membership: Membership;
   readonly #pid: Pid;
   readonly #beganAtMs: number;
+  /** Unanswered messages to objects that this host's `onStop` hooks may have sent. They count as part of the hooks. */
+  readonly #sends = new Set<Promise<unknown>>();
   #groups: readonly string[] | undefined;
   /** Set while a last host stops its objects: the number of rounds started, and whether one is running. */
   #finalStop: { rounds: number; isRunning: boolean } | undefined;
@@ -92,6 +96,23 @@ export class Departure {
     this.#stopsSinceMs = this.#elapsedMs;
   }
 
+  /** Notes a one-way message from this node to an object. Nothing tells whether an `onStop` sent it, except that one is running. */
+  onSend(answer: Promise<unknown>): void {
+    const { hasObjectsToStop, hasOnStop } = this.#host;
+    if (this.#stopsSinceMs === undefined || !hasOnStop || !hasObjectsToStop) return;
+    const forget = (): boolean => this.#sends.delete(answer);
+    this.#sends.add(answer);
+    answer.then(forget, forget);
+  }
+
+  /** Resolves when the messages that `onStop` hooks have sent so far are answered, or have taken too long. */
+  async finishSends(): Promise<void> {
+    const sends = [...this.#sends];
+    if (sends.length === 0) return;
+    await this.#host.cluster.drainDeadline.wait("stopCallbacks", SENDS_MS, Promise.allSettled(sends));
+    for (const send of sends) this.#sends.delete(send);
+  }
+
   /** Tells the other hosts what this one is waiting for. */
   publishStage(): void {
     this.#membership.setLeaving(this.#stage, this.#onStopStage);
@@ -109,12 +130,13 @@ export class Departure {
     if (last?.isRunning === true) return "stopping";
     if (last !== undefined) return last.rounds < LAST_ROUNDS && hasObjectsToStop ? "waiting" : "idle";
     if (cluster.isFinishingWork()) return "working";
-    return hasObjectsToStop ? "stopping" : "idle";
+    return hasObjectsToStop || this.#sends.size > 0 ? "stopping" : "idle";
   }
 
   get #onStopStage(): OnStopStage | undefined {
     const { hasObjectsToStop, hasOnStop } = this.#host;
-    if (this.#stopsSinceMs === undefined || !hasOnStop || !hasObjectsToStop) return undefined;
+    if (this.#stopsSinceMs === undefined || !hasOnStop) return undefined;
+    if (!hasObjectsToStop && this.#sends.size === 0) return undefined;
     // Each slow round lets calls in that can cause another, so steady calls would use up all rounds.
     return this.#isSlow && this.#slowRounds + 1 < STOP_ROUNDS ? "slow" : "running";
   }
@@ -220,6 +242,7 @@ export class Departure {
       if (index % SHARDS_PER_TURN === 0) await new Promise<void>((done) => cluster.clock.endOfTurn(done));
     }
     await Promise.all(stopped);
+    await this.finishSends();
   }
 }
 

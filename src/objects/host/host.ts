@@ -238,6 +238,10 @@ export class TypeHost
     this.#warn("The alarms of objects could not be read from their store. The read will be retried.", error);
   }
 
+  onSend(answer: Promise<unknown>): void {
+    this.#departure?.onSend(answer);
+  }
+
   tokenOf(shard: number): bigint | undefined {
     return this.#ownership.tokenOf(shard);
   }
@@ -464,6 +468,7 @@ export class TypeHost
     // The next owners can then queue for the shards.
     await this.#departure.notifyPeers();
     await this.#ownership.leave("drained");
+    await this.#departure.finishSends();
     if (this.#process.signal.aborted) return;
     this.#membership.leave();
     const propagated = async (): Promise<void> => this.cluster.settled().catch(() => undefined);

@@ -140,3 +140,49 @@ test.each([
     await expect(shells.until(drained, rounds * stopMs + 400)).resolves.toBeUndefined();
   },
 );
+
+test.each([
+  { hosts: 1, hasSuccessor: false },
+  { hosts: 3, hasSuccessor: false },
+  { hosts: 2, hasSuccessor: true },
+])("messages that onStop sends reach hosts that drain too (%o)", async ({ hasSuccessor, hosts }) => {
+  const { shells, start } = setUp("sends");
+  const store = memoryObjects();
+  const Total = defineObject("total", {
+    state: () => 0,
+    calls: { add: (self, amount: number) => (self.state += amount) },
+    onStop: () => undefined,
+  });
+  const later = await start("later");
+  const nodes: ClusterNode[] = [];
+  while (nodes.length < hosts) nodes.push(await start(`n${nodes.length}`));
+  for (const node of nodes) {
+    const onStop = async (): Promise<void> => {
+      // With a successor, these hooks start at once, while the last hosts of the total still serve all calls.
+      if (hasSuccessor) await pause(shells.clock, 400);
+      node.send({ object: "total", key: "all" }, { call: "add", args: [1] });
+    };
+    node.host(Total, { store });
+    node.host(defineObject("adder", { ...Adder.definition, onStop }), { store });
+  }
+  await shells.run(100);
+  await shells.until(
+    Promise.all(Array.from({ length: KEYS }, (_, key) => later.object(Adder, `${key}`).add(1))),
+  );
+  if (hasSuccessor) later.host(Adder, { store });
+  await shells.until(Promise.all(nodes.map((node) => node.drain())), 2_000);
+  later.host(Total, { store });
+  expect(await shells.until(later.object(Total, "all").add(0))).toBe(KEYS);
+  expect(shells.log.filter(({ level }) => level !== "debug")).toEqual([]);
+});
+
+test("a message of onStop that no host takes delays the drain by at most 2 s, and is logged", async () => {
+  const { shells, start } = setUp("lost send");
+  const node = await start("host");
+  const onStop = (): void => node.send({ object: "unhosted", key: "all" }, { call: "add" });
+  node.host(defineObject("adder", { ...Adder.definition, onStop }));
+  await shells.until(node.object(Adder, "a").add(1));
+  await shells.until(node.drain(), 2_400);
+  await shells.run(1);
+  expect(JSON.stringify(shells.log)).toContain("may be lost");
+});

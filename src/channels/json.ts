@@ -1,4 +1,6 @@
+import { showValue } from "../kernel/describe.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
+import { formatPath, showPath } from "../pubsub/schema.ts";
 
 const PLAIN_JSON = "plain JSON: null, a boolean, a finite number, a string, an array or a plain object";
 /** Also ends the search in a value that contains itself. */
@@ -16,16 +18,13 @@ export function toJson(value: unknown, path: string): string {
   if (found === undefined) return JSON.stringify(value);
   if (found.keys.length >= MAX_DEPTH)
     throw new InvalidArgumentError(path, value, `nested at most ${MAX_DEPTH} levels deep`);
-  const keys = found.keys.reverse().map((key) => (typeof key === "number" ? `[${key}]` : `.${key}`));
-  const where = path + keys.join("");
+  const keys = found.keys.reverse();
+  const where = path + formatPath(keys);
   // As JSON, a date would look like a valid string, and a promise like an empty object.
   const kind = typeof found.part === "object" ? found.part?.constructor?.name : undefined;
-  throw new InvalidArgumentError(
-    where,
-    found.part,
-    PLAIN_JSON,
-    kind && `${where} is a ${kind}. It must be ${PLAIN_JSON}.`,
-  );
+  const what = kind ? `a ${kind}` : showValue(where, found.part);
+  const message = `${path}${showPath(keys)} is ${what}. It must be ${PLAIN_JSON}.`;
+  throw new InvalidArgumentError(where, found.part, PLAIN_JSON, message);
 }
 
 /** Returns the first part that is not plain JSON, with its path from the inside out. */

@@ -1,7 +1,7 @@
 import type { SchemaIssue, SchemaResult, StandardSchema } from "../index.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { isThenable } from "../kernel/user-code.ts";
-import { formatPath, readIssue } from "../pubsub/schema.ts";
+import { formatPath, readIssue, showPath } from "../pubsub/schema.ts";
 
 /** The path has keys of the input, and goes back to the client. */
 const MAX_ISSUE_CHARS = 500;
@@ -35,6 +35,7 @@ function errorOf(issue: SchemaIssue | undefined, value: unknown, root: Root): In
   // The error about an input goes only to the client that sent it, and is not logged.
   const expected = root === "input" ? original : redacted;
   const path = root + formatPath(keys);
-  const message = `${path} is invalid: ${expected}`.slice(0, MAX_ISSUE_CHARS);
+  const place = root === "input" ? path : root + showPath(keys);
+  const message = `${place} is invalid: ${expected}`.slice(0, MAX_ISSUE_CHARS);
   return new InvalidArgumentError(path, value, expected, message);
 }

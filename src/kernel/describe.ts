@@ -1,4 +1,5 @@
 import { quote } from "./quote.ts";
+import { looseFields } from "./unknown-fields.ts";
 
 /* What errors may say about a refused value. Any value may be a secret, unless the place that it was given for is listed here. */
 
@@ -62,4 +63,20 @@ function isSetting(place: string): boolean {
 /** Quotes a value if it is harmless in this place, and describes it otherwise. */
 export function showValue(place: string, value: unknown): string {
   return isHarmless(place, value) ? quote(value) : describeValue(value);
+}
+
+/** Up to four words, as in `createdAt`, `user_id`, `baseURL`, `address2` and `MAX_AGE`, or a small index. */
+const FIELD_NAME =
+  /^[_$]{0,2}(?:\p{Lu}?[\p{Ll}\p{Lo}]{1,15}(?:(?:\p{Lu}|[_ -]\p{L})\p{Ll}{1,14}){0,3}\p{Lu}{0,4}|[A-Z]{1,10}(?:_[A-Z]{1,10}){0,3}|\d)\d{0,2}$/u;
+
+/** Hides a step of a path unless it looks like a field name or an index, because the keys of a record may be tokens. */
+export function showKey<Key>(key: Key): Key | typeof HIDDEN {
+  return typeof key === "string" && !FIELD_NAME.test(key) ? HIDDEN : key;
+}
+
+/** Returns the `message` or `code` of a thrown object, or else its kind. Its other fields may be secrets. Can throw. */
+export function describeThrown(thrown: object): string {
+  const { code, message } = looseFields<"code" | "message">(thrown);
+  if (typeof message === "string" && message !== "") return message;
+  return typeof code === "string" || typeof code === "number" ? String(code) : describeValue(thrown);
 }

@@ -1,6 +1,7 @@
-import { HIDDEN, isHarmless, showValue } from "./describe.ts";
+import { describeThrown, HIDDEN, isHarmless, showValue } from "./describe.ts";
 import type { NodeId, Pid } from "./ids.ts";
 import { quote } from "./quote.ts";
+import { isRecord } from "./unknown-fields.ts";
 
 /**
  * The base of every error this library throws or rejects with. `code` is stable across versions; the message is not.
@@ -315,6 +316,9 @@ export class InvalidArgumentError extends RollcallError {
   ) {
     super(message);
     this.#value = value;
+    // Programs get the exact path. If the message hides one of its keys, loggers must not print it either.
+    if (this.message.includes(HIDDEN) && !this.message.includes(path))
+      Object.defineProperty(this, "path", { enumerable: false });
   }
 
   /** The refused value, or `"(hidden)"` for a setting that may be secret. It is a getter, so that loggers do not print it. */
@@ -417,7 +421,8 @@ export class NotSupportedError extends RollcallError {
 /** Returns a message for any thrown value. Never throws. */
 export function messageOf(error: unknown): string {
   try {
-    return String(error instanceof Error ? error.message || error.name : error);
+    if (error instanceof Error) return String(error.message || error.name);
+    return isRecord(error) ? describeThrown(error) : String(error);
   } catch {
     // Users' code can throw anything, such as an object without a prototype.
     return "a value that cannot be printed";
@@ -425,7 +430,8 @@ export function messageOf(error: unknown): string {
 }
 
 function describeCause(cause: unknown): string {
-  return cause instanceof Error ? cause.message : quote(cause);
+  if (cause instanceof Error) return cause.message;
+  return isRecord(cause) ? messageOf(cause) : quote(cause);
 }
 
 /** Marks the errors of every loaded copy of this package. */

@@ -1,3 +1,4 @@
+import { HIDDEN, showKey, showValue } from "./describe.ts";
 import { InvalidArgumentError, LimitExceededError } from "./errors.ts";
 
 /** Maximum nesting depth of a value, so that traversing it, here or in the receiver's code, cannot overflow the stack. */
@@ -71,9 +72,10 @@ export class ValueWalk {
    * @param found a description, if printing the value would not help
    */
   invalid(value: unknown, expected: string, found?: string): InvalidArgumentError {
-    let path = this.#path;
-    for (let index = 0; index < this.#depth; index += 1) path += formatSegment(this.#segments[index]);
-    const message = found === undefined ? undefined : `${path} is ${found}. It must be ${expected}.`;
+    const steps = this.#segments.slice(0, this.#depth);
+    const path = this.#path + steps.map(formatSegment).join("");
+    const place = this.#path + steps.map(showKey).map(formatSegment).join("");
+    const message = `${place} is ${found ?? showValue(path, value)}. It must be ${expected}.`;
     return new InvalidArgumentError(path, value, expected, message);
   }
 }
@@ -93,5 +95,5 @@ export function formatSegment(step: PathSegment | undefined): string {
   if (step === undefined) return "";
   if (typeof step === "number") return `[${step}]`;
   if (typeof step === "object") return ` ${step.label}`;
-  return /^[A-Za-z_$][\w$]*$/.test(step) ? `.${step}` : `[${JSON.stringify(step)}]`;
+  return step === HIDDEN || /^[A-Za-z_$][\w$]*$/.test(step) ? `.${step}` : `[${JSON.stringify(step)}]`;
 }

@@ -74,8 +74,9 @@ function digestObject(value: object, digest: (part: unknown) => number): number 
 function withArgumentPath(error: InvalidArgumentError, call: string): InvalidArgumentError {
   const [, index = "", rest = ""] = /^args\[(\d+)\](.*)$/s.exec(error.path) ?? [];
   if (index === "") return error;
-  const path = `argument ${Number(index) + 1} of ${call}${rest === "" ? "" : `: ${rest}`}`;
-  return new InvalidArgumentError(path, error.value, error.expected);
+  const root = `argument ${Number(index) + 1} of ${call}${rest === "" ? "" : ": "}`;
+  const message = error.message.replace(`args[${index}]`, () => root);
+  return new InvalidArgumentError(root + rest, error.value, error.expected, message);
 }
 
 function markNotStarted(error: unknown): unknown {

@@ -2,7 +2,7 @@ import { CHECKED } from "../kernel/checked.ts";
 import { describeValue } from "../kernel/describe.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkText } from "../kernel/text.ts";
-import { createValidator, formatPath, type StandardSchema, valueAtPath } from "../pubsub/schema.ts";
+import { createValidator, formatPath, type StandardSchema, showPath, valueAtPath } from "../pubsub/schema.ts";
 import type { AnyObjectType, Calls, ObjectDefinition, ObjectType, Reads, Self } from "./types.ts";
 
 const FIELD_TYPES: Readonly<Record<keyof ObjectDefinition<unknown, Calls<unknown>, Reads<unknown>>, string>> =
@@ -90,7 +90,7 @@ export function checked<S, In, Value, Out, Rest extends unknown[] = []>(
     const { expected, keys } = judgement;
     const part = valueAtPath(input, keys);
     const path = `input${formatPath(keys)}`;
-    const message = `${path} is ${describeValue(part)}. The call's schema does not accept it: ${expected}`;
+    const message = `input${showPath(keys)} is ${describeValue(part)}. The call's schema does not accept it: ${expected}`;
     throw new InvalidArgumentError(path, part, expected, message);
   };
   return validator === undefined ? call : Object.defineProperty(call, CHECKED, { value: true });

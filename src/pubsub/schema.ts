@@ -1,3 +1,4 @@
+import { showKey } from "../kernel/describe.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { redact } from "../kernel/redact.ts";
 import { looseFields } from "../kernel/unknown-fields.ts";
@@ -91,9 +92,14 @@ function schemaPath(messages: TopicSchemas, topic: string): string {
     : `messages[${JSON.stringify(topic)}]`;
 }
 
-/** Formats a path within a message for error messages, such as `.items[0]`. */
+/** Formats a path within a message for the `path` of errors, such as `.items[0]`. */
 export function formatPath(keys: readonly PropertyKey[]): string {
   return keys.map((key) => (typeof key === "number" ? `[${key}]` : `.${String(key)}`)).join("");
+}
+
+/** Formats a path for the text of errors, without keys that may be secrets. */
+export function showPath(keys: readonly PropertyKey[]): string {
+  return formatPath(keys.map(showKey));
 }
 
 export function valueAtPath(message: unknown, keys: readonly PropertyKey[]): unknown {

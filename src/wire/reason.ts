@@ -1,3 +1,4 @@
+import { messageOf } from "../kernel/errors.ts";
 import type { ExitReason, NodeDownCause } from "../kernel/exit-reason.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import { quote } from "../kernel/quote.ts";
@@ -126,10 +127,10 @@ function textOf(part: unknown): string {
   return typeof part === "string" ? part : "";
 }
 
+const MAX_DESCRIPTION_CHARS = 200;
+
 function describe(thrown: unknown): string {
-  try {
-    return quote(thrown);
-  } catch {
-    return "a value that cannot be printed";
-  }
+  return typeof thrown === "object"
+    ? messageOf(thrown).slice(0, MAX_DESCRIPTION_CHARS).toWellFormed()
+    : quote(thrown);
 }

@@ -6,6 +6,7 @@ import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@
 import { stdSerializers } from "pino";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
+import { toJson } from "../../src/channels/json.ts";
 import { validate } from "../../src/channels/schema.ts";
 import { createChannels } from "../../src/channels.ts";
 import { readEnvironment } from "../../src/cli/environment.ts";
@@ -80,6 +81,7 @@ const Account = rollcall.defineObject("account", {
   calls: {
     zod: rollcall.checked(z.object({ password: z.boolean() }) as rollcall.StandardSchema, () => 1),
     echoing: rollcall.checked(echoing, () => 1),
+    record: rollcall.checked(z.record(z.string(), z.object({ expires: z.number() })), () => 1),
     reversing: rollcall.checked(
       z
         .string()
@@ -222,6 +224,66 @@ test.each<Place>([
 ])("%s does not show the data that it refuses", (_, use) =>
   expectNoLeak(use, [...VALUES.filter((value) => !/Login|URL/.test(inspect(value))), PIN]),
 );
+
+const KEYS = [SECRET, `${PIN}`, "swordfish@example.com", `a:${SECRET}.b`, "swordfish".repeat(3)];
+
+test.each<Place>([
+  ["a checked call", (record) => account().record(record)],
+  [
+    "arguments that cannot be encoded",
+    (record) => account().echoing({ [Object.keys(record)[0] ?? ""]: { expires: Symbol() } }),
+  ],
+  [
+    "a state's schema",
+    async (state) => {
+      const schema = z.record(z.string(), z.object({ expires: z.number() }));
+      const set = (self: { state: object }) => void Object.assign(self.state, state);
+      const definition = { state: () => ({}), schema, calls: { set } };
+      const host = served.node.host(rollcall.defineObject("keyed", definition as never));
+      await served.node.call({ object: "keyed", key: "a" }, { call: "set" }).finally(() => host.close());
+    },
+  ],
+  [
+    "a topic's schema",
+    (record) => {
+      const messages = z.record(z.string(), z.object({ expires: z.number() }));
+      return rollcall.createPubSub(served.node, { messages }).broadcast("t", record);
+    },
+  ],
+  ["a value for browsers", (record) => toJson(record, "payload")],
+])("%s hides keys that are not field names", async (_, use) => {
+  for (const key of KEYS) {
+    const refuse = async () => use({ [key]: { expires: new Date(0) } } as never);
+    const error = (await refuse().catch((thrown: unknown) => thrown)) as Error;
+    expect(error.message).toContain("(hidden).expires");
+    expect(printed(JSON.stringify(error) + error.stack)).not.toMatch(LEAK);
+  }
+});
+
+test("an error's path is exact, and its message keeps field names and indexes", () => {
+  const value = { lineItems: [{ user_id: { address2: { [SECRET]: Number.NaN } } }] };
+  const place = "payload.lineItems[0].user_id.address2";
+  const message = expect.stringContaining(`${place}.(hidden) is NaN`);
+  expect(() => toJson(value, "payload")).toThrow(
+    expect.objectContaining({ path: `${place}.${SECRET}`, message }),
+  );
+});
+
+test.each([
+  ["BAD_LOGIN", { code: "BAD_LOGIN", input: { password: SECRET } }],
+  ["No entry.", { message: "No entry.", password: SECRET }],
+  ["an object", { message: { password: SECRET } }],
+  ["an array of 1 item", [SECRET]],
+  ["an instance of Login", VALUES.at(-1)],
+])("spans have only the message, code or kind of a thrown object: %s", async (text, thrown) => {
+  const callee = served.node.spawn(() => Promise.reject(thrown));
+  exporter.reset();
+  await expect(served.node.call(callee, 1)).rejects.toThrow(text);
+  await vi.waitFor(() => expect(exporter.getFinishedSpans()).toHaveLength(2));
+  lines.length = 0;
+  for (const span of exporter.getFinishedSpans()) expect(span.status.message).toContain(text);
+  expect(printed(undefined)).not.toMatch(LEAK);
+});
 
 test("the HTTP service does not repeat a body that it refuses", async () => {
   const start = '{"to":{"object":"account","key":"a"},"message":';

@@ -16,7 +16,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/global": 5_100,
   "src/groups": 900,
   "src/http": 12_200,
-  "src/kernel": 3_900,
+  "src/kernel": 4_000,
   "src/lease": 7_600,
   "src/machine": 1_900,
   "src/monitor": 3_000,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_300,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 87_200,
+  test: 87_300,
   tools: 19_000,
 };
 

@@ -8,7 +8,7 @@ import { inEmptyContext, runCaught } from "../../kernel/user-code.ts";
 import { Value } from "../../kernel/value.ts";
 import { mutableCopy } from "../../pubsub/mutable-copy.ts";
 import { checkTopic } from "../../pubsub/names.ts";
-import { formatPath, type MessageValidator, valueAtPath } from "../../pubsub/schema.ts";
+import { formatPath, type MessageValidator, showPath, valueAtPath } from "../../pubsub/schema.ts";
 import type { AbortListeners } from "../../runtime/abort-listeners.ts";
 import { checkMethodOptions, checkSignal, keysOf } from "../../runtime/option-checks.ts";
 import type { LocalProcess } from "../../runtime/process.ts";
@@ -137,7 +137,12 @@ export class NodePubSub implements PubSub {
     const part = valueAtPath(original?.get(), keys);
     const path = `message${formatPath(keys)}`;
     const why = `The schema of topic ${quote(topic)} does not accept it: ${expected}`;
-    throw new InvalidArgumentError(path, part, expected, `${path} is ${describeValue(part)}. ${why}`);
+    throw new InvalidArgumentError(
+      path,
+      part,
+      expected,
+      `message${showPath(keys)} is ${describeValue(part)}. ${why}`,
+    );
   }
 
   #spawn(topic: string, listener: Listener, options: SubscribeOptions | undefined): LocalProcess {

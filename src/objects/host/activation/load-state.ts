@@ -1,6 +1,6 @@
 import { InvalidArgumentError } from "../../../kernel/errors.ts";
 import { Value } from "../../../kernel/value.ts";
-import { createValidator, formatPath, valueAtPath } from "../../../pubsub/schema.ts";
+import { createValidator, formatPath, showPath, valueAtPath } from "../../../pubsub/schema.ts";
 import type { Key, ObjectRecord } from "../../store.ts";
 import type { AnyDefinition } from "../../types.ts";
 import type { Answers } from "./answers.ts";
@@ -99,7 +99,7 @@ function parse({ schema }: AnyDefinition, state: Value): unknown {
   if (judgement === undefined || judgement.fits) return judgement?.value;
   const { expected, keys } = judgement;
   const path = `state${formatPath(keys)}`;
-  const message = `The state of the object does not fit its schema: ${path}: ${expected}`;
+  const message = `The state of the object does not fit its schema: state${showPath(keys)}: ${expected}`;
   throw new InvalidArgumentError(path, valueAtPath(state.get(), keys), expected, message);
 }
 

@@ -8,6 +8,8 @@ const MIN_CHARS = 3;
 const PREFIX_CHARS = 8;
 /** Words and round numbers, which a message may contain by itself: "Your password needs 100 characters". */
 const PROSE = /^(?:[\p{L} ]{1,12}|-?\d{1,3}0*)$/u;
+/** Any other long word that equals the refused value is a repetition of it, as in "swordfish is too weak". */
+const UNCOMMON_WORD = /^(?!(?:password|username|characters?|required|expected|received)$)\p{L}{8,}$/iu;
 const INTRODUCED = /(?:\b(?:received|was|got)|:) $/i;
 const QUOTE = /["'`]/;
 /** What makes a match a part of a longer word, number or address. */
@@ -59,7 +61,7 @@ function markRepetitions(text: string, form: string, isHidden: Uint8Array): void
 function isRepetition(before: string, form: string, after: string): boolean {
   if (QUOTE.test(before.slice(-1)) && before.slice(-1) === after[0]) return true;
   if (JOINED_BEFORE.test(before) || JOINED_AFTER.test(after)) return false;
-  return !PROSE.test(form) || INTRODUCED.test(before);
+  return !PROSE.test(form) || UNCOMMON_WORD.test(form) || INTRODUCED.test(before);
 }
 
 function* leavesOf(value: unknown): Iterable<string> {

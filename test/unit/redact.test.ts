@@ -17,6 +17,7 @@ test.each([
     undefined,
     "Weak password: (hidden)",
   ],
+  ["a long word", "swordfish is too weak", "swordfish", undefined, "(hidden) is too weak"],
   ["no word of another field", 'expected "reviewer"', 7, { role: "reviewer" }, 'expected "reviewer"'],
 ])("redact removes %s", (_what, message, value, surroundings, expected) => {
   expect(redact(message, value, surroundings)).toBe(expected);

@@ -2,6 +2,8 @@ import { HIDDEN } from "./describe.ts";
 
 /** Longer messages are cut, which also bounds the cost of searching them. */
 const MAX_MESSAGE_CHARS = 500;
+/** Bounds the work for an input with many similar strings. */
+const MAX_CANDIDATES = 32;
 /** Shorter values are no secrets. */
 const MIN_CHARS = 3;
 /** A message may truncate a value. So a match of this many characters counts if the message breaks off there. */
@@ -26,16 +28,27 @@ export function redact(message: string, value: unknown, surroundings?: unknown):
   const text = message.slice(0, MAX_MESSAGE_CHARS);
   const isHidden = new Uint8Array(text.length);
   for (const form of formsOf(value)) markRepetitions(text, form, isHidden);
-  for (const form of formsOf(surroundings))
-    if (form.length >= PREFIX_CHARS && !PROSE.test(form))
-      for (const cased of new Set([form, form.toLowerCase(), form.toUpperCase()]))
-        markRepetitions(text, cased, isHidden);
+  for (const form of candidatesIn(text, surroundings))
+    for (const cased of new Set([form, form.toLowerCase(), form.toUpperCase()]))
+      markRepetitions(text, cased, isHidden);
   let result = "";
   for (let index = 0; index < text.length; index += 1) {
     if (isHidden[index] === 0) result += text[index];
     else if (isHidden[index - 1] !== 1) result += HIDDEN;
   }
   return result;
+}
+
+/** Returns the unmistakable parts of an input that the text may repeat. */
+function candidatesIn(text: string, input: unknown): ReadonlySet<string> {
+  const lowerText = text.toLowerCase();
+  const found = new Set<string>();
+  for (const form of formsOf(input)) {
+    if (form.length < PREFIX_CHARS || PROSE.test(form)) continue;
+    if (lowerText.includes(form.slice(0, PREFIX_CHARS).toLowerCase())) found.add(form);
+    if (found.size === MAX_CANDIDATES) break;
+  }
+  return found;
 }
 
 /** Yields each string and number as it is, without padding, and as JSON. */

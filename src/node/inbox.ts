@@ -198,7 +198,7 @@ export class Inbox {
           this.#handleCall(node, message);
           return;
         case "takenBack":
-          this.#pendingReplies.get(node)?.get(message.call)?.cancel();
+          this.#pendingReplies.get(node)?.get(message.call)?.cancel(monotonicNow(this.#options.core.clock));
           return;
         case "tooLate":
           this.#options.core.calls.find(node, message.call)?.resend();

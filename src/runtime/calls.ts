@@ -17,6 +17,7 @@ export class PendingCall extends Wait<unknown> {
   remote: RemoteCall | undefined;
   /** Describes the slow callback that blocks this call, if the callee has reported one. */
   blocker: string | undefined;
+  abandonedAtMs: number | undefined;
   readonly #calls: Calls;
 
   constructor(calls: Calls, waits: Waits, id: number, callee: Pid, options: WaitOptions, bytes: number) {
@@ -53,17 +54,20 @@ export class PendingCall extends Wait<unknown> {
   }
 
   protected override onAbandoned(): void {
+    this.abandonedAtMs = this.#calls.nowMs();
     this.remote?.cancel();
   }
 }
 
 /** The pending outgoing calls of one node. */
 export class Calls {
+  readonly nowMs: () => number;
   readonly #waits: Waits;
   readonly #byId = new HashTable<number, PendingCall>();
   #lastId = 0;
 
   constructor(deadlines: Deadlines, aborts: AbortListeners, pendingCalls: number, budget: ByteBudget) {
+    this.nowMs = () => deadlines.nowMs();
     this.#waits = new Waits(deadlines, aborts, "pendingCalls", pendingCalls, budget);
   }
 

@@ -47,6 +47,10 @@ export class Deadlines {
     this.#alarm = new Alarm(clock, () => this.#expireDue());
   }
 
+  nowMs(): number {
+    return monotonicNow(this.#clock);
+  }
+
   get size(): number {
     return this.#heap.length;
   }

@@ -8,6 +8,10 @@ const MIN_SAMPLES = 8;
 const MIN_QUEUE = 4;
 /** The weight that the mean time per item keeps after each window. */
 const MEAN_DECAY = 0.9;
+/** The part of its timeout that a caller has left when it gives up. A timeout leaves a little, because two nodes' clocks differ. */
+const LEFT_SHARE = { timeout: 0.01, lateAbort: 0.5 } as const;
+/** Late aborts show an overload above this share of recent calls. Each call has this weight in the share. */
+const LATE_ABORTS = { share: 0.15, weight: 1 / 32 } as const;
 
 /**
  * Refuses calls that an overloaded queue would answer too late, so that its time goes to calls that can still be answered.
@@ -34,6 +38,8 @@ export class LoadShedder {
   #busySinceMs = 0;
   #emptiedAtMs = 0;
   readonly #missed = new MissedDeadlines();
+  /** The share of recent calls whose callers gave up late. */
+  #lateShare = 0;
   /** The last call that ran against the estimate. */
   #trial: { readonly atMs: number; readonly leftMs: number; tookMs: number | undefined } | undefined;
   /** The latest expiry of any queued call. No queued call starts after this time. */
@@ -96,6 +102,7 @@ export class LoadShedder {
   /** Whether a call that has reached the front of the queue has enough time left. `queued` items wait behind it. */
   mayBegin(call: CallDeadline, nowMs: number, parallel: number, queued: number): boolean {
     const { expiresAtMs, timeoutMs } = call;
+    this.#lateShare *= 1 - LATE_ABORTS.weight;
     if (!this.#missed.covers(timeoutMs, nowMs)) {
       this.#trial = undefined;
       return true;
@@ -129,11 +136,15 @@ export class LoadShedder {
   }
 
   /**
-   * Records that the caller of a queued call gave up. After half its timeout that counts as a timeout, because callers often set their
-   * real deadline with a signal. Earlier, it is more likely that they have lost interest.
+   * Records that the caller of a queued call gave up. Callers often set their real deadline with a signal, so aborts count as timeouts
+   * too, but only if they come late and often. Otherwise it is more likely that a caller has lost interest.
    */
   expired(call: CallDeadline, nowMs: number): void {
-    if (call.expiresAtMs - nowMs < call.timeoutMs / 2) this.#missed.record(call, nowMs);
+    const leftShare = (call.expiresAtMs - (call.abandonedAtMs ?? nowMs)) / call.timeoutMs;
+    if (leftShare >= LEFT_SHARE.lateAbort) return;
+    this.#lateShare += (1 - this.#lateShare) * LATE_ABORTS.weight;
+    if (leftShare < LEFT_SHARE.timeout || this.#lateShare > LATE_ABORTS.share)
+      this.#missed.record(call, nowMs);
   }
 
   /** True if the queue is overloaded for any calls. */

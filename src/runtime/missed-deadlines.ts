@@ -3,6 +3,8 @@ export interface CallDeadline {
   /** When the caller times out, on the monotonic clock. */
   readonly expiresAtMs: number;
   readonly timeoutMs: number;
+  /** When the caller gave up, if it has. */
+  readonly abandonedAtMs?: number | undefined;
 }
 
 /** Timeouts within this factor count as equal, because a forwarded call carries only the time that it has left. */

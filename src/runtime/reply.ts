@@ -57,6 +57,10 @@ export class LocalReply implements ReplyTo {
     return this.#call.dueAtMs;
   }
 
+  get abandonedAtMs(): number | undefined {
+    return this.#call.abandonedAtMs;
+  }
+
   get timeoutMs(): number {
     return this.#call.timeoutMs;
   }
@@ -111,6 +115,7 @@ interface IncomingCall {
 /** Replies to a caller on another node. */
 export class RemoteReply implements ReplyTo {
   readonly expiresAtMs: number;
+  abandonedAtMs: number | undefined;
   readonly #channel: ReplyChannel;
   readonly #call: IncomingCall;
   /** The unanswered calls from the caller's node, by call id. */
@@ -135,7 +140,8 @@ export class RemoteReply implements ReplyTo {
   }
 
   /** Called when the caller cancels the call. */
-  cancel(): void {
+  cancel(nowMs: number): void {
+    this.abandonedAtMs = nowMs;
     this.#pending.delete(this.#call.id);
     this.#isClosed = true;
   }

@@ -21,7 +21,7 @@ const REPLY_MARGIN_SHARE = 0.2;
 
 /** After waiting for memory this long, a start may be one that an `onStop` needs without saying so. */
 const BORROW_AFTER_MS = 250;
-/** The time that a start needs after it has found room. */
+/** The time that a start needs after it has found room. It counts as at most a quarter of the time that the start can wait. */
 const URGENT_MS = 500;
 
 /** Returns the latest time to reply to a caller that times out at `expiresAtMs`, on the monotonic clock. */
@@ -83,19 +83,19 @@ export class StartingObject implements WaitGraphNode {
 
   /**
    * True if a stopping object may be waiting for this start. A call through `node.object()` does not tell who makes it. Such calls
-   * borrow early only while no object of their own type is stopping, or slow stops would make the debt grow quickly. Otherwise they
-   * borrow as a last resort, just before they would be refused.
+   * borrow only while no object of their own type is stopping, or slow stops would take the node far beyond its limit.
    */
   mayBorrow(isTypeStopping: boolean): boolean {
     if (this.turns.some(isForOnStop)) return true;
     this.#fullSinceMs ??= this.#nowMs;
-    if (this.#nowMs - this.#fullSinceMs < BORROW_AFTER_MS) return false;
-    return !isTypeStopping || this.isUrgent;
+    return !isTypeStopping && this.#nowMs - this.#fullSinceMs >= BORROW_AFTER_MS;
   }
 
   /** True if a waiting call is about to be refused. */
   get isUrgent(): boolean {
-    return this.#nextExpiryMs - this.#nowMs < URGENT_MS;
+    this.#fullSinceMs ??= this.#nowMs;
+    const expiryMs = this.#nextExpiryMs;
+    return expiryMs - this.#nowMs < Math.min(URGENT_MS, (expiryMs - this.#fullSinceMs) / 4);
   }
 
   /** Records which hook of the definition the start is waiting for, now that the store has replied. */

@@ -18,7 +18,8 @@ export function* checkRegExp(
   flags: string,
   steps: StepCounter,
 ): Steps<readonly [source: string, flags: string] | undefined> {
-  const set = flags.includes("i") ? UNICODE_SET.ignoringCase : UNICODE_SET.exact;
+  const ignoresCase = flags.includes("i") || /\(\?[ms]{0,2}i/.test(source);
+  const set = ignoresCase ? UNICODE_SET.ignoringCase : UNICODE_SET.exact;
   const sets = /[uv]/.test(flags) ? source.split(set, MAX_PARSE_COST / UNICODE_SET_COST + 1).length - 1 : 0;
   const cost = source.length + sets * UNICODE_SET_COST;
   if (steps.isDue(cost)) yield;

@@ -137,7 +137,7 @@ describe("a call that its caller gave up", () => {
     const call = { from: a.id, id: 1, timeoutMs: 1_000, atMs: 0, lateMs: 0 };
     const reply = new RemoteReply({ message, outbox, onReplyDropped }, call, waiting);
     expect(waiting.size).toBe(1);
-    reply.cancel();
+    reply.cancel(0);
     reply.fail({ cause: "noSuchProcess" });
     expect(waiting.size).toBe(0);
   });

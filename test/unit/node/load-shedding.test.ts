@@ -124,6 +124,26 @@ describe.each([
     await shells.run(1_000);
   });
 
+  test.each([
+    ["early", 8, 20],
+    ["late, but rarely", 4, 300],
+  ])("refuses nothing because of calls that are aborted %s", async (_when, count, afterMs) => {
+    const { ended, send, shells } = await setUp(callee, () => 20);
+    const caller = async () => {
+      for (let round = 0; round < 10; round += 1) await send(1, 500);
+    };
+    const callers = Promise.all(Array.from({ length: 17 }, caller));
+    for (let aborted = 0; aborted < count; aborted += 1) {
+      const controller = new AbortController();
+      void send(1, 500, controller.signal);
+      await shells.run(afterMs);
+      controller.abort();
+      await shells.run(200);
+    }
+    await shells.until(callers);
+    expect(ended.filter(({ error }) => isRefusal(error))).toEqual([]);
+  });
+
   test("answers rare slow calls in time during an overload", async () => {
     // Every twentieth call that runs takes 300 ms.
     let runs = 0;

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { type ClusterNode, defineObject, memoryObjects, type Pid } from "../../../src/index.ts";
+import { type ClusterNode, defineObject, memoryObjects, type Pid, type Self } from "../../../src/index.ts";
 import { pause } from "../../../src/kernel/clock.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { MemoryLeases } from "../../../src/testing/memory-lease-store.ts";
@@ -112,17 +112,18 @@ test.each(["self", "node"])(
   },
 );
 
-test("evicted objects can call their own type from onStop, through node.object()", async () => {
+test("evicted objects can call their own type from onStop", async () => {
   const { node, shells, store } = await start();
   const results: unknown[] = [];
   const Folder = defineObject("folder", {
     state: (key) => ({ page: `${key}`.startsWith("parent") ? "" : PAGE, count: 0 }),
     calls: { add: (self) => ++self.state.count },
     async onStop(self): Promise<void> {
-      if (self.state.page !== "") results.push(await addToParent(`${self.key}`).catch((error) => error.code));
+      if (self.state.page !== "") results.push(await addToParent(self).catch((error) => error.code));
     },
   });
-  const addToParent = (key: string): Promise<number> => node.object(Folder, `parent of ${key}`).add();
+  const addToParent = (self: Self<unknown>): Promise<number> =>
+    self.object(Folder, `parent of ${self.key}`).add();
   node.host(Folder, { store });
   for (const round of upTo(4)) {
     await shells.until(Promise.all(upTo(12).map((key) => node.object(Folder, `${round} ${key}`).add())));
@@ -130,6 +131,25 @@ test("evicted objects can call their own type from onStop, through node.object()
   }
   expect(results.length).toBeGreaterThan(25);
   expect(new Set(results)).toEqual(new Set([1]));
+});
+
+test("the limit holds for a stream of new objects whose type stops slowly", async () => {
+  const { node, shells, store } = await start();
+  const Session = defineObject("session", {
+    state: () => ({ page: PAGE }),
+    calls: { look: () => 1 },
+    onStop: () => pause(shells.clock, 8_000),
+  });
+  node.host(Session, { store });
+  for (const key of upTo(150)) {
+    node
+      .object(Session, key, { timeoutMs: 2_000 })
+      .look()
+      .catch(() => undefined);
+    await shells.run(50);
+    expect(node.stats().objects.bytes).toBeLessThan(LIMIT + 12_000);
+  }
+  await shells.run(20_000);
 });
 
 test("a start waits for a slow onStop to free memory, and the limit holds meanwhile", async () => {

@@ -104,6 +104,17 @@ describe("verdicts", () => {
     expect(c.events.at(-1)).toMatchObject({ kind: "unregistered", reason: { kind: "nameClash" } });
   });
 
+  test("watchers see every clash that ends without a winner", () => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    for (let round = 0; round < 2; round += 1) {
+      contenders(cluster, a, b);
+      cluster.heal();
+      a.resolve({ kind: "none", notify: false });
+    }
+    expect([a, b, c].map((node) => clashEvents(node).length)).toEqual([2, 2, 2]);
+  });
+
   test.each(["fails", "names a stranger", "hangs"])("the oldest wins if the resolver %s", (how) => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;

@@ -179,6 +179,12 @@ test("an import takes the states that a save takes, and no larger ones", async (
   await expect(read(`{"key":"k","state":"${largest}x"}`)).rejects.toThrow("Line 1: It is too large");
 });
 
+test("an import does not count the mark of a Buffer against the size limit", async () => {
+  const text = "x".repeat(MAX_STATE_BYTES - 9);
+  expect(() => encodeState([Buffer.of(1), `${text}x`])).toThrow("too large");
+  expect(await read(await lineOf([Buffer.of(1), text]))).toHaveLength(1);
+});
+
 test.each(["92", "0101", "c190", "c19101", "c191920291 05", "c19192 0001", "c19191 63", "810101"])(
   "the damaged state %s is not exported",
   (hex) =>

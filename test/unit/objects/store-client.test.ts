@@ -81,6 +81,15 @@ test("failed saves are not reported once the outage that caused them is over", a
   expect(await check()).toBeUndefined();
 });
 
+test("saves that timed out are not reported once the store answers them", async () => {
+  const { check, client, shells } = setUp();
+  const job = jobOf({ send: () => pause(shells.clock, 9_000) });
+  await shells.until(Promise.all([1, 2, 3].map(() => client.saves.submit({ ...job }))));
+  expect(await check()).toMatchObject({ request: "save" });
+  await shells.run(4_100);
+  expect(await check()).toBeUndefined();
+});
+
 test("a check that times out is a failure unless the store answers other requests", async () => {
   const { check, client, shells, store } = setUp();
   store.due = never;

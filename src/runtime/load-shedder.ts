@@ -8,10 +8,18 @@ const MIN_SAMPLES = 8;
 const MIN_QUEUE = 4;
 /** The weight that the mean time per item keeps after each window. */
 const MEAN_DECAY = 0.9;
-/** The part of its timeout that a caller has left when it gives up. A timeout leaves a little, because two nodes' clocks differ. */
-const LEFT_SHARE = { timeout: 0.01, lateAbort: 0.5 } as const;
-/** Late aborts show an overload above this share of recent calls. Each call has this weight in the share. */
-const LATE_ABORTS = { share: 0.15, weight: 1 / 32 } as const;
+/** The part of its timeout that a caller has waited when it gives up. A timeout may seem early, because two nodes' clocks differ. */
+const WAITED_SHARE = { timeout: 0.99, lateAbort: 0.5 } as const;
+/** Late aborts are frequent while there is one for this many calls that start. */
+const STARTS_PER_ABORT = 6;
+
+/** A series of frequent late aborts, during which no call has waited longer than the aborted ones did. */
+interface AbortSeries {
+  readonly sinceMs: number;
+  longestWaitMs: number;
+  /** The series ends after this many more starts without an abort. */
+  startsLeft: number;
+}
 
 /**
  * Refuses calls that an overloaded queue would answer too late, so that its time goes to calls that can still be answered.
@@ -19,8 +27,10 @@ const LATE_ABORTS = { share: 0.15, weight: 1 / 32 } as const;
  * 1. Until a call has timed out in the queue, nothing is refused.
  * 2. From then on, a call is refused at the front of the queue if it has less time left than recent calls took. Some run anyway, as
  *    a trial.
- * 3. If that happens to a call that arrived during the overload, it is no mere burst. Calls then need a margin too, and new ones are
- *    refused on arrival if they would wait for half their timeout.
+ * 3. If that happens to a call that arrived during the overload, it is no mere burst. New calls that would be late are then refused
+ *    on arrival.
+ * 4. For a while after each such call, the queue takes precautions: calls need a margin at the front, and may wait for only half
+ *    their timeout.
  *
  * `MissedDeadlines` says for which calls this holds, and for how long. The overload also ends when the queue has been idle.
  */
@@ -38,8 +48,7 @@ export class LoadShedder {
   #busySinceMs = 0;
   #emptiedAtMs = 0;
   readonly #missed = new MissedDeadlines();
-  /** The share of recent calls whose callers gave up late. */
-  #lateShare = 0;
+  #aborts: AbortSeries | undefined;
   /** The last call that ran against the estimate. */
   #trial: { readonly atMs: number; readonly leftMs: number; tookMs: number | undefined } | undefined;
   /** The latest expiry of any queued call. No queued call starts after this time. */
@@ -70,6 +79,7 @@ export class LoadShedder {
       this.#lastMs = Math.min(this.#lastMs, (nowMs - this.#windowStartMs) / this.#windowItems);
     this.#windowStartMs = undefined;
     this.#emptiedAtMs = nowMs;
+    this.#aborts = undefined;
     if (this.isOverloadedAt(nowMs)) return;
     this.#lastMs = 0;
     this.#previousMs = 0;
@@ -90,10 +100,11 @@ export class LoadShedder {
     if (hasBacklog && this.#missed.isSustained(call.timeoutMs, nowMs)) {
       const itemMs = this.#sumMs / Math.max(1, this.#sumItems);
       const callsMs = Math.min(calls * itemMs, Math.max(0, this.#lastExpiryMs - nowMs));
-      if (others * itemMs + callsMs > (call.expiresAtMs - nowMs) / 2) {
-        this.#missed.record(call, nowMs);
-        return false;
-      }
+      const waitMs = others * itemMs + callsMs;
+      const leftMs = call.expiresAtMs - nowMs;
+      if (this.#missed.needsPrecautions(call.timeoutMs, nowMs)) {
+        if (waitMs > leftMs / 2) return this.#refuse(call, nowMs, false);
+      } else if (waitMs + itemMs > leftMs) return this.#refuse(call, nowMs, true);
     }
     this.#lastExpiryMs = Math.max(this.#lastExpiryMs, call.expiresAtMs);
     return true;
@@ -102,7 +113,9 @@ export class LoadShedder {
   /** Whether a call that has reached the front of the queue has enough time left. `queued` items wait behind it. */
   mayBegin(call: CallDeadline, nowMs: number, parallel: number, queued: number): boolean {
     const { expiresAtMs, timeoutMs } = call;
-    this.#lateShare *= 1 - LATE_ABORTS.weight;
+    const aborts = this.#aborts;
+    if (aborts !== undefined && (--aborts.startsLeft < 0 || waitedMs(call, nowMs) > aborts.longestWaitMs))
+      this.#aborts = undefined;
     if (!this.#missed.covers(timeoutMs, nowMs)) {
       this.#trial = undefined;
       return true;
@@ -115,10 +128,15 @@ export class LoadShedder {
     // A call that has barely waited always starts, so that a stale estimate corrects itself.
     const mayBegin =
       leftMs >= Math.min(runMs + marginMs, 0.9 * timeoutMs) ||
-      (!this.#missed.isSustained(timeoutMs, nowMs) &&
+      (!this.#missed.needsPrecautions(timeoutMs, nowMs) &&
         (leftMs >= runMs || this.#tries(leftMs, nowMs, parallel)));
-    if (!mayBegin) this.#missed.record(call, nowMs);
-    return mayBegin;
+    return mayBegin || this.#refuse(call, nowMs, leftMs < runMs);
+  }
+
+  #refuse(call: CallDeadline, nowMs: number, wouldBeLate: boolean): false {
+    if (wouldBeLate) this.#missed.record(call, nowMs);
+    else this.#missed.prolong(call.timeoutMs, nowMs);
+    return false;
   }
 
   /**
@@ -136,15 +154,23 @@ export class LoadShedder {
   }
 
   /**
-   * Records that the caller of a queued call gave up. Callers often set their real deadline with a signal, so aborts count as timeouts
-   * too, but only if they come late and often. Otherwise it is more likely that a caller has lost interest.
+   * Records that the caller of a queued call gave up. Callers often set their real deadline with a signal, but the queue cannot see
+   * which calls have one. So aborts count as timeouts only if they are late and frequent, and no caller proves to be more patient.
+   * Early aborts never count: a queue short enough for them would refuse calls that have most of their time left.
    */
   expired(call: CallDeadline, nowMs: number): void {
-    const leftShare = (call.expiresAtMs - (call.abandonedAtMs ?? nowMs)) / call.timeoutMs;
-    if (leftShare >= LEFT_SHARE.lateAbort) return;
-    this.#lateShare += (1 - this.#lateShare) * LATE_ABORTS.weight;
-    if (leftShare < LEFT_SHARE.timeout || this.#lateShare > LATE_ABORTS.share)
-      this.#missed.record(call, nowMs);
+    const waitMs = waitedMs(call, call.abandonedAtMs ?? nowMs);
+    if (waitMs > WAITED_SHARE.timeout * call.timeoutMs) this.#missed.record(call, nowMs);
+    else if (waitMs > WAITED_SHARE.lateAbort * call.timeoutMs) this.#abortedLate(call, waitMs, nowMs);
+  }
+
+  #abortedLate(call: CallDeadline, waitMs: number, nowMs: number): void {
+    this.#aborts ??= { sinceMs: nowMs, longestWaitMs: 0, startsLeft: 0 };
+    const aborts = this.#aborts;
+    aborts.longestWaitMs = Math.max(aborts.longestWaitMs, waitMs);
+    aborts.startsLeft += STARTS_PER_ABORT;
+    // Every call that was queued when the series began has now had the chance to wait longer.
+    if (waitedMs(call, aborts.sinceMs) < 0) this.#missed.record(call, nowMs, aborts.sinceMs);
   }
 
   /** True if the queue is overloaded for any calls. */
@@ -160,4 +186,8 @@ export class LoadShedder {
   get #itemMs(): number {
     return Math.min(this.#lastMs, this.#previousMs);
   }
+}
+
+function waitedMs({ expiresAtMs, timeoutMs }: CallDeadline, atMs: number): number {
+  return atMs - (expiresAtMs - timeoutMs);
 }

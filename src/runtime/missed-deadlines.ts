@@ -9,12 +9,15 @@ export interface CallDeadline {
 
 /** Timeouts within this factor count as equal, because a forwarded call carries only the time that it has left. */
 const SAME_TIMEOUT = 1.05;
+/** Precautions last for this many timeouts after a late call. More would prolong needless refusals, and fewer would cost throughput. */
+const PRECAUTION_TIMEOUTS = 3;
 
 interface Overload {
   readonly timeoutMs: number;
   readonly sinceMs: number;
   untilMs: number;
-  isSustained: boolean;
+  /** When a call that had arrived during the overload was last too late. Undefined while it may be a mere burst. */
+  sustainedAtMs: number | undefined;
 }
 
 /**
@@ -28,22 +31,30 @@ export class MissedDeadlines {
   /** Longest timeout first. Each entry ends later than the one before, and its timeout is shorter by at least `SAME_TIMEOUT`. */
   #overloads: Overload[] = [];
 
-  /** Records a call that has timed out in the queue, or that was refused because `covers` was true for it. */
-  record({ expiresAtMs, timeoutMs }: CallDeadline, nowMs: number): void {
+  /**
+   * Records a call that has timed out in the queue, or that would have and was refused because `covers` was true for it.
+   * @param sinceMs when the overload began, if this call is the first to be recorded
+   */
+  record({ expiresAtMs, timeoutMs }: CallDeadline, nowMs: number, sinceMs = nowMs): void {
     const untilMs = nowMs + timeoutMs;
     const overloads = this.#current(nowMs);
     const index = overloads.findIndex((overload) => overload.timeoutMs <= timeoutMs * SAME_TIMEOUT);
     const found = overloads[index];
     if (found !== undefined && timeoutMs <= found.timeoutMs * SAME_TIMEOUT) {
       found.untilMs = Math.max(found.untilMs, untilMs);
-      found.isSustained ||= expiresAtMs - timeoutMs > found.sinceMs;
+      if (expiresAtMs - timeoutMs > found.sinceMs) found.sustainedAtMs = nowMs;
       overloads.length = index + 1;
       return;
     }
     if (found !== undefined) overloads.length = index;
     const longer = overloads.at(-1);
     if (longer !== undefined && longer.untilMs >= untilMs) return;
-    overloads.push({ timeoutMs, sinceMs: nowMs, untilMs, isSustained: false });
+    overloads.push({ timeoutMs, sinceMs, untilMs, sustainedAtMs: undefined });
+  }
+
+  /** Records a call that was refused as a precaution. It might have been in time, so it does not renew `needsPrecautions`. */
+  prolong(timeoutMs: number, nowMs: number): void {
+    this.record({ expiresAtMs: Number.NEGATIVE_INFINITY, timeoutMs }, nowMs);
   }
 
   /** True if the queue is overloaded for calls with this timeout. */
@@ -54,13 +65,26 @@ export class MissedDeadlines {
 
   /** Like `covers`, but only if the overload is more than the end of a burst: a call that arrived during it was too late as well. */
   isSustained(timeoutMs: number, nowMs: number): boolean {
-    for (const overload of this.#current(nowMs))
-      if (overload.isSustained && timeoutMs <= overload.timeoutMs * SAME_TIMEOUT) return true;
-    return false;
+    return this.#wasSustainedAfter(Number.NEGATIVE_INFINITY, timeoutMs, nowMs);
+  }
+
+  /**
+   * Like `isSustained`, but only if such a call was late recently. Refusals cannot show that an overload goes on: a few callers that
+   * retry at once cause as many as a flood does. Only letting the queue grow again tells them apart.
+   */
+  needsPrecautions(timeoutMs: number, nowMs: number): boolean {
+    return this.#wasSustainedAfter(nowMs - PRECAUTION_TIMEOUTS * timeoutMs, timeoutMs, nowMs);
   }
 
   clear(): void {
     this.#overloads.length = 0;
+  }
+
+  #wasSustainedAfter(afterMs: number, timeoutMs: number, nowMs: number): boolean {
+    for (const overload of this.#current(nowMs))
+      if ((overload.sustainedAtMs ?? afterMs) > afterMs && timeoutMs <= overload.timeoutMs * SAME_TIMEOUT)
+        return true;
+    return false;
   }
 
   #current(nowMs: number): Overload[] {

@@ -26,12 +26,12 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/pubsub": 600,
   "src/replication": 900,
   "src/resolve": 200,
-  "src/runtime": 5_000,
+  "src/runtime": 5_020,
   "src/socket-io": 2_500,
   "src/testing": 2_300,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 87_350,
+  test: 87_400,
   tools: 19_000,
 };
 

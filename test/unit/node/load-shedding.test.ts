@@ -144,6 +144,39 @@ describe.each([
     expect(ended.filter(({ error }) => isRefusal(error))).toEqual([]);
   });
 
+  test("refuses no patient call in a backlog that many others leave late", async () => {
+    const { ended, send, shells } = await setUp(callee, () => 40);
+    void send(20, 1_000);
+    for (let tick = 0; tick < 80; tick += 1) {
+      const controller = new AbortController();
+      shells.clock.after(550, () => controller.abort());
+      void send(1, 1_000, controller.signal);
+      void send(1, 1_000);
+      await shells.run(40);
+    }
+    await shells.run(1_000);
+    expect(ended.filter(({ error }) => error === undefined)).toHaveLength(100);
+  });
+
+  test("stops refusing callers that retry, once the overload is over", async () => {
+    const { ended, send, shells } = await setUp(callee, () => 40);
+    let isDone = false;
+    const caller = async () => {
+      while (!isDone) await Promise.all([send(1, 500), pause(shells.clock, 30)]);
+    };
+    const callers = Promise.all(Array.from({ length: 11 }, caller));
+    for (let tick = 0; tick < 40; tick += 1) {
+      void send(2, 500);
+      await shells.run(40);
+    }
+    await shells.run(3_400);
+    isDone = true;
+    await shells.until(callers);
+    const failed = ended.filter(({ error }) => error !== undefined);
+    expect(failed.some(({ error }) => isRefusal(error))).toBe(true);
+    expect(failed.filter(({ atMs }) => atMs > 4_000)).toEqual([]);
+  });
+
   test("answers rare slow calls in time during an overload", async () => {
     // Every twentieth call that runs takes 300 ms.
     let runs = 0;

@@ -53,6 +53,11 @@ function inOwnResource(run: () => unknown): unknown {
   return new AsyncResource("Rollcall", 0).runInAsyncScope(runToPromise, run);
 }
 
+/** Like `storage.run`, but it does not write to the shared resource, which would end the sharing for good. */
+export function withStore<T>(storage: AsyncLocalStorage<T>, store: T, run: () => unknown): unknown {
+  return inOwnResource(() => storage.run(store, () => runToPromise.call(run)));
+}
+
 /** Takes the function as `this`, because passing it as an argument makes `runInAsyncScope` allocate an array. */
 function runToPromise(this: () => unknown): unknown {
   const result = this();

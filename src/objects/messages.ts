@@ -29,6 +29,8 @@ export type CallRequest = readonly [
   watch?: WatchRequest | undefined,
   /** The context of the caller's span. */
   span?: string | undefined,
+  /** True if an `onStop` waits for the reply. Unlike `chain`, it only affects memory, not the order of calls or cycles. */
+  isForOnStop?: boolean | undefined,
 ];
 
 /** Asks to run a read once the object's version differs from `known`. After `waitMs`, the reply has no value. */

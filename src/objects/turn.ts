@@ -23,6 +23,8 @@ export interface Turn {
   readonly isHeld?: boolean;
   /** The objects that are waiting for this call's result. */
   readonly chain: readonly CallLink[];
+  /** True for `onStop`, and for work that one waits for. Use the function `isForOnStop`, which also consults `chain`. */
+  readonly isForOnStop?: boolean;
   /** Undefined unless the call belongs to a trace. */
   readonly span?: Span | undefined;
   run(self: Self<unknown>): unknown;
@@ -76,6 +78,7 @@ export function* callersOf(turns: readonly Turn[]): Iterable<BlockedCall> {
 }
 
 /** True if the `onStop` of an object is waiting for this call. Serving it frees that object's memory. */
-export function isForOnStop({ chain }: Pick<Turn, "chain">): boolean {
-  return chain.some(([, , , , isStopping]) => isStopping === true);
+export function isForOnStop(turn: Pick<Turn, "chain" | "isForOnStop">): boolean {
+  // Nodes of earlier releases mark only the chain.
+  return turn.isForOnStop === true || turn.chain.some(([, , , , isStopping]) => isStopping === true);
 }

@@ -19,6 +19,7 @@ const SWEEP_MS = 5_000;
 export interface RoutedCall {
   /** The context of the caller's span. */
   readonly span?: string | undefined;
+  readonly isForOnStop?: boolean;
   /** Sequence number, set by `CallRouter`. Calls from one node to one shard start in this order. */
   order?: number;
   /** The host may correct this, because the caller may not know the type's `together` function. */
@@ -221,7 +222,8 @@ export class CallRouter {
     const request: unknown[] =
       question[0] === CALL ? [...question.slice(0, 6), queue.id, returned] : [...question];
     const ageMs = call.ageMs?.();
-    if (call.span !== undefined) request.push(ageMs, undefined, call.span);
+    if (call.isForOnStop === true) request.push(ageMs, undefined, call.span, true);
+    else if (call.span !== undefined) request.push(ageMs, undefined, call.span);
     else if (ageMs !== undefined) request.push(ageMs);
     const options = { timeoutMs: call.remainingMs(), signal: call.signal };
     this.#cluster.call(owner, request, options).then(

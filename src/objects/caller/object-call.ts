@@ -31,6 +31,7 @@ import {
   RETURNED,
   VALUE,
 } from "../messages.ts";
+import { isInOnStopContext } from "../on-stop-context.ts";
 import type { Key } from "../store.ts";
 import type { AnyObjectType } from "../types.ts";
 import type { CallRouter, RoutedCall } from "./call-router.ts";
@@ -69,6 +70,7 @@ export class ObjectCall implements RoutedCall {
   shard: number;
   corrections = 0;
   request: HostRequest;
+  readonly isForOnStop = isInOnStopContext();
   readonly promise: Promise<unknown>;
   readonly signal: AbortSignal | undefined;
   readonly span: string | undefined;

@@ -52,6 +52,7 @@ export class IncomingCall implements PendingRequest, Turn {
   readonly id: string | undefined;
   readonly firstSentMs: number | undefined;
   readonly chain: readonly CallLink[];
+  readonly isForOnStop: boolean;
   readonly isAwaited: () => boolean;
   readonly answerByMs: number | undefined;
   /** Resolves with the reply, or rejects with the error that the call threw. */
@@ -75,7 +76,7 @@ export class IncomingCall implements PendingRequest, Turn {
 
   constructor(
     { cluster, definition, observer }: CallHost,
-    [, key, method, args, id, chain, , , ageMs, watch, parent]: CallRequest,
+    [, key, method, args, id, chain, , , ageMs, watch, parent, isForOnStop]: CallRequest,
     context: HandlerContext,
     type: string,
     onSentBack: () => void,
@@ -85,6 +86,7 @@ export class IncomingCall implements PendingRequest, Turn {
     this.firstSentMs = typeof ageMs === "number" ? cluster.clock.now().wallMs - ageMs : undefined;
     this.#watch = watch;
     this.chain = chain;
+    this.isForOnStop = isForOnStop === true;
     const caller = callerOf(context);
     this.#context = context;
     this.isAwaited = context.isAwaited;

@@ -344,7 +344,7 @@ export class ObjectTable {
         activation = new Activation(this.#host, id, token, claimed, loaded);
         starting.activation = activation;
         starting.enterHook("onStart");
-        await activation.start();
+        await activation.start(starting.isForOnStop);
         this.#failures.succeeded(text);
         // Merge handed-over states before any read is answered.
         if (this.#mergeHanded(activation, text, included)) {

@@ -36,6 +36,7 @@ export interface PendingRequest extends QueuedCall {
   /** The latest time to reply before the caller times out, on the monotonic clock. */
   readonly answerByMs?: number | undefined;
   readonly span?: Span | undefined;
+  readonly isForOnStop?: boolean;
   /** True if the request is still needed. */
   isAwaited(): boolean;
   perform(activation: Activation): void;
@@ -81,12 +82,16 @@ export class StartingObject implements WaitGraphNode {
     return this.completion;
   }
 
+  get isForOnStop(): boolean {
+    return this.turns.some(isForOnStop);
+  }
+
   /**
-   * True if a stopping object may be waiting for this start. A call through `node.object()` does not tell who makes it. Such calls
-   * borrow only while no object of their own type is stopping, or slow stops would take the node far beyond its limit.
+   * True if a stopping object may be waiting for this start. A call that a process makes for an `onStop` does not say so. Unmarked
+   * calls borrow only while no object of their own type is stopping, or slow stops would take the node far beyond its limit.
    */
   mayBorrow(isTypeStopping: boolean): boolean {
-    if (this.turns.some(isForOnStop)) return true;
+    if (this.isForOnStop) return true;
     this.#fullSinceMs ??= this.#nowMs;
     return !isTypeStopping && this.#nowMs - this.#fullSinceMs >= BORROW_AFTER_MS;
   }

@@ -112,25 +112,114 @@ test.each(["self", "node"])(
   },
 );
 
-test("evicted objects can call their own type from onStop", async () => {
+describe("evicted objects can call their own type from onStop", () => {
+  interface Parent {
+    add(): Promise<number>;
+    forward(): Promise<number>;
+  }
+  interface Means {
+    readonly self: Self<unknown>;
+    parent(prefix: string): Parent;
+    viaSelf(): Parent;
+    sleep(): Promise<void>;
+  }
+  const viaNode = ({ parent }: Means) => parent("parent").add();
+  const afterAwaits = async (means: Means) => {
+    await means.sleep();
+    await means.self.save();
+    return viaNode(means);
+  };
+
+  test.each<[string, number, (means: Means) => PromiseLike<number>]>([
+    ["through self.object()", 1, ({ viaSelf }) => viaSelf().add()],
+    ["through node.object()", 1, viaNode],
+    ["after awaits", 1, afterAwaits],
+    ["on other full hosts", 3, afterAwaits],
+    ["through a call that uses node.object()", 3, ({ parent }) => parent("parent").forward()],
+    ["through an onStart that uses node.object()", 3, ({ parent }) => parent("eager parent").add()],
+  ])("%s", async (_how, hosts, report) => {
+    const { node, shells, store } = await start();
+    const nodes = [node];
+    for (const name of upTo(hosts - 1))
+      nodes.push(await shells.start(name, { limits: { objectBytes: LIMIT } }));
+    const results: unknown[] = [];
+    const isLeaf = (key: unknown): boolean => !`${key}`.includes("parent");
+    const define = (host: ClusterNode) => {
+      const parentOf = ({ key }: Self<unknown>, prefix: string): Parent =>
+        host.object(Folder, `${prefix} of ${key}`);
+      const Folder = defineObject("folder", {
+        state: (key) => ({ page: isLeaf(key) ? PAGE : "", count: 0 }),
+        calls: {
+          add: (self) => ++self.state.count,
+          forward: (self): Promise<number> => parentOf(self, "parent").add(),
+        },
+        async onStart(self): Promise<void> {
+          if (`${self.key}`.startsWith("eager")) await parentOf(self, "parent").add();
+        },
+        async onStop(self): Promise<void> {
+          if (!isLeaf(self.key)) return;
+          const reported = report({
+            self,
+            parent: (prefix) => parentOf(self, prefix),
+            viaSelf: () => self.object(Folder, `parent of ${self.key}`),
+            sleep: () => pause(shells.clock, 20),
+          });
+          results.push(await reported.then(undefined, (error) => error.code));
+        },
+      });
+      return Folder;
+    };
+    for (const host of nodes) host.host(define(host), { store });
+    await shells.run(1_000);
+    const Folder = define(node);
+    for (const round of upTo(4)) {
+      const keys = upTo(12 * hosts).map((key) => `${round} ${key}`);
+      await shells.until(Promise.all(keys.map((key) => node.object(Folder, key).add())));
+      await shells.run(6_000);
+    }
+    expect(results.length).toBeGreaterThan(25 * hosts);
+    expect(new Set(results)).toEqual(new Set([1]));
+  });
+});
+
+test("work that outlives its onStop cannot use the memory of stopping objects", async () => {
   const { node, shells, store } = await start();
-  const results: unknown[] = [];
-  const Folder = defineObject("folder", {
-    state: (key) => ({ page: `${key}`.startsWith("parent") ? "" : PAGE, count: 0 }),
-    calls: { add: (self) => ++self.state.count },
+  const look = (key: string): Promise<unknown> => node.object(Session, key, { timeoutMs: 2_000 }).look();
+  let peakBytes = 0;
+  const stream = async (): Promise<void> => {
+    for (const key of upTo(100)) {
+      await pause(shells.clock, 50);
+      look(key).catch(() => undefined);
+      peakBytes = Math.max(peakBytes, node.stats().objects.bytes);
+    }
+  };
+  const Session = defineObject("session", {
+    state: () => ({ page: PAGE }),
+    calls: { look: () => 1, end: (self) => self.end() },
+    onStop: (self): unknown => (self.key === "first" ? void stream() : pause(shells.clock, 8_000)),
+  });
+  node.host(Session, { store });
+  await shells.until(node.object(Session, "first").end());
+  await shells.run(25_000);
+  expect(peakBytes).toBeGreaterThan(LIMIT * 0.9);
+  expect(peakBytes).toBeLessThan(LIMIT + 12_000);
+});
+
+test("onStop can send a call to its own object through node.object()", async () => {
+  const { node, shells, store } = await start();
+  let restarted: Promise<string> | undefined;
+  const Job = defineObject("job", {
+    state: () => 0,
+    calls: { look: () => "seen", end: (self) => self.end() },
     async onStop(self): Promise<void> {
-      if (self.state.page !== "") results.push(await addToParent(self).catch((error) => error.code));
+      restarted ??= node.object(Job, self.key).look();
+      await pause(shells.clock, 500);
     },
   });
-  const addToParent = (self: Self<unknown>): Promise<number> =>
-    self.object(Folder, `parent of ${self.key}`).add();
-  node.host(Folder, { store });
-  for (const round of upTo(4)) {
-    await shells.until(Promise.all(upTo(12).map((key) => node.object(Folder, `${round} ${key}`).add())));
-    await shells.run(6_000);
-  }
-  expect(results.length).toBeGreaterThan(25);
-  expect(new Set(results)).toEqual(new Set([1]));
+  node.host(Job, { store });
+  await shells.until(node.object(Job, "one").end());
+  await shells.run(1_000);
+  expect(await restarted).toBe("seen");
 });
 
 test("the limit holds for a stream of new objects whose type stops slowly", async () => {

@@ -13,7 +13,7 @@ import type { CallLink } from "../../messages.ts";
 import type { Claimed, Key, ObjectId } from "../../store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 import { callbackName, callersOf, hookTurn, type Turn } from "../../turn.ts";
-import type { AnyObjectType, ObjectCallOptions, Remote, Self, StopReason } from "../../types.ts";
+import type { AnyObjectType, ObjectCallOptions, Remote, StopReason } from "../../types.ts";
 import type { TypeObserver } from "../type-observer.ts";
 import type { ActivationHost } from "./activation-host.ts";
 import { answerWhenSaved, runWhenSaved } from "./after-save.ts";
@@ -195,14 +195,16 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
   }
 
   /** Runs `onStart`, then the queued calls. @throws what `onStart` throws */
-  async start(): Promise<void> {
+  async start(isForOnStop: boolean): Promise<void> {
     this.#touch();
     const { onStart } = this.#host.definition;
     const { validationError } = this.state;
     this.#hasStarted = onStart === undefined && validationError === undefined;
     if (validationError !== undefined) this.warn(DAMAGED, validationError, this.observer.starterOf(this.id));
     else if (onStart !== undefined)
-      await this.runQueue.runOrWait(() => this.#phase === "starting" && this.#runHook("onStart", onStart));
+      await this.runQueue.runOrWait(
+        () => this.#phase === "starting" && this.#runHook("onStart", onStart, isForOnStop),
+      );
     if (this.#phase !== "starting") return;
     this.#phase = "running";
     if (this.hasOnAlarm) this.alarm.set(this.alarm.atMs);
@@ -287,7 +289,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     if (onStop !== undefined && this.#hasStarted && this.#running === undefined) {
       await runQueue.runOrWait(() => {
         if (this.#isStopped) return undefined;
-        const stopped = this.#runHook("onStop", (self) => onStop(self, why)).catch((error: unknown) =>
+        const stopped = this.#runHook("onStop", (self) => onStop(self, why), true).catch((error: unknown) =>
           this.warn("onStop of an object threw an error.", error),
         );
         return drainDeadline.wait(isStored ? "storedStop" : "stopCallbacks", FINISH_MS, stopped);
@@ -392,7 +394,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       blockedCalls: () => (this.#isStopped ? undefined : callersOf(this.turns)),
     };
     try {
-      const result = this.#host.cluster.callbacks.run(this.#running, () => turn.run(self as Self<unknown>));
+      const result = this.#host.cluster.callbacks.run(this.#running, () => self.open(turn));
       if (result instanceof Promise) {
         const settle = (end: (turn: Turn, outcome: unknown) => void) => (outcome: unknown) => {
           end.call(this, turn, outcome);
@@ -458,10 +460,10 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
   }
 
   /** Runs a hook outside the queue: before the first call or after the last. */
-  #runHook(name: string, run: Turn["run"]): Promise<void> {
+  #runHook(name: string, run: Turn["run"], isForOnStop: boolean): Promise<void> {
     return new Promise((resolve, reject) => {
       const done = (): void => resolve();
-      const turn = hookTurn(name, { run, answer: done, fail: reject, reportUnsaved: done });
+      const turn = hookTurn(name, { run, isForOnStop, answer: done, fail: reject, reportUnsaved: done });
       this.#runTurn(this.observer.hook(this.id, turn));
     });
   }

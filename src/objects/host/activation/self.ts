@@ -3,8 +3,9 @@ import { InvalidArgumentError } from "../../../kernel/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { printAs } from "../../../kernel/print.ts";
 import type { CallbackSite } from "../../../runtime/callbacks.ts";
+import { OnStopContext } from "../../on-stop-context.ts";
 import type { Key } from "../../store.ts";
-import type { Turn } from "../../turn.ts";
+import { isForOnStop, type Turn } from "../../turn.ts";
 import type { AnyObjectType, EndOptions, ObjectCallOptions, Remote, Self } from "../../types.ts";
 import type { Activation } from "./activation.ts";
 
@@ -27,6 +28,7 @@ export class ObjectSelf implements Self<unknown> {
   /** Callbacks registered with `self.after`. They run once the call's changes are saved. */
   readonly effects: ((state: never) => unknown)[] = [];
   #isClosed = false;
+  #context: OnStopContext | undefined;
 
   constructor(activation: Activation, clock: Clock) {
     this.#activation = activation;
@@ -109,9 +111,17 @@ export class ObjectSelf implements Self<unknown> {
     return (options) => this.#requireOpen("end").end(options?.forget === true);
   }
 
+  /** Runs the call or hook that this `self` belongs to. */
+  open(turn: Turn): unknown {
+    if (!isForOnStop(turn)) return turn.run(this);
+    this.#context = new OnStopContext();
+    return this.#context.run(() => turn.run(this));
+  }
+
   /** Invalidates this `self` at the end of its call. */
   close(): void {
     this.#isClosed = true;
+    this.#context?.close();
   }
 
   #requireOpen(part: string): Activation {

@@ -128,11 +128,14 @@ export class Readiness {
     return { name: "tables", ok: others.length <= 1 || reachable > 0, detail };
   }
 
-  /** Fails only until a store's first answer. A later outage hits all nodes, and taking them all out of service would not help. */
+  /**
+   * Fails only until the first answer of one of Rollcall's own stores. A later outage hits all nodes, and taking them all out of
+   * service would not help.
+   */
   async #checkStores(): Promise<readonly Check[]> {
     const result = await check("stores", "", async () => {
       const awaitsStore = (type: string): boolean =>
-        this.#node.groups.localMembers(groupOf(type)).some((host) => hostMetaOf(host)?.awaitsStore === true);
+        this.#node.groups.localMembers(groupOf(type)).some((host) => hostMetaOf(host)?.isUnready === true);
       const types = Object.keys(this.#node.stats().objects.byType);
       for (let poll = 0; poll < STORE_WAIT.polls && types.some(awaitsStore); poll += 1)
         await pause(this.#clock, STORE_WAIT.everyMs);

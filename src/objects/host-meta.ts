@@ -32,6 +32,8 @@ export interface HostMeta {
   readonly stateVersion?: number;
   /** Set until the host's store has answered it. Missing for nodes of earlier versions, which do not check. */
   readonly awaitsStore?: true;
+  /** Set with `awaitsStore` if the store is one of Rollcall's own. A user's store may work although it fails the probe. */
+  readonly isUnready?: true;
   /** Set once the host has begun to leave. Missing for nodes of earlier versions. */
   readonly leaving?: LeaveStage;
   /** Set while a leaving host runs `onStop` hooks. Missing for nodes of earlier versions. */
@@ -71,6 +73,7 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     hasTogether,
     isAble,
     isStored,
+    isUnready,
     leaving,
     onStop,
     shards,
@@ -87,6 +90,7 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     ...(typeof hasServed === "boolean" && { hasServed }),
     ...(typeof hasTogether === "boolean" && { hasTogether }),
     ...(awaitsStore === true && { awaitsStore }),
+    ...(isUnready === true && { isUnready }),
     ...(leaving !== undefined && LEAVE_STAGES.includes(leaving) && { leaving }),
     ...((onStop === "running" || onStop === "slow") && { onStop }),
   };

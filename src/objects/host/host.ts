@@ -210,10 +210,6 @@ export class TypeHost
     return this.#membership.awaitsStore;
   }
 
-  get standsBy(): boolean {
-    return this.#membership.standsBy;
-  }
-
   get storeProbe(): StoreProbe | undefined {
     return this.#membership.storeProbe;
   }
@@ -283,7 +279,7 @@ export class TypeHost
       (shard) => this.#placement.assignedTo(shard)?.pid === this.#process.pid,
     );
     // A host without a working store has no running objects to keep, and fails the calls that reach it.
-    this.#ownership.assign(new Set(own), this.standsBy);
+    this.#ownership.assign(new Set(own), this.#membership.standsBy);
   }
 
   #isOwnedElsewhere(shard: number): boolean {

@@ -73,12 +73,11 @@ export class Membership {
   }
 
   /**
-   * Set while the store's first answer is due and another host may get one sooner. Calls then wait without a shard, so that they can
-   * go to that host without leaving a claim behind.
+   * Set while the store's first answer is due. Calls then wait without a shard, so that they can go to a host that gets an answer
+   * sooner, also one that has yet to start, without leaving a claim behind.
    */
   get storeWait(): Promise<void> | undefined {
-    const outcome = this.storeProbe?.outcome;
-    return outcome !== undefined && this.#ablePeers.length > 0 ? outcome : undefined;
+    return this.storeProbe?.outcome;
   }
 
   /** True if no host that stays can take this one's place. Hosts that leave together are all last hosts. */
@@ -157,6 +156,7 @@ export class Membership {
       hasTogether: definition.together !== undefined,
       isAble: this.#isAble,
       ...(this.awaitsStore && { awaitsStore: true }),
+      ...(this.awaitsStore && this.storeProbe?.isConclusive === true && { isUnready: true }),
       ...(this.#leaving !== undefined && { leaving: this.#leaving }),
       ...(this.#onStop !== undefined && { onStop: this.#onStop }),
     };

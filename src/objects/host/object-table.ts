@@ -40,7 +40,6 @@ export interface ObjectTableHost extends ActivationHost<Activation> {
   readonly type: string;
   readonly maxObjects: number;
   /** True if the store has never answered this host, and another host can serve. */
-  readonly standsBy: boolean;
   readonly storeProbe: StoreProbe | undefined;
 }
 
@@ -194,9 +193,8 @@ export class ObjectTable {
   async stop(slot: Slot, why: StopReason, finishMs: number, onStopped?: () => void): Promise<void> {
     if (slot instanceof Activation) return this.end(slot, why, finishMs, onStopped);
     const { id } = slot;
-    // Wait for the claim. If it reached the store after the shard moved, it would take the object from its next owner. A store
-    // that has never answered is not worth that wait.
-    if (slot.activation === undefined && !this.#host.standsBy)
+    // Wait for the claim. If it reached the store after the shard moved, it would take the object from its next owner.
+    if (slot.activation === undefined)
       await this.#host.cluster.drainDeadline.wait("abortedCalls", STORE_MS, slot.completion);
     if (slot.activation !== undefined && this.slotOf(id) === slot) await slot.activation.stop(why, finishMs);
     onStopped?.();

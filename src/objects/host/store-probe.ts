@@ -1,5 +1,6 @@
 import { monotonicNow, pause } from "../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { exponentialBackoff } from "../../kernel/random.ts";
 import { deferred } from "../../runtime/waits.ts";
 import type { Cluster } from "../cluster.ts";
 import { reasonOf, STORE_CHECK_MS } from "../host-report.ts";
@@ -16,6 +17,10 @@ const PROBE_KEY = "rollcall.store-probe";
 const PATIENCE_MS = 1_000;
 const RETRY_MS = { first: 100, last: 2_000 } as const;
 const WARN_EVERY_MS = 30_000;
+/** How long a user's store that has failed a load waits for its next trial. Each trial of a broken store moves shards twice. */
+const TRIAL_MS = { first: 10_000, last: 3_600_000 } as const;
+/** How drivers word failures that no key can cause. */
+const OUTAGE = /connect|ECONN|ENOTFOUND|EAI_AGAIN|UNREACH|time[d ]*out|password|authenticat|denied/i;
 
 const NO_ANSWER =
   "The store of an object type has never answered this node, so it leaves the objects to hosts whose store works. Check the store's address, login and permissions.";
@@ -36,26 +41,32 @@ interface StoreProbeOptions {
  *
  * Only a claim shows that objects can be loaded: a search also succeeds without the right to write, and a user's `due` may be a
  * stub. But a user's store may not expect a foreign key. So it is trusted after a search, and gets a claim only once a search has
- * failed, or the first load has failed while another host could serve.
+ * failed, or the first load has failed while another host could serve. If it refuses that claim, it may only dislike the key. Unless
+ * the error shows an outage, it gets a trial: it counts as working until a load fails.
  */
 export class StoreProbe {
   /** `silent`: the store has failed, or has kept the host waiting. */
   status: "asked" | "silent" | "answered" = "asked";
+  /** False for a user's store, which may fail every probe although it works. */
+  readonly isConclusive: boolean;
   readonly #options: StoreProbeOptions;
-  /** Undefined once the store has answered or failed. */
+  /** Undefined once the store has answered or refused. */
   #outcome: ReturnType<typeof deferred<void>> | undefined = deferred<void>();
   #needsClaim: boolean;
   #hasClaimed = false;
   /** Aborts when the store has answered. Undefined if no probe is running. */
   #running: AbortController | undefined;
   #warnedAtMs = Number.NEGATIVE_INFINITY;
+  #trialAtMs = Number.NEGATIVE_INFINITY;
+  #failedTrials = 0;
 
   constructor(options: StoreProbeOptions) {
     this.#options = options;
-    this.#needsClaim = TAKES_ANY_KEY in options.client.store;
+    this.isConclusive = TAKES_ANY_KEY in options.client.store;
+    this.#needsClaim = this.isConclusive;
   }
 
-  /** Resolves when the store has answered, or a claim has failed or timed out. Undefined from then on. */
+  /** Resolves when the store has answered or has refused a claim, but not when it hangs. Undefined from then on. */
   get outcome(): Promise<void> | undefined {
     return this.#outcome?.promise;
   }
@@ -75,6 +86,9 @@ export class StoreProbe {
   onLoadFailed(error: unknown): void {
     if (this.#hasClaimed || isDamage(error) || !this.#options.hasWorkingPeer()) return;
     this.#needsClaim = true;
+    if (this.#running !== undefined) return;
+    this.#trialAtMs = this.#nowMs + exponentialBackoff(TRIAL_MS, this.#failedTrials);
+    this.#failedTrials += 1;
     this.start();
   }
 
@@ -87,23 +101,41 @@ export class StoreProbe {
 
   /** Never rejects. */
   async #run(answered: AbortSignal): Promise<void> {
-    const { client, cluster, signal, type } = this.#options;
+    const { client, cluster, signal } = this.#options;
     const isOver = (): boolean => answered.aborted || signal.aborted;
     const cancel = cluster.clock.after(PATIENCE_MS, () => this.#setStatus("silent"));
     answered.addEventListener("abort", cancel);
     for (let failures = 0; !isOver(); failures += 1) {
-      if (!this.#needsClaim) {
-        const search = (request: StoreRequest): unknown => client.store.due(type, 0, 0, 1, request);
-        const onAnswer = (): unknown => this.#needsClaim || this.#onAnswered();
-        await this.#ask(STORE_CHECK_MS, search, onAnswer);
-        if (isOver()) break;
-      }
+      const search = this.#needsClaim ? undefined : await this.#search();
+      if (isOver()) break;
       const result = await this.#claim(STORE_MS);
       if (isOver()) break;
-      if ("failure" in result) this.#onFailed(result.failure);
+      if ("failure" in result) {
+        const isRefused = result.late === undefined;
+        if (isRefused && this.#deservesTrial(result.failure, search)) return this.#onAnswered();
+        if (isRefused) this.#endWait();
+        this.#onFailed(result.failure);
+      }
       await pause(cluster.clock, client.backoffMs(RETRY_MS, failures), signal);
     }
     cancel();
+  }
+
+  #search(): Promise<StoreResult<unknown>> {
+    const { client, hasWorkingPeer, type } = this.#options;
+    const search = async (request: StoreRequest): Promise<void> => {
+      await client.store.due(type, 0, 0, 1, request);
+      // In case `due` is a stub.
+      if (hasWorkingPeer()) await client.store.list?.(type, { prefix: "", limit: 1 }, request);
+    };
+    return this.#ask(PATIENCE_MS, search, () => this.#needsClaim || this.#onAnswered());
+  }
+
+  #deservesTrial(refusal: unknown, search: StoreResult<unknown> | undefined): boolean {
+    const reason = reasonOf(refusal);
+    // A search names no key, so an error that it shares with the claim is not about the key.
+    const isShared = search !== undefined && "failure" in search && reasonOf(search.failure) === reason;
+    return !this.isConclusive && !isShared && !OUTAGE.test(reason) && this.#nowMs >= this.#trialAtMs;
   }
 
   #claim(timeoutMs: number): Promise<StoreResult<unknown>> {
@@ -134,12 +166,15 @@ export class StoreProbe {
 
   #onFailed(error: unknown): void {
     const { cluster, type } = this.#options;
-    this.#endWait();
     this.#setStatus("silent");
-    const nowMs = monotonicNow(cluster.clock);
+    const nowMs = this.#nowMs;
     if (nowMs - this.#warnedAtMs < WARN_EVERY_MS) return;
     this.#warnedAtMs = nowMs;
     cluster.logger.warn({ object: type, error: reasonOf(error) }, NO_ANSWER);
+  }
+
+  get #nowMs(): number {
+    return monotonicNow(this.#options.cluster.clock);
   }
 
   #endWait(): void {

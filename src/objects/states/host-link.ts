@@ -41,6 +41,8 @@ export class HostLink {
   readonly #ownerOf: (shard: number) => Pid | undefined;
   /** For each listing or export of a type without a store, identified by its limits: throws if states were lost since it began. */
   readonly #lossChecks = new WeakMap<RequestLimits, () => void>();
+  /** The host that last answered from its store. It is asked again, because a store may keep a folder open between pages. */
+  #reader: Pid | undefined;
 
   constructor(cluster: Cluster, type: string, ownerOf: (shard: number) => Pid | undefined) {
     this.#cluster = cluster;
@@ -84,9 +86,10 @@ export class HostLink {
     let shard = firstShard;
     let reason: string | undefined;
     let blockedBy: string | undefined;
-    for (let failures = 0, tries = 0; monotonicNow(clock) < endsAtMs; tries += 1) {
+    const failed: Pid[] = [];
+    for (let tries = 0; monotonicNow(clock) < endsAtMs; tries += 1) {
       signal?.throwIfAborted();
-      const pid = this.#hostFor(shard);
+      const pid = shard === undefined ? this.#nextReader(failed) : this.#hostFor(shard);
       let reply: StateReply = { kind: "again", reason: "No host of the type can be reached." };
       try {
         if (pid !== undefined) reply = await this.#exchange(bytes, (message) => call(pid, message));
@@ -99,14 +102,16 @@ export class HostLink {
       }
       // The next owner of a lost host's shards answers as if they had always been empty.
       checkLosses?.();
+      if (reply.kind === "done" && shard === undefined) this.#reader = pid;
       if (reply.kind === "done") return reply.result;
       const mayGiveUp = request.kind === "read" && request.maxBytes !== undefined;
       if (reply.kind === "large" || (reply === LOST && mayGiveUp)) return TOO_LARGE;
       if (reply.kind === "unsupported") throw new NotSupportedError(reply.reason);
       reason = reply.reason;
       if (reply.kind === "failed") {
-        failures += 1;
-        if (failures === STORE_TRIES) throw new CallFailedError(pid as Pid, new Error(reason), operation);
+        failed.push(pid as Pid);
+        if (shard === undefined && this.#readers.some((reader) => !failed.includes(reader))) continue;
+        if (failed.length >= STORE_TRIES) throw new CallFailedError(pid as Pid, new Error(reason), operation);
         await pause(clock, STORE_RETRY_MS);
         continue;
       }
@@ -137,18 +142,25 @@ export class HostLink {
     return this.#cluster.hosts(groupOf(this.#type));
   }
 
-  #hostFor(shard: number | undefined): Pid | undefined {
-    const hosts = this.#hosts;
-    if (shard === undefined) {
-      // Always the same host, because a store may keep a folder open between pages.
-      const usable = hosts.filter(
-        (host) => stateVersionOf(host) !== undefined && this.#cluster.isUp(host.node),
-      );
-      const working = usable.filter((host) => hostMetaOf(host)?.awaitsStore !== true);
-      return (working.length > 0 ? working : usable).map(({ pid }) => pid).sort()[0];
-    }
+  /** The hosts that can be asked to read from the store, in the same order on all nodes. */
+  get #readers(): Pid[] {
+    const usable = this.#hosts.filter(
+      (host) => stateVersionOf(host) !== undefined && this.#cluster.isUp(host.node),
+    );
+    const working = usable.filter((host) => hostMetaOf(host)?.awaitsStore !== true);
+    return (working.length > 0 ? working : usable).map(({ pid }) => pid).sort();
+  }
+
+  #nextReader(failed: readonly Pid[]): Pid | undefined {
+    const readers = this.#readers;
+    const untried = readers.filter((pid) => !failed.includes(pid));
+    const candidates = untried.length > 0 ? untried : readers;
+    return candidates.find((pid) => pid === this.#reader) ?? candidates[0];
+  }
+
+  #hostFor(shard: number): Pid | undefined {
     const pid = this.#ownerOf(shard);
-    const owner = hosts.find((host) => host.pid === pid);
+    const owner = this.#hosts.find((host) => host.pid === pid);
     if (owner !== undefined && stateVersionOf(owner) === undefined) throw this.#tooOld(owner);
     return pid;
   }

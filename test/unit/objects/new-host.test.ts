@@ -6,6 +6,7 @@ import { objectTypesOf } from "../../../src/node/overview.ts";
 import type { ClusterNode } from "../../../src/node/types.ts";
 import { defineObject } from "../../../src/objects/define.ts";
 import type { ObjectStore } from "../../../src/objects/store.ts";
+import { TAKES_ANY_KEY } from "../../../src/objects/stores/id.ts";
 import { memoryObjects } from "../../../src/objects/stores/memory.ts";
 import { Shells } from "../../support/shells.ts";
 
@@ -35,7 +36,24 @@ async function setUp(fault: keyof typeof FAULTS = "refuses") {
         Array.from({ length: 8 }, (_, key) => node.object(Counter, `key ${key}`, { timeoutMs }).add()),
       ),
     );
-  return { added, addToAll, broken, link, old, shells, store };
+  const readinessOf = (node: ClusterNode) =>
+    shells.until(
+      Readiness.create(
+        node,
+        shells.clock,
+        false,
+        "probe",
+        node.spawn(() => true),
+      ),
+    );
+  /** A working store without alarms, whose key column takes only the keys of `addToAll`. */
+  const picky: ObjectStore = {
+    claim: (id, token) =>
+      String(id.key).startsWith("key ") ? store.claim(id, token) : Promise.reject(new Error("invalid uuid")),
+    save: (...given) => store.save(...given),
+    due: () => Promise.reject(new Error("not implemented")),
+  };
+  return { added, addToAll, broken, link, old, picky, readinessOf, shells, store };
 }
 
 const all = (count: number): number[] => new Array(8).fill(count);
@@ -69,6 +87,67 @@ test("states are read by a working host, not by a broken one", async () => {
   added.host(Counter, { store: { ...broken, list: FAULTS.refuses, read: FAULTS.refuses } });
   await shells.run(100);
   expect(await shells.until(old.states(Counter).get("key 0"))).toMatchObject({ state: { count: 1 } });
+});
+
+test("an export moves on from a host whose store fails, and stays with the next", async () => {
+  const { added, addToAll, broken, link, old, shells, store } = await setUp();
+  link.isBroken = false;
+  const fail = vi.fn(FAULTS.refuses);
+  added.host(Counter, { store: { ...broken, list: fail, read: fail } });
+  old.host(Counter, { store });
+  await addToAll(old);
+  fail.mockClear();
+  const lines: string[] = [];
+  const exportAll = async (): Promise<void> => {
+    for await (const line of old.states(Counter).export()) lines.push(line);
+  };
+  await shells.until(exportAll());
+  expect([lines.length, fail.mock.calls.length]).toEqual([8, 1]);
+});
+
+test("a hanging store behind a stub due() takes no shards if it can list", async () => {
+  const { added, addToAll, broken, old, shells, store } = await setUp("hangs");
+  old.host(Counter, { store });
+  await shells.run(100);
+  added.host(Counter, { store: { ...broken, due: async () => [], list: FAULTS.hangs }, deployment: 1 });
+  await shells.run(100);
+  expect(await addToAll(old)).toEqual(all(1));
+});
+
+test("a user's store that fails its probes does not make the node unready", async () => {
+  const { added, broken, readinessOf, shells } = await setUp();
+  const readiness = await readinessOf(added);
+  added.host(Counter, { store: broken });
+  expect((await shells.until(readiness.status())).ready).toBe(true);
+});
+
+test("a store that dislikes the probe's key gets shards, also again after a failed load", async () => {
+  const { added, addToAll, old, picky, shells, store } = await setUp();
+  old.host(Counter, { store });
+  await shells.run(100);
+  const claim = vi.fn(picky.claim);
+  added.host(Counter, { store: { ...picky, claim }, deployment: 1 });
+  await shells.run(100);
+  claim.mockImplementationOnce(FAULTS.refuses);
+  await shells.until(old.object(Counter, "key of the failed load").add());
+  expect([claim.mock.calls[1]?.[0].key, added.stats().objects.active]).toEqual(["key of the failed load", 0]);
+  await shells.run(20_000);
+  expect([await addToAll(old), added.stats().objects.active]).toEqual([all(1), 8]);
+});
+
+test.each([
+  ["names a connection", "not implemented", "connect ECONNREFUSED 127.0.0.1:5432"],
+  ["is also that of due()", "no such database", "no such database"],
+])("a user's store gets no trial if the error of its claim %s", async (_, ofDue, ofClaim) => {
+  const { added, addToAll, broken, old, shells, store } = await setUp();
+  old.host(Counter, { store });
+  await shells.run(100);
+  const claim = vi.fn<ObjectStore["claim"]>(() => Promise.reject(new Error(ofClaim)));
+  const due = () => Promise.reject(new Error(ofDue));
+  added.host(Counter, { store: { ...broken, claim, due }, deployment: 1 });
+  await shells.run(100);
+  await addToAll(old);
+  expect(new Set(claim.mock.calls.map(([{ key }]) => key))).toEqual(new Set(["rollcall.store-probe"]));
 });
 
 test("a broken host gives up its shards when a healthy one starts at the same time", async () => {
@@ -144,20 +223,10 @@ test("a broken store behind a stub due() loses its shards at the first load", as
 });
 
 test("the doctor and the readiness check name a store that has never answered", async () => {
-  const { added, broken, link, old, shells, store } = await setUp();
-  const readinessOf = (node: ClusterNode) =>
-    shells.until(
-      Readiness.create(
-        node,
-        shells.clock,
-        false,
-        "probe",
-        node.spawn(() => true),
-      ),
-    );
+  const { added, broken, link, old, readinessOf, shells, store } = await setUp();
   const [ofOld, ofAdded] = [await readinessOf(old), await readinessOf(added)];
   old.host(Counter, { store });
-  added.host(Counter, { store: broken });
+  added.host(Counter, { store: Object.assign(broken, { [TAKES_ANY_KEY]: true }) });
   expect((await shells.until(ofOld.status())).ready).toBe(true);
   const { checks, ready } = await shells.until(ofAdded.status());
   expect([ready, checks.at(-1)?.detail]).toEqual([
@@ -189,12 +258,15 @@ test.each([
 );
 
 test.each([
-  [100, 900],
-  [1_500, 2_500],
-  [3_500, 4_200],
+  { firstMs: 100, secondMs: 900 },
+  { firstMs: 1_500, secondMs: 2_500 },
+  { firstMs: 3_500, secondMs: 4_200 },
+  { firstMs: 12_000, secondMs: 13_000 },
+  { firstMs: 0, secondMs: 1_500, aloneMs: 500 },
+  { firstMs: 0, secondMs: 1_500, aloneMs: 500, refusals: 1 },
 ])(
-  "stores that connect after %d and %d ms leave no claim that takes an object from its host",
-  async (firstMs, secondMs) => {
+  "slow stores leave no claim that takes an object from its host: %o",
+  async ({ aloneMs = 0, firstMs, refusals = 0, secondMs }) => {
     const { added, addToAll, old, shells, store } = await setUp();
     const connectingFor = (ms: number): ObjectStore => {
       const connected = pause(shells.clock, ms);
@@ -204,10 +276,13 @@ test.each([
         due: (...given) => connected.then(() => store.due(...given)),
       };
     };
-    old.host(Counter, { store: connectingFor(firstMs) });
-    added.host(Counter, { store: connectingFor(secondMs) });
+    shells.clock.after(aloneMs, () => old.host(Counter, { store: connectingFor(firstMs) }));
+    const slow = connectingFor(secondMs);
+    const [claim, due] = [vi.fn(slow.claim), vi.fn(slow.due)];
+    if (refusals > 0) for (const method of [claim, due]) method.mockImplementationOnce(FAULTS.refuses);
+    added.host(Counter, { store: { ...slow, claim, due } });
     await shells.run(50);
-    expect(await addToAll(old, 5_000)).toEqual(all(1));
+    expect(await addToAll(old, 20_000)).toEqual(all(1));
     await shells.run(1_500);
     expect(await addToAll(old)).toEqual(all(2));
   },

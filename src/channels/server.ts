@@ -52,6 +52,10 @@ export class ChannelServer {
     const { limits, name, node, path } = settings;
     this.#settings = settings;
     this.#pubsub = createPubSub(node, { name });
+    this.#process = node.spawn(undefined, {
+      ...asInternal({}),
+      onNotice: (notice) => (notice.kind === "draining" ? this.#drainWithin(notice.deadlineMs) : undefined),
+    });
     this.services = this.#createServices();
     announce({ kind: "started", owner: this.services, name: `channels ${name}` });
     this.#clients = new Clients(settings, this.services);
@@ -62,10 +66,6 @@ export class ChannelServer {
       request: (...request) => this.#longPolls.handle(...request),
       upgrade: (...upgrade) => void this.#webSockets.handle(...upgrade),
     };
-    this.#process = node.spawn(undefined, {
-      ...asInternal({}),
-      onNotice: (notice) => (notice.kind === "draining" ? this.#drainWithin(notice.deadlineMs) : undefined),
-    });
     node.groups.join(CHANNELS_GROUP_PREFIX + name, this.#process);
     const disconnect = (userId: unknown): void => {
       if (typeof userId === "string") this.#clients.disconnect(userId);
@@ -124,7 +124,7 @@ export class ChannelServer {
     const counts = zeroCounts();
     const routes = new Routes<Definition>();
     const presence = createPresence(this.#pubsub);
-    const topics = new Topics({ node, pubsub: this.#pubsub, limits, logger });
+    const topics = new Topics({ node, pubsub: this.#pubsub, sender: this.#process, limits, logger });
     const history = (): History => {
       this.#history ??= new History({
         node,

@@ -1,4 +1,4 @@
-import type { ClusterNode, Logger, PubSub, Subscription } from "../index.ts";
+import type { ClusterNode, Logger, Process, PubSub, Subscription } from "../index.ts";
 import { TimeoutError } from "../kernel/errors.ts";
 import { asInternal } from "../kernel/internal.ts";
 import type { FeedSubscription } from "./feed.ts";
@@ -23,6 +23,8 @@ interface Topic {
 export interface TopicsParts {
   readonly node: ClusterNode;
   readonly pubsub: PubSub;
+  /** A private process. HTTP sessions refuse its messages. */
+  readonly sender: Process;
   readonly limits: Pick<ChannelLimits, "mailbox" | "outboundBytes" | "settleMs">;
   readonly logger: Logger;
 }
@@ -72,13 +74,9 @@ export class Topics {
    */
   broadcast(name: string, event: string, json: string): void {
     const topic = this.#topics.get(name);
-    const { pubsub } = this.#parts;
-    if (topic === undefined) {
-      pubsub.broadcast(name, [event, json]);
-      return;
-    }
-    pubsub.broadcastFrom(topic.subscription, name, [event, json]);
-    this.#deliver(name, event, json);
+    const { pubsub, sender } = this.#parts;
+    pubsub.broadcastFrom(topic?.subscription ?? sender, name, [event, json]);
+    if (topic !== undefined) this.#deliver(name, event, json);
   }
 
   #open(name: string): Topic {

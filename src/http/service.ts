@@ -111,6 +111,7 @@ export async function createParts(
     logger,
     hasLeaseServers: isStrict,
     onFreed: (pid, scope, name) => sessions.ofPid(pid)?.onNameFreed(scope, name),
+    onJoined: (group) => sessions.leaveClosedGroups(group, logger),
   });
   return {
     node,

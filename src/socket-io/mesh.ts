@@ -2,6 +2,7 @@ import type { ClusterNode, Member, Pid, Process } from "../index.ts";
 import { BusClosedError, LimitExceededError } from "../kernel/errors.ts";
 import { evictOldest } from "../kernel/evict-oldest.ts";
 import { announce, exposeGauges } from "../kernel/gauges.ts";
+import { isPrivatePid } from "../kernel/ids.ts";
 import { asInternal } from "../kernel/internal.ts";
 import { decode, encode } from "./codec.ts";
 import { type Frame, Link, type LinkOwner } from "./link.ts";
@@ -36,6 +37,7 @@ export interface Peer {
   statusAtMs: number;
   /** The size of the first operation of the current stream. */
   snapshotBytes: number;
+  isHeard: boolean;
 }
 
 export interface AdapterStats {
@@ -83,7 +85,7 @@ export function after(ms: number, run: () => void): () => void {
   return () => clearTimeout(timer);
 }
 
-/** One process in the application's group, with a `Link` to every other member, and requests over these links. */
+/** One process in the application's group, with a `Link` to every other server and emitter, and requests over these links. */
 export class Mesh {
   isClosed = false;
   /** Undefined if the node was stopping, in which case emits stay local. */
@@ -135,7 +137,7 @@ export class Mesh {
     if (members === this.#members || members === undefined) return this.#servers;
     this.#members = members;
     const roles = new Map(
-      members.flatMap(({ meta, pid }) => (pid === this.process?.pid ? [] : [[pid, meta ?? {}]])),
+      members.filter((member) => this.#isPeer(member)).map(({ meta, pid }) => [pid, meta ?? {}]),
     );
     for (const peer of this.all.values())
       if (peer.status === "up" && !roles.has(peer.pid)) this.#setStatus(peer, "away");
@@ -268,6 +270,12 @@ export class Mesh {
     }
   }
 
+  /** Any process can join the group. An emitter of 0.2.0 looks like one of those until its first frame, at its first tick. */
+  #isPeer({ meta, pid }: Member<Role>): boolean {
+    if (pid === this.process?.pid) return false;
+    return isPrivatePid(pid) || meta?.isServer === true || this.all.get(pid)?.isHeard === true;
+  }
+
   #enforceLimit(): void {
     const { bufferBytes, onError } = this.#settings;
     this.#bytes = this.#bufferedBytes();
@@ -306,6 +314,7 @@ export class Mesh {
       status,
       statusAtMs: now(),
       snapshotBytes: 0,
+      isHeard: false,
     };
     this.all.set(pid, peer);
     if (status !== "gone") this.#restart(peer);
@@ -341,8 +350,15 @@ export class Mesh {
 
   #receive(from: Pid, frame: Frame): void {
     this.servers();
+    if (this.isClosed) return;
     // An unknown sender may have closed already. Its last frames still count.
-    if (!this.isClosed) this.#peer(from).link.receive(frame, now());
+    const peer = this.#peer(from);
+    if (!peer.isHeard && peer.status === "away") {
+      peer.isHeard = true;
+      this.#members = undefined;
+      this.servers();
+    }
+    peer.link.receive(frame, now());
   }
 
   #handle(peer: Peer, line: string): void {

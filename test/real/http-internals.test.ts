@@ -1,9 +1,10 @@
 import { Server } from "socket.io";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { z } from "zod";
 import { createChannels } from "../../src/channels.ts";
 import { createPubSub, defineObject, memoryObjects, type Pid } from "../../src/index.ts";
 import { SHARDS } from "../../src/objects/shards.ts";
-import { createAdapter } from "../../src/socket-io.ts";
+import { createAdapter, createEmitter } from "../../src/socket-io.ts";
 import { eventually } from "../support/eventually.ts";
 import { type Served, ServiceStage } from "../support/service-stage.ts";
 import { SocketClient } from "../support/socket-client.ts";
@@ -155,6 +156,72 @@ test("hosts and candidates ignore other members of their groups", async () => {
   await Promise.all([host.close(), singleton.leave()]);
   stranger.exit();
 });
+
+test("Socket.IO servers send nothing to other members of their group, until one acts as an emitter", async () => {
+  const received: unknown[] = [];
+  const stranger = there.node.spawn((frame) => void received.push(frame));
+  there.node.groups.join("socket.io:late", stranger, { meta: {} });
+  const io = new Server({ adapter: createAdapter(there.node, { key: "late" }) });
+  const emitter = createEmitter(there.node, { key: "late" });
+  await emitter.fetchSockets();
+  await there.node.call(stranger.pid, "last");
+  expect(received).toEqual(["last"]);
+
+  // An emitter of 0.2.0 has this metadata and a public pid, and begins with a probe.
+  const server = there.node.groups
+    .members<{ isServer?: true }>("socket.io:late")
+    .find(({ meta }) => meta?.isServer);
+  there.node.send(server?.pid as Pid, [1, 0, 0, 0, 0, -1, 0, 0, ""], { from: stranger });
+  await eventually(() => JSON.stringify(received).includes("snapshot"));
+  stranger.exit();
+  await emitter.close();
+  await io.of("/").adapter.close();
+});
+
+test("a session is removed from the groups that Socket.IO or channels begin to use", async () => {
+  const session = await here.client.openSession();
+  const taken = [
+    "socket.io:next",
+    "socket.io:former",
+    "pubsub:next:room",
+    "presence:next:room",
+    "pubsub:channels:room",
+  ];
+  for (const group of [...taken, "pubsub:mine:room"])
+    expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject({ status: 201 });
+  const io = new Server({ adapter: createAdapter(there.node, { key: "next" }) });
+  const app = createChannels(there.node, { name: "next", connect: () => ({ id: "ann" }) });
+  // These two stand for servers of 0.2.0.
+  const former = there.node.spawn();
+  there.node.groups.join("socket.io:former", former, { meta: { isServer: true } });
+  createPubSub(there.node, { name: "channels" }).subscribe("phoenix", former);
+
+  await eventually(() => here.node.groups.groupsOf(session.pid as Pid).length === 1);
+  expect(here.node.groups.groupsOf(session.pid as Pid)).toEqual(["pubsub:mine:room"]);
+  former.exit();
+  await Promise.all([app.close(), io.of("/").adapter.close()]);
+});
+
+test.each(["here", "there"])(
+  "a session misses even the first broadcasts of channels that start %s",
+  async (name) => {
+    const { node } = name === "here" ? here : there;
+    const session = await here.client.openSession();
+    for (const topic of ["room", "phoenix"]) await session.ask("PUT", `/groups/pubsub:${name}:${topic}`);
+    await here.node.settled();
+    const app = createChannels(node, { name, connect: () => ({ id: "ann" }) });
+    void app
+      .channel("room", { join: () => ({}), emits: { said: z.object({}) } })
+      .to("room")
+      .broadcast("said", {});
+    app.disconnect("ann");
+    node.send(session.pid as Pid, "last");
+    expect((await session.ask("GET", "/events?waitMs=10000")).body).toMatchObject({
+      events: [{ message: "last" }],
+    });
+    await app.close();
+  },
+);
 
 test.each(["rollcall:objects", "rollcall.service"])(
   "clients cannot use names or groups in the scope %s",

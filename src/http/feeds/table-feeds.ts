@@ -37,6 +37,8 @@ interface TableFeedsOptions {
   readonly hasLeaseServers: boolean;
   /** Called when a name was released, whether by its holder or by another caller. */
   readonly onFreed: (pid: Pid, scope: string, name: string) => void;
+  /** Called when a group of the default scope has, or may have, a new member. */
+  readonly onJoined: (group: string) => void;
 }
 
 interface ScopeFeeds {
@@ -197,9 +199,12 @@ export class TableFeeds {
       if (event.kind === "unregistered" && event.reason.kind === "released")
         this.#options.onFreed(event.registration.pid, scope, event.registration.name);
     });
-    this.#follow(groups.watch(undefined, { signal }), [feeds.groups], (event) =>
-      groupsTable.apply(event, feeds.groups, (entry) => this.#addToTimeline("groups", scope, entry)),
-    );
+    this.#follow(groups.watch(undefined, { signal }), [feeds.groups], (event) => {
+      groupsTable.apply(event, feeds.groups, (entry) => this.#addToTimeline("groups", scope, entry));
+      if (scope !== "default") return;
+      if ("groups" in event) for (const [group] of event.groups) this.#options.onJoined(group);
+      else if (event.kind === "joined") this.#options.onJoined(event.group);
+    });
     if (this.#options.hasLeaseServers)
       this.#follow(strictNames.watch(undefined, { signal }), [feeds.strictNames], (event) =>
         strictTable.apply(event, feeds.strictNames, (entry) =>

@@ -13,7 +13,9 @@ import { ServiceError } from "../problem.ts";
 
 /** The object types of channel histories. */
 const OWN_TYPE = /^rollcall\.history\./;
+const SOCKET_IO_PREFIX = "socket.io:";
 const TOPIC_GROUP = /^(?:pubsub|presence):([\w-]{1,64}):/;
+const DISCONNECT_GROUP = /^pubsub:[\w-]{1,64}:phoenix$/;
 const DEFAULT_CHANNELS_NAME = /^channels(?:-[0-9a-f]{12})?$/;
 
 /** A kind of group that Rollcall's processes join. Programs may use the same names, so only the members tell whose a group is. */
@@ -37,7 +39,7 @@ const GROUP_KINDS: readonly GroupKind[] = [
     isTrusted: (meta) => looseFields<"hands">(meta).hands === true,
   },
   {
-    hasName: (group) => group.startsWith("socket.io:"),
+    hasName: (group) => group.startsWith(SOCKET_IO_PREFIX),
     isOwn: (meta) => Boolean(looseFields<"isServer">(meta).isServer),
   },
   { hasName: (group) => group === UNHOSTED_GROUP, isOwn: Array.isArray },
@@ -87,14 +89,28 @@ export class Internals {
   /** @throws ServiceError if clients may not join this group or publish to it */
   checkGroup(scope: string, group: string): void {
     this.checkScope(scope);
-    if (scope !== "default") return;
-    if (this.#ownMembers(group).length > 0 || this.#isChannelTopic(group)) throw forbidden("group", group);
+    if (scope === "default" && this.#isClosed(group)) throw forbidden("group", group);
+  }
+
+  /**
+   * Returns the groups that sessions must leave now that this one has a new member. Topics and presences cannot ignore a member
+   * that came first, and neither do the Socket.IO servers of 0.2.0.
+   */
+  closedBy(group: string): readonly string[] {
+    if (group.startsWith(SOCKET_IO_PREFIX)) return this.#isClosed(group) ? [group] : [];
+    const isOfServers = group.startsWith(CHANNELS_GROUP_PREFIX) || DISCONNECT_GROUP.test(group);
+    if (!isOfServers || !this.#isClosed(group)) return [];
+    return this.#node.groups.list().filter((other) => this.#isChannelTopic(other));
   }
 
   /** @throws ServiceError if a session with this metadata would pass for one of Rollcall's processes, which may join later */
   checkMeta(scope: string, group: string, meta: unknown): void {
     const kind = scope === "default" ? kindOf(group) : undefined;
     if (kind?.isOwn(meta) || kind?.isTrusted?.(meta)) throw forbidden("metadata for the group", group);
+  }
+
+  #isClosed(group: string): boolean {
+    return this.#ownMembers(group).length > 0 || this.#isChannelTopic(group);
   }
 
   #ownMembers(group: string): readonly Member[] {

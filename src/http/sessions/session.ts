@@ -3,7 +3,7 @@ import type { Cancel, Clock } from "../../kernel/clock.ts";
 import { LimitExceededError, TimeoutError } from "../../kernel/errors.ts";
 import type { ExitReason } from "../../kernel/exit-reason.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
-import type { Pid } from "../../kernel/ids.ts";
+import { isPrivatePid, type Pid } from "../../kernel/ids.ts";
 import { keyOf } from "../../node/strict/key.ts";
 import type { Lease } from "../../node/strict/types.ts";
 import type { ClusterNode, Monitor, Scope } from "../../node/types.ts";
@@ -258,6 +258,8 @@ export class Session {
   }
 
   #handle(message: unknown, context: HandlerContext): unknown {
+    // The first broadcasts of a channel server can arrive before the session is removed from their group.
+    if (context.from !== undefined && isPrivatePid(context.from)) return undefined;
     const fields = {
       message: toJson(message),
       from: context.from,

@@ -6,6 +6,7 @@ import type { Pid } from "../../kernel/ids.ts";
 import type { MemoryGauge } from "../../kernel/memory-gauge.ts";
 import type { Random } from "../../kernel/random.ts";
 import type { ClusterNode, Scope } from "../../node/types.ts";
+import type { Logger } from "../../runtime/logger.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";
@@ -115,6 +116,18 @@ export class Sessions {
   /** Returns the session that this process belongs to, if any. */
   ofPid(pid: string): Session | undefined {
     return this.#byPid.get(pid);
+  }
+
+  /** Removes sessions from the groups that Rollcall has begun to use, after a process has joined `joined`. */
+  leaveClosedGroups(joined: string, logger: Logger): void {
+    if (this.#sessions.size === 0) return;
+    const { internals, node } = this.#options;
+    for (const group of internals.closedBy(joined))
+      for (const { joins, pid } of node.groups.localMembers(group)) {
+        if (!this.#byPid.has(pid)) continue;
+        for (let left = joins; left > 0; left -= 1) node.groups.leave(group, pid);
+        logger.warn({ group, pid }, "A session was removed from a group that is now internal to Rollcall.");
+      }
   }
 
   /** Rejects new sessions from now on. */

@@ -1,6 +1,6 @@
 import { describeValue } from "../../kernel/describe.ts";
 import { InvalidArgumentError, LimitExceededError } from "../../kernel/errors.ts";
-import { checkNodeId, type NodeId, type Pid } from "../../kernel/ids.ts";
+import { checkNodeId, isPrivatePid, type NodeId, type Pid } from "../../kernel/ids.ts";
 import { isInternal } from "../../kernel/internal.ts";
 import { printAs } from "../../kernel/print.ts";
 import { quote } from "../../kernel/quote.ts";
@@ -91,7 +91,9 @@ export class NodePubSub implements PubSub {
   broadcastFrom(from: PidLike | Subscription, topic: string, message: unknown): void {
     const { self } = this.#parts.core;
     if (from instanceof TopicSubscription) {
-      const sender = from.isListener ? undefined : checkFrom(self, from.process.pid);
+      // Rollcall's own listeners are named, so that HTTP sessions can refuse their messages.
+      const sender =
+        from.isListener && !isPrivatePid(from.process.pid) ? undefined : checkFrom(self, from.process.pid);
       this.#publish(topic, message, { from: sender, except: from.process.pid });
       return;
     }

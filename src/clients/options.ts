@@ -1,3 +1,4 @@
+import { isIP } from "node:net";
 import type { z } from "zod";
 import { describeValue, HIDDEN } from "../kernel/describe.ts";
 import { InvalidArgumentError, messageOf } from "../kernel/errors.ts";
@@ -33,9 +34,22 @@ export function checkBusOptions<T>(
   });
 }
 
-/** True for a host such as `secret10.0.0.1`, which may be a password and an address that have lost their `@`. Errors hide it. */
-export function hasLostAtSign(host: string): boolean {
-  return /[^\d.]\d*(?:\.\d{1,3}){3}\.?$/.test(host) && !host.includes(":");
+/** How a host was written. */
+interface HostContext {
+  readonly hasPort: boolean;
+  /** It is in a URL with a scheme, and without a rest that is ignored. */
+  readonly isInPlainUrl: boolean;
+}
+
+/** True for a valid host name that may be a misplaced password or token, or a piece of one. Errors hide it. */
+export function mayBeSecret(host: string, { hasPort, isInPlainUrl }: HostContext): boolean {
+  if (isIP(host) !== 0 || host === "localhost") return false;
+  // A password and an address that have lost their `@`, as in `secret10.0.0.1`.
+  if (/[^\d.]\d*(?:\.\d{1,3}){3}\.?$/.test(host)) return true;
+  if (hasPort) return false;
+  const hasMixedCase = /[a-z]/.test(host) && /[A-Z]/.test(host);
+  if (host.includes(".")) return hasMixedCase && !isInPlainUrl;
+  return hasMixedCase || !isInPlainUrl || /[a-z\d]{20}/i.test(host);
 }
 
 /** Replaces the error of a name lookup, which repeats the name. Callers say which server failed, unless its name may be secret. */

@@ -67,7 +67,7 @@ export function showValue(place: string, value: unknown): string {
 
 /** Up to four words, as in `createdAt`, `user_id`, `baseURL`, `address2` and `MAX_AGE`, or a small index. */
 const FIELD_NAME =
-  /^[_$]{0,2}(?:\p{Lu}?[\p{Ll}\p{Lo}]{1,15}(?:(?:\p{Lu}|[_ -]\p{L})\p{Ll}{1,14}){0,3}\p{Lu}{0,4}|[A-Z]{1,10}(?:_[A-Z]{1,10}){0,3}|\d)\d{0,2}$/u;
+  /^[_$]{0,2}(?:\p{Lu}?[\p{Ll}\p{Lo}]{1,15}(?:(?:\p{Lu}|[_ -]\p{L})\p{Ll}{1,14}){0,3}\p{Lu}{0,4}|[A-Z]{1,10}(?:_[A-Z]{1,10}){0,3}|\d)\d{0,2}_{0,2}$/u;
 
 /** Hides a step of a path unless it looks like a field name or an index, because the keys of a record may be tokens. */
 export function showKey<Key>(key: Key): Key | typeof HIDDEN {

@@ -1,3 +1,4 @@
+import { showKey } from "./describe.ts";
 import { formatSegment, MAX_DEPTH, type PathSegment } from "./value-walk.ts";
 
 /** A part of a JSON text that `JSON.parse` accepts but does not preserve: an inexact number or a duplicate key. */
@@ -43,7 +44,7 @@ export function parseJson(text: string): unknown {
 }
 
 export function describeLoss({ steps, why }: JsonLoss, root = ""): string {
-  const path = root + steps.map(formatSegment).join("");
+  const path = root + steps.map(showKey).map(formatSegment).join("");
   return `${root === "" ? path.replace(/^\./, "") || "The value" : path} ${why}`;
 }
 

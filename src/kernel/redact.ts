@@ -1,4 +1,4 @@
-import { HIDDEN } from "./describe.ts";
+import { HIDDEN, showKey } from "./describe.ts";
 
 /** Longer messages are cut, which also bounds the cost of searching them. */
 const MAX_MESSAGE_CHARS = 500;
@@ -83,8 +83,13 @@ function* leavesOf(value: unknown): Iterable<string> {
   for (const part of parts) {
     if (typeof part === "string" || typeof part === "number" || typeof part === "bigint") yield String(part);
     else if (part instanceof String || part instanceof URL) yield String(part);
+    else if (part instanceof Set) for (const child of part) parts.add(child);
+    else if (Array.isArray(part)) for (const child of Object.values(part)) parts.add(child);
     else if (typeof part === "object" && part !== null && !ArrayBuffer.isView(part))
-      for (const child of part instanceof Map || part instanceof Set ? part.values() : Object.values(part))
+      for (const [key, child] of part instanceof Map ? part : Object.entries(part)) {
+        // Schemas quote unknown keys, and those of a record may be tokens.
+        if (showKey(key) === HIDDEN) parts.add(key);
         parts.add(child);
+      }
   }
 }

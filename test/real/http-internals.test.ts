@@ -211,7 +211,7 @@ test.each(["here", "there"])(
     await here.node.settled();
     const app = createChannels(node, { name, connect: () => ({ id: "ann" }) });
     void app
-      .channel("room", { join: () => ({}), emits: { said: z.object({}) } })
+      .channel("room", { join: () => true, accepts: {}, on: {}, emits: { said: z.object({}) } })
       .to("room")
       .broadcast("said", {});
     app.disconnect("ann");

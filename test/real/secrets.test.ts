@@ -16,6 +16,7 @@ import { explainTls, tlsOptionsFor } from "../../src/clients/nats/tls.ts";
 import { parseServiceOptions } from "../../src/http/options.ts";
 import * as rollcall from "../../src/index.ts";
 import { jetstreamLeases } from "../../src/jetstream.ts";
+import { readJson } from "../../src/kernel/json.ts";
 import { redact } from "../../src/kernel/redact.ts";
 import { parseOptions } from "../../src/node/options.ts";
 import { openTelemetry } from "../../src/otel.ts";
@@ -225,6 +226,7 @@ test.each<Place>([
   expectNoLeak(use, [...VALUES.filter((value) => !/Login|URL/.test(inspect(value))), PIN]),
 );
 
+const importLine = (line: string) => served.node.states("account").import(line);
 const KEYS = [SECRET, `${PIN}`, "swordfish@example.com", `a:${SECRET}.b`, "swordfish".repeat(3)];
 
 test.each<Place>([
@@ -258,6 +260,24 @@ test.each<Place>([
     expect(error.message).toContain("(hidden).expires");
     expect(printed(JSON.stringify(error) + error.stack)).not.toMatch(LEAK);
   }
+});
+
+test.each<Place>([
+  ["a repeated key", (key) => readJson(`{"${key}":1,"${key}":2}`)],
+  ["an inexact number", (key) => readJson(`{"${key}":1e999}`)],
+  ["an import's repeated key", (key) => importLine(`{"key":"a","state":{"${key}":1,"${key}":2}}`)],
+  ["an import's tag", (key) => importLine(`{"key":"a","state":{"${key}":{"$date":1}}}`)],
+  ["an import's unknown field", (key) => importLine(`{"${key}":1}`)],
+  [
+    "a schema's unknown key",
+    (key) =>
+      rollcall
+        .createPubSub(served.node, { messages: z.strictObject({}) })
+        .broadcast("t", { [key]: 1 } as never),
+  ],
+])("the error for %s hides keys that are not field names", async (_, use) => {
+  await expectNoLeak(use, KEYS);
+  await expect(async () => use("createdAt" as never)).rejects.toThrow("createdAt");
 });
 
 test("an error's path is exact, and its message keeps field names and indexes", () => {
@@ -339,6 +359,8 @@ test.each<Place>([
   ["NATS", (host) => startWith(`nats://${host}127.0.0.1:1`)],
   ["NATS, from a token with a comma", (host) => startWith(`nats://${host},x@127.0.0.1:1`)],
   ["Redis", (host) => redisObjects(`redis://${host}127.0.0.1:1`).claim(OBJECT, undefined)],
+  ["NATS, from a bare token", (host) => startWith(host)],
+  ["Redis, from a bare password", (host) => redisObjects(host).claim(OBJECT, undefined)],
   [
     "a probe of NATS",
     async (host) => {

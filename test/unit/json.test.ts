@@ -35,7 +35,7 @@ describe("JSON from outside", () => {
 
   test.each([
     ['{"id":9007199254740993}', "id is a number that loses digits"],
-    ['{"a":[1,{"b c":-1234567890123456789}]}', 'a[1]["b c"] is a number that loses digits'],
+    ['{"a":[1,{"b cd":-1234567890123456789}]}', 'a[1]["b cd"] is a number that loses digits'],
     ["1e400", "The value is a number that does not fit into a 64-bit float"],
     ["[-1e400]", "[0] is a number that does not fit"],
     ["[0,1e-400]", "[1] is a number that does not fit"],

@@ -1,6 +1,6 @@
 import type { NatsConnection } from "nats";
 import type { ServerAddress } from "../../clients/nats/address.ts";
-import { hideSplitToken, parseAddress } from "../../clients/nats/address.ts";
+import { hideSplitLogins, parseAddress } from "../../clients/nats/address.ts";
 import { connectTo } from "../../clients/nats/connect.ts";
 import { readGreeting } from "../../clients/nats/greeting.ts";
 import { checkNatsOptions } from "../../clients/nats/options.ts";
@@ -164,8 +164,5 @@ async function fetchServerInfo({
 }
 
 function natsAddresses({ nats = [] }: Environment): readonly ServerAddress[] {
-  return hideSplitToken(
-    nats.map(parseAddress).filter((address) => address !== undefined),
-    nats,
-  );
+  return hideSplitLogins(nats.map(parseAddress).filter((address) => address !== undefined));
 }

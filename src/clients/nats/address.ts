@@ -1,7 +1,7 @@
-import { isIPv6 } from "node:net";
+import { isIP, isIPv6 } from "node:net";
 import { domainToASCII } from "node:url";
 import { HIDDEN } from "../../kernel/describe.ts";
-import { hasLostAtSign } from "../options.ts";
+import { mayBeSecret } from "../options.ts";
 
 /** A NATS server as users write it: `host`, `host:port`, `nats://user:pass@host:port`, `tls://…`, IPv6 with or without brackets. */
 export interface ServerAddress {
@@ -11,6 +11,7 @@ export interface ServerAddress {
   readonly text: string;
   /** `text` for errors and logs, without a host that may be a misplaced secret. */
   readonly label: string;
+  readonly hasScheme: boolean;
   readonly tls: boolean;
   readonly user: string | undefined;
   readonly pass: string | undefined;
@@ -54,15 +55,19 @@ export function splitServers(text: string): readonly string[] {
   return text.split(",").flatMap((part) => (part.trim() === "" ? [] : [part.trim()]));
 }
 
-/** Hides the hosts of a list such as `nats://a,b@host`, which may be the pieces of a token that was split at its commas. */
-export function hideSplitToken(
-  servers: readonly ServerAddress[],
-  texts: readonly string[],
-): readonly ServerAddress[] {
-  if (!/^[a-z]+:\/\/[^\s:@/.,]*,[^\s:@/]*@[^,]*$/i.test(texts.join(","))) return servers;
-  return servers.map((server) =>
-    server.user === undefined ? { ...server, label: hidden(server.port) } : server,
-  );
+/**
+ * Hides the servers of a list such as `nats://a,b@host`, which may be the pieces of a login that was split at its commas. Such a
+ * login begins at a scheme, and ends in an entry without one.
+ */
+export function hideSplitLogins(servers: readonly ServerAddress[]): readonly ServerAddress[] {
+  return servers.map((server, index) => {
+    const later = servers.slice(index + 1);
+    const next = later.find(({ hasScheme, user }) => hasScheme || user !== undefined);
+    if (next === undefined || next.hasScheme || next.user === server.user || isIP(server.host) !== 0)
+      return server;
+    // In `user:1234,5@host`, the port is a piece of the password.
+    return { ...server, label: server.port === DEFAULT_PORT ? hidden(server.port) : HIDDEN };
+  });
 }
 
 function hidden(port: number): string {
@@ -87,11 +92,14 @@ function readAddress(text: string): ServerAddress {
   const [hostPort = ""] = rest.slice(at + 1).split(/[/?#]/, 1);
   const { host, port } = readHostPort(hostPort);
   const address = `${isIPv6(host) ? `[${host}]` : host}:${port}`;
+  const hasScheme = scheme !== undefined;
+  const isInPlainUrl = hasScheme && !/[/?#]./.test(rest.slice(at + 1));
   return {
     host,
     port,
     text: address,
-    label: hasLostAtSign(host) ? hidden(port) : address,
+    label: mayBeSecret(host, { hasPort: /:\d+$/.test(hostPort), isInPlainUrl }) ? hidden(port) : address,
+    hasScheme,
     tls: scheme === "tls",
     user: credentials?.user,
     pass: credentials?.pass,

@@ -5,7 +5,7 @@ import { stripBomAndNewline } from "../../kernel/bom-and-newline.ts";
 import { InvalidArgumentError, invalidSetting } from "../../kernel/errors.ts";
 import { isRecord, looseFields } from "../../kernel/unknown-fields.ts";
 import { checkBusOptions } from "../options.ts";
-import { hideSplitToken, InvalidAddressError, readAddresses, type ServerAddress } from "./address.ts";
+import { hideSplitLogins, InvalidAddressError, readAddresses, type ServerAddress } from "./address.ts";
 import type { NatsClient } from "./client.ts";
 import { credentialsFromFile, credentialsOf } from "./credentials.ts";
 import type { TlsSetting } from "./tls.ts";
@@ -188,7 +188,7 @@ function readServers(input: string | readonly string[], owner: string): readonly
     }
   });
   if (servers.length === 0) throw new InvalidArgumentError(`${owner}.servers`, input, EXPECTED.servers);
-  return hideSplitToken(servers, texts);
+  return hideSplitLogins(servers);
 }
 
 function checkConflicts(options: NatsBusOptions, owner: string): void {

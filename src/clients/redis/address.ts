@@ -1,5 +1,5 @@
 import { HIDDEN } from "../../kernel/describe.ts";
-import { hasLostAtSign } from "../options.ts";
+import { mayBeSecret } from "../options.ts";
 
 /** A Redis server as users write it: `redis://user:password@host:port/2`, `rediss://…`, `host:port`, IPv6 in brackets. */
 export interface RedisAddress {
@@ -55,7 +55,8 @@ export function readRedisAddress(text: string): RedisAddress | { readonly wrong:
     const name = /^[a-z_]{1,24}$/i.test(other) && query.includes(`${other}=`) ? ` "${other}"` : "";
     return { wrong: `Unknown option${name}. Known options: family, db.` };
   }
-  const [, host = "", port = `${DEFAULT_PORT}`, path = ""] = HOST_PORT_DB.exec(hostPort) ?? [];
+  const [, host = "", givenPort, path = ""] = HOST_PORT_DB.exec(hostPort) ?? [];
+  const port = givenPort ?? `${DEFAULT_PORT}`;
   if (/^[^[\]/]*:[^/]*:/.test(hostPort))
     return { wrong: "Put an IPv6 address in brackets, as in [::1]:6379." };
   if (!HOST.test(host))
@@ -68,6 +69,9 @@ export function readRedisAddress(text: string): RedisAddress | { readonly wrong:
   // A fully qualified name refers to the same server with or without its trailing dot.
   const server = name.replace(/\.$/, "");
   const place = Number(database) === 0 ? `${Number(port)}` : `${Number(port)}/${Number(database)}`;
+  const isInPlainUrl = scheme !== "";
+  const isHidden =
+    !host.startsWith("[") && mayBeSecret(host, { hasPort: givenPort !== undefined, isInPlainUrl });
   return {
     host: name.startsWith("[") ? name.slice(1, -1) : name,
     port: Number(port),
@@ -75,7 +79,7 @@ export function readRedisAddress(text: string): RedisAddress | { readonly wrong:
     family: family === "4" ? 4 : family === "6" ? 6 : 0,
     tls: tls !== "",
     ...credentials,
-    text: `${hasLostAtSign(server) ? HIDDEN : server}:${place}`,
+    text: `${isHidden ? HIDDEN : server}:${place}`,
     key: `${server}:${place}`,
   };
 }

@@ -1,4 +1,5 @@
 import { isUtf8 } from "node:buffer";
+import { showKey } from "../../kernel/describe.ts";
 import { digestBytes } from "../../kernel/hash.ts";
 import { findJsonLosses } from "../../kernel/json.ts";
 import { skipValue } from "../../kernel/msgpack.ts";
@@ -255,7 +256,7 @@ export function keyForPath(bytes: Uint8Array, at: number): string {
 }
 
 export function formatPath(steps: readonly PathSegment[]): string {
-  const path = steps.slice(0, MAX_PATH.steps).map(formatSegment).join("").replace(/^\./, "");
+  const path = steps.slice(0, MAX_PATH.steps).map(showKey).map(formatSegment).join("").replace(/^\./, "");
   return steps.length > MAX_PATH.steps ? `${path}…` : path;
 }
 

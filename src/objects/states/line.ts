@@ -1,3 +1,4 @@
+import { showKey } from "../../kernel/describe.ts";
 import { quote } from "../../kernel/quote.ts";
 import { Value } from "../../kernel/value.ts";
 import { packState, unpackState } from "../host/activation/record.ts";
@@ -103,7 +104,7 @@ function fieldsOf(line: Buffer): ReadonlyMap<string, number> {
   for (let left = reader.size(); left > 0; left -= 1) {
     const field = keyForPath(line, reader.at);
     if (!(FIELDS as readonly string[]).includes(field))
-      throw new Error(`Unknown field ${quote(field)}. Known fields: ${FIELDS.join(", ")}.`);
+      throw new Error(`Unknown field ${quote(showKey(field))}. Known fields: ${FIELDS.join(", ")}.`);
     reader.skip();
     positions.set(field, reader.at);
     reader.skip();

@@ -58,6 +58,7 @@ describe("the tables of a node that stops", () => {
       logger: { debug: ignore, info: ignore, warn: ignore, error: ignore },
       hasLeaseServers: false,
       onFreed: () => {},
+      onJoined: () => {},
     });
   });
 

@@ -114,7 +114,7 @@ describe("tableBytes", () => {
         random: new SeededRandom("rows"),
         limits: DEFAULT_LIMITS,
       },
-      ...{ logger: console, hasLeaseServers: false, onFreed() {} },
+      ...{ logger: console, hasLeaseServers: false, onFreed() {}, onJoined() {} },
     });
     await shells.run(1);
     expect(used(a, "tableBytes")).toBe(before + 2 * 320);

@@ -39,3 +39,33 @@ test("of more verdicts than the limit the oldest are forgotten", () => {
   for (let id = 0; id <= MAX_REMEMBERED_CLASHES; id += 1) verdicts.record(`n${id}`, { id }, settled(id));
   expect([0, 1].map((id) => verdicts.of({ name: `n${id}`, id })?.contenders.length)).toEqual([undefined, 1]);
 });
+
+test("a verdict that is recorded again counts as the newest", () => {
+  const verdicts = new OwnVerdicts();
+  for (let id = 0; id < MAX_REMEMBERED_CLASHES; id += 1) verdicts.record(`n${id}`, { id }, settled(id));
+  for (const name of ["n0", "new"]) verdicts.record(name, { id: 0 }, settled(0));
+  expect(verdicts.of({ name: "n0", id: 0 })).toEqual(settled(0));
+});
+
+test("a clash is identified by the node and revision of its winner, or else of its oldest contender", () => {
+  const seen = new SeenClashes();
+  const isNew = (nodes: string[], winner?: string) => {
+    const contenders = nodes.map((node) => ({
+      pid: makePid(nodeNamed(node), 1),
+      meta: metaOf("x"),
+      stamp: stampAt(1),
+      revision: 1,
+    }));
+    return seen.addIfNew({
+      contenders,
+      winner: winner === undefined ? undefined : makePid(nodeNamed(winner), 1),
+      losers: "none",
+    });
+  };
+  expect([isNew(["a", "b"], "b"), isNew(["a", "c"], "c"), isNew(["c", "b"], "b")]).toEqual([
+    true,
+    true,
+    false,
+  ]);
+  expect([isNew(["a", "b"]), isNew(["d", "b"]), isNew(["a", "d"])]).toEqual([true, true, false]);
+});

@@ -1,0 +1,101 @@
+import { expect, test, vi } from "vitest";
+import { ClashParticipant } from "../../../src/global/clash-participant.ts";
+import type { NameContext } from "../../../src/global/context.ts";
+import type { ClashMessage } from "../../../src/global/messages.ts";
+import type { EntryRef } from "../../../src/global/name-entry.ts";
+import type { Owner } from "../../../src/global/owner.ts";
+import type { NodeId } from "../../../src/kernel/ids.ts";
+import { nodeNamed } from "./entries.ts";
+
+const [a, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
+
+/** Node a holds "x" as registration 1, and has promised it to b for the clash "first". */
+function promised() {
+  const entry = { owner: a, id: 1, stamp: "new", supersedes: [] as EntryRef[] };
+  const [send, pin] = [vi.fn(), vi.fn()];
+  const log = { follows: () => false, positionOf: () => 9 };
+  const context = { node: { self: a }, log, table: { entriesForName: () => [] }, send };
+  const owner = { entry: () => entry, pin };
+  const participant = new ClashParticipant(context as unknown as NameContext, owner as unknown as Owner);
+  const tell = (from: NodeId, kind: string, clash: string, fields = {}) => {
+    const verdict = {
+      contenders: [],
+      losers: [
+        { owner: b, id: 4 },
+        { owner: c, id: 5 },
+      ],
+      how: { kind: "exit" },
+    };
+    participant.message(from, {
+      kind,
+      scope: "s",
+      name: "x",
+      id: 1,
+      clash,
+      ...verdict,
+      ...fields,
+    } as unknown as ClashMessage);
+    const answer = send.mock.lastCall?.[1];
+    return answer.status?.kind ?? answer.done;
+  };
+  tell(b, "promise", "first");
+  return { entry, participant, pin, send, tell };
+}
+
+test("a promised registration is busy for other coordinators, and its coordinator is asked about it", () => {
+  const { send, tell } = promised();
+  expect(tell(c, "promise", "other")).toBe("busy");
+  expect(send).toHaveBeenCalledWith(b, { kind: "promiseCheck", scope: "s", clash: "first", name: "x" });
+  expect(tell(b, "promise", "second")).toBe("promised");
+  expect(tell(c, "promise", "other", { id: 2 })).toBe("gone");
+});
+
+test("a promise is released only for its own clash", () => {
+  const { tell } = promised();
+  tell(b, "unpromise", "earlier");
+  expect(tell(c, "promise", "other")).toBe("busy");
+  tell(b, "unpromise", "first");
+  expect(tell(c, "promise", "other")).toBe("promised");
+});
+
+test("a promise ends with its coordinator, and with its registration", () => {
+  const { entry, participant, tell } = promised();
+  participant.peerDown(c);
+  participant.nameTouched("x");
+  expect(participant.strayPromises).toBe(1);
+  participant.peerDown(b);
+  expect(participant.strayPromises).toBe(0);
+  tell(b, "promise", "second");
+  entry.id = 2;
+  participant.nameTouched("x");
+  expect(participant.strayPromises).toBe(0);
+});
+
+test("only the holder of the promise commits a verdict, which ends the promise", () => {
+  const { pin, tell } = promised();
+  expect([tell(c, "pin", "first"), tell(b, "pin", "other"), tell(b, "pin", "first", { id: 2 })]).toEqual([
+    false,
+    false,
+    false,
+  ]);
+  const contenders = [
+    { pid: `${b}/1`, stamp: "new" },
+    { pid: `${a}/1`, stamp: "old" },
+    { pid: `${a}/2`, stamp: "new" },
+  ];
+  const inherited = [{ owner: c, id: 1 }];
+  expect(tell(b, "pin", "first", { contenders, inherited })).toBe(true);
+  expect(pin.mock.calls.map((call) => call.slice(2))).toEqual([
+    ["clashExit", undefined, { contenders, winner: `${a}/2`, losers: "exit" }, inherited],
+  ]);
+  expect(tell(c, "promise", "other")).toBe("promised");
+});
+
+test("a repeated verdict is confirmed only if all its losers are superseded", () => {
+  const { entry, pin, tell } = promised();
+  entry.supersedes.push({ owner: b, id: 4 }, { owner: c, id: 4 }, { owner: b, id: 5 });
+  expect(tell(c, "pin", "other")).toBe(false);
+  entry.supersedes.push({ owner: c, id: 5 });
+  expect([tell(c, "pin", "other"), tell(c, "pin", "other", { id: 2 })]).toEqual([true, false]);
+  expect(pin).not.toHaveBeenCalled();
+});

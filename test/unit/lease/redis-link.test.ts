@@ -1,0 +1,195 @@
+import { setImmediate as settle } from "node:timers/promises";
+import { expect, test, vi } from "vitest";
+import { SeededRandom } from "../../../src/kernel/random.ts";
+import { checkRedisLeases } from "../../../src/lease/redis/options.ts";
+import { RedisLeaseStore } from "../../../src/lease/redis/store.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
+import { ScriptedRedis } from "./scripted-redis.ts";
+
+vi.mock("ioredis", async () => ({ Redis: (await import("./scripted-redis.ts")).ScriptedRedis }));
+
+function open(count = 3, url = "redis://127.0.0.1:700N") {
+  const clients: ScriptedRedis[] = [];
+  ScriptedRedis.clients = clients;
+  const clock = new VirtualClock();
+  const [events, warnings]: [string[], string[]] = [[], []];
+  const urls = Array.from({ length: count }, (_, index) => url.replace("N", String(index)));
+  const links = new RedisLeaseStore(checkRedisLeases(urls, {})).open({
+    clientName: "a",
+    clock,
+    random: new SeededRandom("a"),
+    onConnected: (server) => events.push(`up ${server}`),
+    onDisconnected: (server) => events.push(`down ${server}`),
+    onReply: (_server, id, reply) =>
+      events.push(`${id} ${reply.kind === "failed" ? reply.message : reply.kind}`),
+    onWarning: (_server, message) => warnings.push(message),
+  });
+  const client = (index = 0) => clients.at(index) ?? expect.unreachable("no such client");
+  const accept = async (index = 0, answers = {}) => {
+    Object.assign(client(index).answers, answers);
+    client(index).emit("ready");
+    await settle();
+  };
+  const send = (id: number, server = 0) => links.send(server, id, { kind: "status" });
+  const reply = async (index: number, answer: unknown) => {
+    const request = client().requests[index] ?? expect.unreachable("no such request");
+    if (typeof answer === "string") request.refuse(answer);
+    else request.answer(answer);
+    await settle();
+  };
+  const wait = async (ms: number) => {
+    await settle();
+    clock.advanceBy(ms);
+    await settle();
+  };
+  return { accept, client, clients, clock, events, links, reply, send, wait, warnings };
+}
+
+const SAVES = { save: ["save", "60 1"], "stop-writes-on-bgsave-error": ["", "yes"] };
+
+test("requests are dropped until the handshake is done, and then carry the settings and a new nonce", async () => {
+  const { accept, client, events, reply, send, warnings } = open();
+  send(1);
+  await accept();
+  send(2);
+  send(3);
+  const [first, second] = client().requests.map(({ args }) => args);
+  const key = expect.stringMatching(/^rollcall:\{.+\}:state$/);
+  expect(first?.slice(0, 5)).toEqual([key, "status", second?.[2], 10_000, 10_350]);
+  expect(first?.[5]).not.toBe(second?.[5]);
+  await reply(0, ["ready", 0]);
+  await reply(1, ["nonsense"]);
+  expect(events).toEqual(["up 0", "2 ready", expect.stringMatching(/^3 .*nonsense/)]);
+  expect(warnings).toEqual([]);
+});
+
+test("each server has its own configuration digest, so that mixed-up servers are refused", async () => {
+  const { accept, client, send } = open();
+  for (const server of [0, 1]) {
+    await accept(server);
+    send(1, server);
+  }
+  expect(client(0).requests[0]?.args[2]).not.toBe(client(1).requests[0]?.args[2]);
+});
+
+test("the only pending request is resent with the script when the server has lost it", async () => {
+  const { accept, client, events, reply, send } = open();
+  await accept();
+  send(1);
+  await reply(0, ["ready", 0]);
+  send(2);
+  await reply(1, "NOSCRIPT No matching script");
+  expect(client().requests.map(({ name }) => name)).toEqual(["EVALSHA", "EVALSHA", "EVAL"]);
+  await reply(2, ["ready", 0]);
+  expect(events).toEqual(["up 0", "1 ready", "2 ready"]);
+});
+
+test("requests that later ones could overtake fail instead, and each loss reloads the script once", async () => {
+  const { accept, client, events, reply, send } = open();
+  await accept();
+  for (const id of [1, 2, 3, 4]) send(id);
+  await Promise.all([reply(0, "NOSCRIPT"), reply(1, "NOSCRIPT")]);
+  expect(client().scriptLoads).toBe(2);
+  await reply(2, "NOSCRIPT");
+  expect(client().scriptLoads).toBe(3);
+  expect(events.filter((event) => event.includes("lost the lease script"))).toHaveLength(3);
+});
+
+test("an error reply fails its request, and is logged once between checks", async () => {
+  const { accept, client, events, reply, send, wait, warnings } = open();
+  await accept();
+  for (const id of [1, 2, 3, 4]) send(id);
+  await reply(0, `OOM script: ${"a".repeat(40)}, on @user_script:62.`);
+  await reply(1, "OOM");
+  expect([events, warnings.length]).toEqual([["up 0", "1 OOM", "2 OOM"], 1]);
+  await wait(60_000);
+  await reply(2, "OOM");
+  await reply(3, "MISCONF");
+  expect(warnings.slice(1)).toEqual([warnings[0], expect.stringContaining("Repair the disk")]);
+  expect(client().isClosed).toBe(false);
+});
+
+test("a server that became a replica is dropped, its late replies are ignored, and it is dialed again", async () => {
+  const { accept, events, reply, send, wait } = open();
+  await accept();
+  send(1);
+  send(2);
+  await reply(0, "READONLY");
+  await reply(1, ["ready", 0]);
+  await wait(100);
+  await accept(3);
+  expect(events).toEqual(["up 0", "1 READONLY", "down 0", "up 0"]);
+});
+
+test("an unreachable server is reported once per outage, and a success resets the backoff", async () => {
+  const { accept, client, clients, clock, events, wait, warnings } = open(1);
+  for (let attempt = 0; attempt < 8; attempt += 1) {
+    client(-1).disconnect();
+    await wait(3_000);
+  }
+  expect([events, warnings]).toEqual([[], [expect.stringContaining("Cannot connect")]]);
+  await accept(-1);
+  client(-1).disconnect();
+  await wait(100);
+  expect([clients.length, clock.pending]).toEqual([10, 0]);
+  client(-1).disconnect();
+  await wait(200);
+  await accept(-1);
+  expect(warnings).toEqual([warnings[0], expect.stringContaining("Only one Redis"), warnings[0]]);
+});
+
+test("the periodic check warns once of each new problem, and drops a server that became unsuitable", async () => {
+  const { accept, client, events, wait, warnings } = open();
+  await accept(0, { ...SAVES, save: ["save", ""] });
+  expect(warnings).toEqual([]);
+  Object.assign(client().answers, SAVES);
+  await wait(60_000);
+  await wait(60_000);
+  expect(warnings).toEqual([expect.stringContaining("saves its data to disk")]);
+  Object.assign(client().answers, { INFO: "redis_version:7.0.0\r\nrole:slave\r\n" });
+  await wait(60_000);
+  expect([events, warnings[1]]).toEqual([["up 0", "down 0"], expect.stringContaining("is a replica")]);
+});
+
+test("a second address of the same server is refused", async () => {
+  const { accept, client, events, warnings } = open();
+  await accept();
+  await accept(1, client().answers);
+  expect([events, client(1).isClosed]).toEqual([["up 0"], true]);
+  expect(warnings).toEqual([expect.stringMatching(/7001.*same server as .*7000/)]);
+});
+
+test.each([
+  [{ AUTH: new Error("WRONGPASS") }, "refuses the user or password"],
+  [{ SELECT: new Error("ERR") }, "has no database 2"],
+  [{ INFO: new Error("NOAUTH") }, "needs a password"],
+  [{ INFO: new Error("LOADING") }, "still loading"],
+  [{ SCRIPT: new Error("NOPERM") }, "does not allow a command"],
+  [{ EVAL: new Error("ERR unknown command") }, "does not allow a command"],
+  [{ EVAL: 0 }, "cannot use INFO"],
+])("the handshake refuses a server that answers %o", async (answers, warning) => {
+  const { accept, events, warnings } = open(3, "redis://:secret@127.0.0.1:700N/2");
+  await accept(0, answers);
+  expect([events, warnings]).toEqual([[], [expect.stringContaining(warning)]]);
+});
+
+test("a server that needs no password or forbids client names is used", async () => {
+  const { accept, events, warnings } = open(3, "redis://:secret@127.0.0.1:700N");
+  await accept(0, { AUTH: new Error("no password is set"), CLIENT: new Error("NOPERM") });
+  expect([events, warnings]).toEqual([["up 0"], [expect.stringContaining("does not ask for one")]]);
+});
+
+test("closing ends every connection, timer, handshake and reply", async () => {
+  const { accept, client, clients, clock, events, links, reply, send } = open();
+  await accept();
+  send(1);
+  client(1).disconnect();
+  await settle();
+  client(2).emit("ready");
+  const closing = links.close();
+  send(2);
+  expect([clock.pending, client().requests.length]).toEqual([0, 1]);
+  expect(links.close()).toBe(closing);
+  await reply(0, ["ready", 0]);
+  expect([events, clock.pending, clients.every(({ isClosed }) => isClosed)]).toEqual([["up 0"], 0, true]);
+});

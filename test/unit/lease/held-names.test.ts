@@ -3,7 +3,7 @@ import { ITEMS_PER_REQUEST } from "../../../src/lease/limits.ts";
 import { QuorumCore } from "../../../src/lease/quorum/core.ts";
 import { HeldNames } from "../../../src/lease/quorum/held-names.ts";
 import { ServerLink } from "../../../src/lease/quorum/server-link.ts";
-import type { LeaseReply, LeaseRequest } from "../../../src/lease/requests.ts";
+import { type LeaseReply, type LeaseRequest, makeSessionId } from "../../../src/lease/requests.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 
 /** Three servers with open sessions; requests to the last are answered by `answer`. */
@@ -61,4 +61,37 @@ test("a server is needed if a name would be lost without its votes", () => {
   expect(links.map((link) => held.dependsOn(link))).toEqual([true, true, false]);
   held.drop("x1");
   expect(links.map((link) => held.dependsOn(link))).toEqual([false, false, false]);
+});
+
+test("a dropped name is not requested again, whether it was missing or refused", () => {
+  const { answer, core, held, links } = setUp();
+  held.hold(heldName(0), 0b011, 0);
+  held.hold(heldName(1), 0b011, 0);
+  held.drop("x1");
+  let requests = 0;
+  answer(() => {
+    requests += 1;
+    return { kind: "confirmed", items: [{ kind: "lost" }] };
+  });
+  held.drop("x0");
+  for (const link of links) held.onRenewed(link);
+  expect([requests, core.takeEffects(), held.size, held.minLeftMs]).toEqual([
+    1,
+    [],
+    0,
+    Number.POSITIVE_INFINITY,
+  ]);
+});
+
+test("a late vote counts only for the same claim in the current session", () => {
+  const { core, held, links } = setUp();
+  const third = links[2] ?? expect.unreachable();
+  const isRedundant = () => !links.some((link) => held.dependsOn(link));
+  held.hold(heldName(0), 0b011, 0b100);
+  held.onLateReply({ name: "x0", claim: 9 }, third, third.session);
+  expect([isRedundant(), core.takeEffects(), held.leftMsOf("x0", 9)]).toEqual([false, [], 0]);
+  held.onLateReply(heldName(0), third, makeSessionId("earlier", 1));
+  expect([isRedundant(), core.takeEffects()]).toMatchObject([false, [{ request: { kind: "attach" } }]]);
+  held.onLateReply(heldName(0), third, third.session);
+  expect(isRedundant()).toBe(true);
 });

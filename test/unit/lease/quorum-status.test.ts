@@ -14,7 +14,7 @@ const links = [
   { failure: "full" },
   { failure: "old" },
   {},
-] as ServerLink[];
+] as unknown as ServerLink[];
 
 test("the status counts each server once, and says how long the last guard lasts", () => {
   const refusing = { servers: 2, reason: "full" };

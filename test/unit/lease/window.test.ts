@@ -18,3 +18,16 @@ test("a turn that is ended twice makes room for one more, not for two", () => {
   window.admit();
   expect(running).toBe(MAX_CONCURRENT_BALLOTS + 1);
 });
+
+test("urgent and prioritized ballots start first, and cancelled ones never", () => {
+  const window = new BallotWindow();
+  const started: number[] = [];
+  const slots = [false, false, true, true, false].map((isUrgent, index) =>
+    window.enter(() => started.push(index), isUrgent),
+  );
+  slots[1]?.prioritize();
+  for (const slot of slots.slice(3)) slot.end();
+  slots[4]?.prioritize();
+  window.admit();
+  expect(started).toEqual([2, 1, 0]);
+});

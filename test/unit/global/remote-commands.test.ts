@@ -1,0 +1,93 @@
+import { expect, test, vi } from "vitest";
+import { MAX_DOWN_NODES, RETRY_MS } from "../../../src/global/limits.ts";
+import type { Command, RequestMessage } from "../../../src/global/messages.ts";
+import { RemoteCommands } from "../../../src/global/remote-commands.ts";
+import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
+import { makePid, type NodeId } from "../../../src/kernel/ids.ts";
+import { metaOf, nodeNamed } from "./entries.ts";
+
+const [a, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
+const register = (node: NodeId) =>
+  ({ kind: "register", name: "x", pid: makePid(node, 1), meta: metaOf(1) }) as Command;
+
+/** The remote commands of node a. `sent` takes the messages since its last call. */
+function setUp() {
+  const send = vi.fn();
+  const owner = { execute: vi.fn(), cancel: vi.fn(), undoRegistration: vi.fn() };
+  const context = { node: { self: a }, log: { scope: "s" }, send };
+  const budget = new ByteBudget("inboundBytes", 1_000_000);
+  const remote = new RemoteCommands(context as never, {} as never, owner as never, budget);
+  const tell = (from: NodeId, kind: string, fields = {}) =>
+    remote.message(from, { kind, scope: "s", request: 1, ...fields } as RequestMessage);
+  const sent = () => send.mock.calls.splice(0).map(([, { kind, request }]) => `${kind} ${request}`);
+  const tick = (nowMs: number) => {
+    sent();
+    remote.tick(nowMs);
+    return sent();
+  };
+  return { owner, remote, send, sent, tell, tick };
+}
+
+test("a request is resent at each interval until the node that was asked answers", () => {
+  const { remote, tell, tick } = setUp();
+  const done = vi.fn();
+  remote.request(b, register(b), 0, done);
+  tell(c, "response", { outcome: "stray" });
+  expect([RETRY_MS - 1, RETRY_MS, RETRY_MS + 1].map(tick)).toEqual([[], ["request 1"], []]);
+  tell(b, "response", { outcome: "first" });
+  tell(b, "response", { outcome: "second" });
+  expect([done.mock.calls, tick(9 * RETRY_MS)]).toEqual([[["first"]], []]);
+});
+
+test("a withdrawal is resent at each interval until the node that was asked confirms it", () => {
+  const { remote, tell, tick } = setUp();
+  remote.request(b, register(b), 0, vi.fn())();
+  tell(c, "requestWithdrawn");
+  remote.peerDown(c);
+  expect([RETRY_MS - 1, RETRY_MS, RETRY_MS + 1].map(tick)).toEqual([[], ["requestAbandoned 1"], []]);
+  tell(b, "requestWithdrawn");
+  expect(tick(9 * RETRY_MS)).toEqual([]);
+});
+
+test("abandoned requests and failed registrations are withdrawn once when their node returns", () => {
+  const { remote, tell, tick } = setUp();
+  remote.request(b, register(b), 0, vi.fn())();
+  remote.request(b, register(b), 0, vi.fn());
+  remote.request(b, { kind: "unregister", name: "x" } as Command, 0, vi.fn());
+  remote.peerDown(b);
+  expect(tick(RETRY_MS)).toEqual([]);
+  remote.peerUp(b);
+  expect(tick(0)).toEqual(["requestAbandoned 1", "requestAbandoned 2"]);
+  for (const request of [1, 2]) tell(b, "requestWithdrawn", { request });
+  remote.peerUp(b);
+  expect(tick(RETRY_MS)).toEqual([]);
+});
+
+test("withdrawals are kept only for the nodes that went down last", () => {
+  const { remote, tick } = setUp();
+  const nodes = Array.from({ length: MAX_DOWN_NODES + 1 }, (_, index) => nodeNamed(`n${index}`));
+  for (const node of nodes) {
+    remote.request(node, register(node), 0, vi.fn());
+    remote.peerDown(node);
+  }
+  for (const node of nodes.slice(0, 2)) remote.peerUp(node);
+  expect(tick(0)).toEqual(["requestAbandoned 2"]);
+});
+
+test("a node that returns can withdraw a registration made before it went down", () => {
+  const { owner, remote, sent, tell } = setUp();
+  tell(b, "request", { command: register(a) });
+  owner.execute.mock.lastCall?.[2]({ kind: "registered", id: 7 });
+  remote.peerDown(b);
+  remote.peerUp(b);
+  tell(b, "requestAbandoned");
+  tell(b, "requestAbandoned");
+  expect(owner.undoRegistration.mock.calls).toEqual([["x", 7]]);
+  expect(sent()).toEqual(["response 1", "requestWithdrawn 1", "requestWithdrawn 1"]);
+});
+
+test.each(["register", "adopt"])("%s is refused for a process of another node", (kind) => {
+  const { send, tell } = setUp();
+  tell(b, "request", { command: { ...register(c), kind } });
+  expect(send.mock.lastCall?.[1].outcome).toEqual({ kind: "noSuchProcess" });
+});

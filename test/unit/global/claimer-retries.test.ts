@@ -1,0 +1,84 @@
+import { expect, test, vi } from "vitest";
+import { Arbiter } from "../../../src/global/arbiter.ts";
+import { Claimer } from "../../../src/global/claimer.ts";
+import { RETRY_MS } from "../../../src/global/limits.ts";
+import type { NodeId } from "../../../src/kernel/ids.ts";
+import { Alone } from "./alone.ts";
+import { nodeNamed } from "./entries.ts";
+
+const [a, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
+const NODES = [a, b, c];
+
+/** A claimer whose arbiters a, b and c are all still joining, so that each must grant. */
+function setUp() {
+  const alone = new Alone();
+  const arbitersOf = (_name: string, skipped: ReadonlySet<NodeId>) =>
+    NODES.filter((node) => !skipped.has(node));
+  const membership = { view: 1, peers: NODES, isActive: () => false, arbitersOf };
+  const ended = vi.fn(() => false);
+  const claimer = new Claimer(alone, membership as never, new Arbiter(alone, () => true), ended);
+  const begin = (sinceMs = 0, takeover = false) =>
+    claimer.begin({ sinceMs }, "x", takeover, undefined, sinceMs);
+  const grant = (from: NodeId, id = 1) =>
+    claimer.message(
+      from,
+      {
+        kind: "granted",
+        scope: "default",
+        claim: 1,
+        name: "x",
+        current: [{ owner: from, id, how: "ended" }],
+      },
+      0,
+    );
+  const sent = () => alone.sent.splice(0).map(([to, { kind }]) => `${kind} ${to[0]}`);
+  const tick = (nowMs: number) => {
+    claimer.tick(nowMs);
+    return sent();
+  };
+  return { alone, begin, claimer, ended, grant, sent, tick, timeoutMs: alone.limits.arbiterTimeoutMs };
+}
+
+test("a claim is resent once per interval, and not because another node goes down", () => {
+  const { begin, claimer, tick } = setUp();
+  begin();
+  claimer.peerDown(nodeNamed("other"), 0);
+  expect([0, RETRY_MS - 1, RETRY_MS, RETRY_MS + 1].map(tick)).toEqual([["claim a"], [], ["claim a"], []]);
+});
+
+test("a repeated grant counts once, all arbiters' reports are merged, and unused grants are released", () => {
+  const { begin, ended, grant, sent } = setUp();
+  begin();
+  for (const node of [a, a, b]) grant(node);
+  expect(sent()).toEqual(["claim a", "claim b", "claim c"]);
+  grant(c);
+  expect(ended.mock.calls).toMatchObject([
+    [{}, { kind: "granted", current: NODES.map((owner) => ({ owner })) }],
+  ]);
+  expect(sent()).toEqual(["claimReleased a", "claimReleased b", "claimReleased c"]);
+});
+
+test("a timeout skips suspected arbiters too, and later commands ask the silent one again", () => {
+  const { alone, begin, claimer, sent, tick, timeoutMs } = setUp();
+  begin();
+  alone.suspects.add(b);
+  expect(tick(timeoutMs)).toEqual(["claim a", "claimReleased a", "claim c"]);
+  begin(timeoutMs - 1);
+  begin(timeoutMs);
+  expect(sent()).toEqual(["claim b", "claim a"]);
+  claimer.peerDown(a, timeoutMs);
+  expect(begin().skipped.size).toBe(0);
+});
+
+test("a claim waits for an unmet holder until its log is read or the timeout passes, but a takeover does not", () => {
+  for (const isRead of [true, false]) {
+    const { alone, begin, claimer, tick, timeoutMs } = setUp();
+    claimer.noteUnknownHolder("x", { owner: c, id: 5 }, 0);
+    alone.recorded.positions.set(c, 4);
+    begin();
+    expect(tick(timeoutMs - 1)).toEqual([]);
+    expect(begin(timeoutMs - 1, true).arbiters).toEqual(NODES);
+    if (isRead) alone.recorded.positions.set(c, 5);
+    expect(tick(isRead ? timeoutMs - 1 : timeoutMs)).toEqual(["claim a", "claim a"]);
+  }
+});

@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_300,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 90_100,
+  test: 90_300,
   tools: 19_000,
 };
 

@@ -1,23 +1,13 @@
 import { setImmediate as settle } from "node:timers/promises";
 import type { StreamInfo } from "nats";
 import { expect, test, vi } from "vitest";
-import { connectTo, type GreetedServer } from "../../../src/clients/nats/connect.ts";
 import { JetstreamConnection } from "../../../src/lease/jetstream/connection.ts";
 import { checkJetstreamLeases } from "../../../src/lease/jetstream/options.ts";
 import { planOf } from "../../../src/lease/jetstream/stream.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
-const cleanup = vi.hoisted(() => ({ statuses: vi.fn(), sockets: vi.fn() }));
-vi.mock("../../../src/clients/nats/connect.ts", () => ({ connectTo: vi.fn() }));
-vi.mock("../../../src/clients/nats/client.ts", () => ({ followStatuses: () => cleanup.statuses }));
-vi.mock("../../../src/clients/nats/sockets.ts", () => ({
-  SocketSweeper: class {
-    onClose = cleanup.sockets;
-  },
-}));
-
 async function open(version = "2.11.0") {
-  vi.clearAllMocks();
+  const cleanup = { statuses: vi.fn(), sockets: vi.fn() };
   const clock = new VirtualClock();
   const plan = planOf("b");
   const config = {
@@ -42,12 +32,13 @@ async function open(version = "2.11.0") {
       }),
     close: vi.fn(async () => end()),
     isClosed: () => false,
+    status: () => ({ async *[Symbol.asyncIterator]() {}, stop: cleanup.statuses }),
+    protocol: { transport: { socket: { destroy: cleanup.sockets } } },
     flush: vi.fn(async () => undefined),
     publish: vi.fn(),
     subscribe: (subject: string, { callback }: { callback(): void }) => callbacks.set(subject, callback),
     jetstreamManager: async () => manager,
   };
-  vi.mocked(connectTo).mockResolvedValue(client as never);
   const handlers = { onMessage: vi.fn(), onRefused: vi.fn(), onForbidden: vi.fn(), onEnd: vi.fn() };
   const { nats } = checkJetstreamLeases({ servers: "nats://127.0.0.1:1" });
   const settings = {
@@ -60,7 +51,11 @@ async function open(version = "2.11.0") {
     silentMs: 1_500,
     clock,
   };
-  const connection = await JetstreamConnection.open({} as GreetedServer, settings, handlers);
+  const connection: JetstreamConnection = Reflect.construct(JetstreamConnection, [
+    client,
+    settings,
+    handlers,
+  ]);
   const check = await connection.checkStream();
   await connection.read(info, 0);
   const receive = (message: object) =>
@@ -78,7 +73,20 @@ async function open(version = "2.11.0") {
   const read = () =>
     handlers.onMessage.mock.calls.map(([{ kind, at, writtenMs }]) => `${kind} ${at} ${writtenMs}`);
   const ends = () => handlers.onEnd.mock.calls.flat();
-  return { acknowledge, check, client, clock, connection, deliver, ends, handlers, heartbeat, manager, read };
+  return {
+    acknowledge,
+    cleanup,
+    check,
+    client,
+    clock,
+    connection,
+    deliver,
+    ends,
+    handlers,
+    heartbeat,
+    manager,
+    read,
+  };
 }
 
 test("an old server is refused, and one with known faults is used with a warning", async () => {
@@ -171,7 +179,7 @@ test("a purge deletes the entries before the given one", async () => {
 });
 
 test("closing flushes, releases everything once, and ends all traffic", async () => {
-  const { acknowledge, client, clock, connection, handlers } = await open();
+  const { acknowledge, cleanup, client, clock, connection, handlers } = await open();
   await connection.close();
   connection.publish("entry", Uint8Array.of(1), 1);
   acknowledge(1, "", 503);

@@ -1,16 +1,13 @@
 import { setImmediate as settle } from "node:timers/promises";
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { checkRedisLeases } from "../../../src/lease/redis/options.ts";
 import { RedisLeaseStore } from "../../../src/lease/redis/store.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import { ScriptedRedis } from "./scripted-redis.ts";
-
-vi.mock("ioredis", async () => ({ Redis: (await import("./scripted-redis.ts")).ScriptedRedis }));
+import { scriptRedis } from "./scripted-redis.ts";
 
 function open(count = 3, url = "redis://127.0.0.1:700N") {
-  const clients: ScriptedRedis[] = [];
-  ScriptedRedis.clients = clients;
+  const clients = scriptRedis();
   const clock = new VirtualClock();
   const [events, warnings]: [string[], string[]] = [[], []];
   const urls = Array.from({ length: count }, (_, index) => url.replace("N", String(index)));
@@ -27,7 +24,7 @@ function open(count = 3, url = "redis://127.0.0.1:700N") {
   const client = (index = 0) => clients.at(index) ?? expect.unreachable("no such client");
   const accept = async (index = 0, answers = {}) => {
     Object.assign(client(index).answers, answers);
-    client(index).emit("ready");
+    client(index).redis.emit("ready");
     await settle();
   };
   const send = (id: number, server = 0) => links.send(server, id, { kind: "status" });
@@ -185,7 +182,7 @@ test("closing ends every connection, timer, handshake and reply", async () => {
   send(1);
   client(1).disconnect();
   await settle();
-  client(2).emit("ready");
+  client(2).redis.emit("ready");
   const closing = links.close();
   send(2);
   expect([clock.pending, client().requests.length]).toEqual([0, 1]);

@@ -1,4 +1,5 @@
-import { EventEmitter } from "node:events";
+import { Redis } from "ioredis";
+import { onTestFinished, vi } from "vitest";
 
 const GOOD_INFO = "redis_version:7.0.0\r\nmaxmemory_policy:noeviction\r\n";
 
@@ -9,27 +10,24 @@ interface HeldCommand {
   refuse(message: string): void;
 }
 
-/** Stands in for the `ioredis` client. It answers the handshake itself, and holds lease requests until the test answers them. */
-export class ScriptedRedis extends EventEmitter {
-  static clients: ScriptedRedis[] = [];
+/** Stands in for the socket of an `ioredis` client. It answers the handshake itself, and holds lease requests until the test answers them. */
+class ScriptedRedis {
+  readonly redis: Redis;
   /** Answers by command, or by setting for `CONFIG GET`. An `Error` is an error reply. */
   readonly answers: Record<string, unknown>;
   readonly requests: HeldCommand[] = [];
   scriptLoads = 0;
   isClosed = false;
 
-  constructor({ port }: { readonly port: number }) {
-    super();
-    this.answers = { INFO: `${GOOD_INFO}run_id:${port}\r\n`, EVAL: 1 };
-    ScriptedRedis.clients.push(this);
+  constructor(redis: Redis) {
+    this.redis = redis;
+    this.answers = { INFO: `${GOOD_INFO}run_id:${redis.options.port}\r\n`, EVAL: 1 };
   }
-
-  async connect(): Promise<void> {}
 
   disconnect(): void {
     if (this.isClosed) return;
     this.isClosed = true;
-    queueMicrotask(() => this.emit("end"));
+    queueMicrotask(() => this.redis.emit("end"));
   }
 
   callBuffer(name: string, args: readonly unknown[]): Promise<unknown> {
@@ -45,4 +43,19 @@ export class ScriptedRedis extends EventEmitter {
       else answer(value);
     });
   }
+}
+
+/** Scripts every client that connects during this test, so that none opens a socket. Returns them in order. */
+export function scriptRedis(): readonly ScriptedRedis[] {
+  const clients: ScriptedRedis[] = [];
+  const spy = vi.spyOn(Redis.prototype, "connect").mockImplementation(async function (this: Redis) {
+    const client = new ScriptedRedis(this);
+    clients.push(client);
+    Object.assign(this, {
+      disconnect: client.disconnect.bind(client),
+      callBuffer: client.callBuffer.bind(client),
+    });
+  });
+  onTestFinished(() => spy.mockRestore());
+  return clients;
 }

@@ -239,6 +239,7 @@ export class Messaging {
       sentAtMs: call.dueAtMs - timeoutMs,
       chain,
       span,
+      hasSignal: call.hasSignal,
     });
     call.remote = new RemoteCall(this.#core.outbox, node, call.id, encoded);
     call.remote.send();

@@ -13,6 +13,7 @@ export class PendingCall extends Wait<unknown> {
   readonly id: number;
   readonly callee: Pid;
   readonly timeoutMs: number;
+  readonly hasSignal: boolean;
   /** Undefined if the callee is on this node. */
   remote: RemoteCall | undefined;
   /** Describes the slow callback that blocks this call, if the callee has reported one. */
@@ -23,6 +24,7 @@ export class PendingCall extends Wait<unknown> {
   constructor(calls: Calls, waits: Waits, id: number, callee: Pid, options: WaitOptions, bytes: number) {
     super(waits, options, bytes);
     this.timeoutMs = options.timeoutMs;
+    this.hasSignal = options.signal !== undefined;
     this.#calls = calls;
     this.id = id;
     this.callee = callee;

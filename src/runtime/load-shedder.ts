@@ -13,7 +13,7 @@ const WAITED_SHARE = { timeout: 0.99, lateAbort: 0.5 } as const;
 /** Late aborts are frequent while there is one for this many calls that start. */
 const STARTS_PER_ABORT = 6;
 
-/** A series of frequent late aborts, during which no call has waited longer than the aborted ones did. */
+/** A series of frequent late aborts, during which no call with a signal has waited longer than the aborted ones did. */
 interface AbortSeries {
   readonly sinceMs: number;
   longestWaitMs: number;
@@ -47,7 +47,10 @@ export class LoadShedder {
   /** When the queue last became non-empty, and when it last ran empty. */
   #busySinceMs = 0;
   #emptiedAtMs = 0;
+  /** The evidence against calls without a signal. Aborts are no part of it: such calls wait for their whole timeout. */
   readonly #missed = new MissedDeadlines();
+  /** The evidence against calls with a signal: all of `#missed`, and the aborts and refusals of calls with a signal. */
+  readonly #missedWithSignal = new MissedDeadlines();
   #aborts: AbortSeries | undefined;
   /** The last call that ran against the estimate. */
   #trial: { readonly atMs: number; readonly leftMs: number; tookMs: number | undefined } | undefined;
@@ -90,19 +93,22 @@ export class LoadShedder {
   /** Records that an item has to wait in a queue that was empty. */
   filled(nowMs: number): void {
     this.#busySinceMs = nowMs;
-    if (nowMs - this.#emptiedAtMs > WINDOW_MS + this.#itemMs) this.#missed.clear();
+    if (nowMs - this.#emptiedAtMs <= WINDOW_MS + this.#itemMs) return;
+    this.#missed.clear();
+    this.#missedWithSignal.clear();
   }
 
   /** Decides whether to queue a call behind `calls` other calls and `others` items that never expire. */
   admits(call: CallDeadline, nowMs: number, calls: number, others: number): boolean {
     // Accept a burst into an empty queue: the estimate comes from earlier items, which may have been slower.
     const hasBacklog = calls + others >= MIN_QUEUE && nowMs - this.#busySinceMs >= WINDOW_MS;
-    if (hasBacklog && this.#missed.isSustained(call.timeoutMs, nowMs)) {
+    const missed = this.#evidenceFor(call);
+    if (hasBacklog && missed.isSustained(call.timeoutMs, nowMs)) {
       const itemMs = this.#sumMs / Math.max(1, this.#sumItems);
       const callsMs = Math.min(calls * itemMs, Math.max(0, this.#lastExpiryMs - nowMs));
       const waitMs = others * itemMs + callsMs;
       const leftMs = call.expiresAtMs - nowMs;
-      if (this.#missed.needsPrecautions(call.timeoutMs, nowMs)) {
+      if (missed.needsPrecautions(call.timeoutMs, nowMs)) {
         if (waitMs > leftMs / 2) return this.#refuse(call, nowMs, false);
       } else if (waitMs + itemMs > leftMs) return this.#refuse(call, nowMs, true);
     }
@@ -114,10 +120,13 @@ export class LoadShedder {
   mayBegin(call: CallDeadline, nowMs: number, parallel: number, queued: number): boolean {
     const { expiresAtMs, timeoutMs } = call;
     const aborts = this.#aborts;
-    if (aborts !== undefined && (--aborts.startsLeft < 0 || waitedMs(call, nowMs) > aborts.longestWaitMs))
-      this.#aborts = undefined;
-    if (!this.#missed.covers(timeoutMs, nowMs)) {
-      this.#trial = undefined;
+    if (aborts !== undefined) {
+      const isMorePatient = call.hasSignal === true && waitedMs(call, nowMs) > aborts.longestWaitMs;
+      if (--aborts.startsLeft < 0 || isMorePatient) this.#aborts = undefined;
+    }
+    const missed = this.#evidenceFor(call);
+    if (!missed.covers(timeoutMs, nowMs)) {
+      if (!this.#missedWithSignal.covers(timeoutMs, nowMs)) this.#trial = undefined;
       return true;
     }
     const leftMs = expiresAtMs - nowMs;
@@ -128,14 +137,19 @@ export class LoadShedder {
     // A call that has barely waited always starts, so that a stale estimate corrects itself.
     const mayBegin =
       leftMs >= Math.min(runMs + marginMs, 0.9 * timeoutMs) ||
-      (!this.#missed.needsPrecautions(timeoutMs, nowMs) &&
+      (!missed.needsPrecautions(timeoutMs, nowMs) &&
         (leftMs >= runMs || this.#tries(leftMs, nowMs, parallel)));
     return mayBegin || this.#refuse(call, nowMs, leftMs < runMs);
   }
 
+  #evidenceFor(call: CallDeadline): MissedDeadlines {
+    return call.hasSignal === true ? this.#missedWithSignal : this.#missed;
+  }
+
   #refuse(call: CallDeadline, nowMs: number, wouldBeLate: boolean): false {
-    if (wouldBeLate) this.#missed.record(call, nowMs);
-    else this.#missed.prolong(call.timeoutMs, nowMs);
+    this.#missedWithSignal.refused(call, nowMs, wouldBeLate);
+    // The refusal of a call with a signal may rest on aborts alone.
+    if (call.hasSignal !== true) this.#missed.refused(call, nowMs, wouldBeLate);
     return false;
   }
 
@@ -155,13 +169,17 @@ export class LoadShedder {
 
   /**
    * Records that the caller of a queued call gave up. Callers often set their real deadline with a signal, but the queue cannot see
-   * which calls have one. So aborts count as timeouts only if they are late and frequent, and no caller proves to be more patient.
+   * when it will abort. So aborts count as timeouts only against calls with a signal, and only if they are late and frequent, and no
+   * such call proves to be more patient.
    * Early aborts never count: a queue short enough for them would refuse calls that have most of their time left.
    */
   expired(call: CallDeadline, nowMs: number): void {
     const waitMs = waitedMs(call, call.abandonedAtMs ?? nowMs);
-    if (waitMs > WAITED_SHARE.timeout * call.timeoutMs) this.#missed.record(call, nowMs);
-    else if (waitMs > WAITED_SHARE.lateAbort * call.timeoutMs) this.#abortedLate(call, waitMs, nowMs);
+    if (waitMs > WAITED_SHARE.timeout * call.timeoutMs) {
+      this.#missed.record(call, nowMs);
+      this.#missedWithSignal.record(call, nowMs);
+    } else if (call.hasSignal === true && waitMs > WAITED_SHARE.lateAbort * call.timeoutMs)
+      this.#abortedLate(call, waitMs, nowMs);
   }
 
   #abortedLate(call: CallDeadline, waitMs: number, nowMs: number): void {
@@ -170,12 +188,12 @@ export class LoadShedder {
     aborts.longestWaitMs = Math.max(aborts.longestWaitMs, waitMs);
     aborts.startsLeft += STARTS_PER_ABORT;
     // Every call that was queued when the series began has now had the chance to wait longer.
-    if (waitedMs(call, aborts.sinceMs) < 0) this.#missed.record(call, nowMs, aborts.sinceMs);
+    if (waitedMs(call, aborts.sinceMs) < 0) this.#missedWithSignal.record(call, nowMs, aborts.sinceMs);
   }
 
   /** True if the queue is overloaded for any calls. */
   isOverloadedAt(nowMs: number): boolean {
-    return this.#missed.covers(0, nowMs);
+    return this.#missedWithSignal.covers(0, nowMs);
   }
 
   /** The estimated wait behind this many items. */

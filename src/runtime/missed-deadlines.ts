@@ -3,6 +3,8 @@ export interface CallDeadline {
   /** When the caller times out, on the monotonic clock. */
   readonly expiresAtMs: number;
   readonly timeoutMs: number;
+  /** True if the caller may give up before its timeout. */
+  readonly hasSignal?: boolean | undefined;
   /** When the caller gave up, if it has. */
   readonly abandonedAtMs?: number | undefined;
 }
@@ -52,9 +54,10 @@ export class MissedDeadlines {
     overloads.push({ timeoutMs, sinceMs, untilMs, sustainedAtMs: undefined });
   }
 
-  /** Records a call that was refused as a precaution. It might have been in time, so it does not renew `needsPrecautions`. */
-  prolong(timeoutMs: number, nowMs: number): void {
-    this.record({ expiresAtMs: Number.NEGATIVE_INFINITY, timeoutMs }, nowMs);
+  /** Records a refused call. One that was refused as a precaution might have been in time, so it does not renew `needsPrecautions`. */
+  refused(call: CallDeadline, nowMs: number, wouldBeLate: boolean): void {
+    if (wouldBeLate) this.record(call, nowMs);
+    else this.record({ expiresAtMs: Number.NEGATIVE_INFINITY, timeoutMs: call.timeoutMs }, nowMs);
   }
 
   /** True if the queue is overloaded for calls with this timeout. */

@@ -57,6 +57,10 @@ export class LocalReply implements ReplyTo {
     return this.#call.dueAtMs;
   }
 
+  get hasSignal(): boolean {
+    return this.#call.hasSignal;
+  }
+
   get abandonedAtMs(): number | undefined {
     return this.#call.abandonedAtMs;
   }
@@ -106,6 +110,7 @@ interface IncomingCall {
   readonly from: NodeId;
   readonly id: number;
   readonly timeoutMs: number;
+  readonly hasSignal: boolean;
   readonly atMs: number;
   /** The estimated transit delay of the call, or 0 if it is unknown. */
   readonly lateMs: number;
@@ -133,6 +138,10 @@ export class RemoteReply implements ReplyTo {
 
   get timeoutMs(): number {
     return this.#call.timeoutMs;
+  }
+
+  get hasSignal(): boolean {
+    return this.#call.hasSignal;
   }
 
   get node(): NodeId {

@@ -13,6 +13,7 @@ import {
   optional,
   pid,
   text,
+  trailingFlag,
   tuple,
 } from "./schema.ts";
 import { traceContext } from "./trace-context.ts";
@@ -61,6 +62,8 @@ export const userMessages = defineMessages({
       sentAtMs: optional(float),
       chain: callChain,
       span: traceContext,
+      /** Set if the caller may abort the call. Nodes that do not know the field never set it. */
+      hasSignal: trailingFlag,
     },
   ],
   reply: [92, { call: nat, payload: bytes }],

@@ -15,7 +15,7 @@ export interface Field<T> {
   write(value: T): unknown;
 }
 
-/** Written by the last field of a tuple to leave itself out. */
+/** Written by a field to leave itself out at the end of a tuple. It becomes nil if a later field is written. */
 export const OMITTED = Symbol("omitted");
 
 /** The type that a field, a tuple or a union reads and writes. */
@@ -48,6 +48,12 @@ export const flag: Field<boolean> = {
     throw unexpected(value, "true or false");
   },
   write: identity,
+};
+
+/** A flag at the end of a tuple, which takes no byte if it is false. */
+export const trailingFlag: Field<boolean> = {
+  read: (value) => flag.read(value ?? false),
+  write: (value) => value || OMITTED,
 };
 
 /** Any number, NaN and the infinities included. -0 arrives as 0. */
@@ -268,7 +274,9 @@ function writeParts(
   const { keys, fields } = layout;
   for (let index = 0; index < keys.length; index += 1) {
     const part = (fields[index] as Field<unknown>).write(record[keys[index] as string]);
-    if (part !== OMITTED) written.push(part);
+    if (part === OMITTED) continue;
+    while (written.length < layout.offset + index) written.push(null);
+    written.push(part);
   }
   return written;
 }

@@ -129,8 +129,9 @@ describe.each([
     ["late, but rarely", 4, 300],
   ])("refuses nothing because of calls that are aborted %s", async (_when, count, afterMs) => {
     const { ended, send, shells } = await setUp(callee, () => 20);
+    const { signal } = new AbortController();
     const caller = async () => {
-      for (let round = 0; round < 10; round += 1) await send(1, 500);
+      for (let round = 0; round < 10; round += 1) await send(1, 500, signal);
     };
     const callers = Promise.all(Array.from({ length: 17 }, caller));
     for (let aborted = 0; aborted < count; aborted += 1) {
@@ -144,14 +145,44 @@ describe.each([
     expect(ended.filter(({ error }) => isRefusal(error))).toEqual([]);
   });
 
-  test("refuses no patient call in a backlog that many others leave late", async () => {
+  test.each([50, 10])("answers every call without a signal, one in %i, among late aborts", async (every) => {
     const { ended, send, shells } = await setUp(callee, () => 40);
-    void send(20, 1_000);
+    const isPatient = (number: number) => number % every === 0;
+    for (let number = 0; number < 600; number += 1) {
+      const controller = new AbortController();
+      shells.clock.after(600, () => controller.abort());
+      void send(1, 1_000, isPatient(number) ? undefined : controller.signal);
+      await shells.run(13);
+    }
+    await shells.run(1_000);
+    expect(ended.filter(({ error, number }) => isPatient(number) && error !== undefined)).toEqual([]);
+    const answered = ended.filter(({ atMs, error }) => atMs >= 4_000 && atMs < 7_800 && error === undefined);
+    expect(answered.length).toBeGreaterThan(0.8 * (3_800 / 40));
+  });
+
+  test("keeps answering calls that time out although they have a signal", async () => {
+    const { ended, send, shells } = await setUp(callee, () => 40);
+    const { signal } = new AbortController();
+    for (let tick = 0; tick < 150; tick += 1) {
+      void send(3, 1_000, signal);
+      await shells.run(40);
+    }
+    const answered = ended.filter(({ atMs, error }) => atMs >= 4_000 && error === undefined);
+    expect(answered.length).toBeGreaterThan(45);
+    await shells.run(1_000);
+  });
+
+  test.each([
+    ["without", undefined],
+    ["with", new AbortController().signal],
+  ])("refuses no patient call %s a signal in a backlog that many others leave late", async (_how, signal) => {
+    const { ended, send, shells } = await setUp(callee, () => 40);
+    void send(20, 1_000, signal);
     for (let tick = 0; tick < 80; tick += 1) {
       const controller = new AbortController();
       shells.clock.after(550, () => controller.abort());
       void send(1, 1_000, controller.signal);
-      void send(1, 1_000);
+      void send(1, 1_000, signal);
       await shells.run(40);
     }
     await shells.run(1_000);

@@ -1,0 +1,29 @@
+import { expect, test } from "vitest";
+import { userMessages } from "../../../src/wire/message-wire.ts";
+
+const call = {
+  kind: "call",
+  to: 1,
+  call: 2,
+  timeoutMs: 3,
+  payload: Uint8Array.of(0xc0),
+  from: undefined,
+  holding: undefined,
+  sentAtMs: undefined,
+  chain: undefined,
+} as const;
+
+test.each([
+  [undefined, false],
+  [undefined, true],
+  ["a span", false],
+  ["a span", true],
+])("a call keeps its span (%s) and whether it has a signal (%s)", (span, hasSignal) => {
+  const encoded = userMessages.encode({ ...call, span, hasSignal });
+  expect(userMessages.decodeAll(encoded)).toMatchObject([{ span, hasSignal }]);
+});
+
+test("a call without a signal is encoded as in earlier versions", () => {
+  const encoded = userMessages.encode({ ...call, span: undefined, hasSignal: false });
+  expect(Buffer.from(encoded).toString("hex")).toBe("995b010203c401c0c0c0c0c0");
+});

@@ -1,3 +1,4 @@
+import { isPid, type Pid } from "../kernel/ids.ts";
 import type { HostView } from "./cluster.ts";
 import { hasBit, SHARDS } from "./shards.ts";
 
@@ -34,6 +35,9 @@ export interface HostMeta {
   readonly awaitsStore?: true;
   /** Set with `awaitsStore` if the store is one of Rollcall's own. A user's store may work although it fails the probe. */
   readonly isUnready?: true;
+  /** For a type without a store: how many hosts this one has seen go with their states, and the last of them. */
+  readonly losses?: number;
+  readonly lastLoss?: Pid;
   /** Set once the host has begun to leave. Missing for nodes of earlier versions. */
   readonly leaving?: LeaveStage;
   /** Set while a leaving host runs `onStop` hooks. Missing for nodes of earlier versions. */
@@ -74,7 +78,9 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     isAble,
     isStored,
     isUnready,
+    lastLoss,
     leaving,
+    losses,
     onStop,
     shards,
     strict,
@@ -91,6 +97,8 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     ...(typeof hasTogether === "boolean" && { hasTogether }),
     ...(awaitsStore === true && { awaitsStore }),
     ...(isUnready === true && { isUnready }),
+    ...(typeof losses === "number" && { losses }),
+    ...(isPid(lastLoss) && { lastLoss }),
     ...(leaving !== undefined && LEAVE_STAGES.includes(leaving) && { leaving }),
     ...((onStop === "running" || onStop === "slow") && { onStop }),
   };

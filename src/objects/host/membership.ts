@@ -3,6 +3,7 @@ import type { Process } from "../../runtime/types.ts";
 import type { Cluster } from "../cluster.ts";
 import { groupOf, type HostMeta, hostMetaOf, type LeaveStage, type OnStopStage } from "../host-meta.ts";
 import { bitsOf } from "../shards.ts";
+import { LostHosts } from "../states/lost-hosts.ts";
 import type { HostSettings } from "./host-settings.ts";
 import { StoreProbe } from "./store-probe.ts";
 
@@ -30,6 +31,8 @@ export class Membership {
   readonly #process: Process;
   readonly #group: string;
   readonly #closing = new AbortController();
+  /** Set for a type without a store, whose listings must notice a lost host. */
+  #lostHosts: LostHosts | undefined;
   #cancelPublish: Cancel | undefined;
   #isAvailable = true;
   #standsBy: boolean;
@@ -88,6 +91,10 @@ export class Membership {
   }
 
   join(): void {
+    if (this.#settings.store === undefined) {
+      this.#lostHosts = new LostHosts(this.#host.cluster, this.#settings.type, () => this.#publish());
+      void this.#process.exited.then(this.#lostHosts.unwatch);
+    }
     this.#host.cluster.join(this.#group, this.#process, this.#meta());
     this.storeProbe?.start();
     if (this.#settings.definition.strict === true) void this.#monitorHealth();
@@ -155,6 +162,7 @@ export class Membership {
       isStored: store !== undefined,
       hasTogether: definition.together !== undefined,
       isAble: this.#isAble,
+      ...this.#lostHosts?.meta,
       ...(this.awaitsStore && { awaitsStore: true }),
       ...(this.awaitsStore && this.storeProbe?.isConclusive === true && { isUnready: true }),
       ...(this.#leaving !== undefined && { leaving: this.#leaving }),

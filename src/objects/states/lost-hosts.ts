@@ -3,7 +3,7 @@ import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { quote } from "../../kernel/quote.ts";
 import type { Cluster, HostView } from "../cluster.ts";
-import { groupOf, hostMetaOf } from "../host-meta.ts";
+import { groupOf, type HostMeta, hostMetaOf } from "../host-meta.ts";
 
 /** How many departed hosts of one type a node remembers. */
 const MAX_DEPARTED = 1_024;
@@ -13,14 +13,17 @@ export interface HostsMark {
   readonly node: NodeId;
   /** How many losses `node` had seen. */
   readonly losses: number;
-  readonly hosts: readonly Pid[];
+  /** Each host, with the number of losses that it had seen. Hosts of earlier versions do not count them. */
+  readonly hosts: ReadonlyMap<Pid, number | undefined>;
 }
 
 /** By node and type, because a listing may use a new `node.states()` for each page. */
 const ofNodes = new WeakMap<Cluster, Map<string, LostHosts>>();
 
-/** What one node has seen of the hosts of a type without a store, since it first listed its states. */
+/** What a host of a type without a store has seen of the other hosts, or a node since it first listed the states. */
 export class LostHosts {
+  readonly unwatch: () => void;
+  readonly #onLoss: (() => void) | undefined;
   readonly #cluster: Cluster;
   readonly #type: string;
   /** True for a host that took its states with it. Oldest first. */
@@ -33,11 +36,12 @@ export class LostHosts {
     return getOrCreate(types, type, () => new LostHosts(cluster, type));
   }
 
-  private constructor(cluster: Cluster, type: string) {
+  constructor(cluster: Cluster, type: string, onLoss?: () => void) {
+    this.#onLoss = onLoss;
     this.#cluster = cluster;
     this.#type = type;
     let known = this.#hosts;
-    cluster.watch(groupOf(type), (event) => {
+    this.unwatch = cluster.watch(groupOf(type), (event) => {
       const hosts = this.#hosts;
       const lose = (host: Pick<HostView, "meta" | "pid">): void =>
         this.#record(host.pid, hostMetaOf(host)?.hasServed !== false);
@@ -52,6 +56,11 @@ export class LostHosts {
     });
   }
 
+  /** The fields with which a host publishes what it has seen. */
+  get meta(): Pick<HostMeta, "lastLoss" | "losses"> {
+    return { losses: this.#losses, ...(this.#latest !== undefined && { lastLoss: this.#latest }) };
+  }
+
   get mark(): HostsMark {
     return { node: this.#cluster.id, losses: this.#losses, hosts: this.#holders };
   }
@@ -59,18 +68,22 @@ export class LostHosts {
   /**
    * Returns a function that throws if states were lost since `mark`, or from now on if there is none.
    *
-   * @throws NodeDownError if the mark is another node's, and one of its hosts is gone without this node having seen a handover
+   * @throws NodeDownError if the mark is another node's, and one of its hosts is gone, and no witness of a handover is left
    */
   checkSince(mark: HostsMark | undefined): () => void {
     const isOwn = mark?.node === this.#cluster.id;
-    if (mark !== undefined && !isOwn) {
-      const holders = new Set(this.#holders);
-      const gone = mark.hosts.find((pid) => !holders.has(pid) && this.#departed.get(pid) !== false);
-      if (gone !== undefined) throw this.#errorFor(gone);
-    }
+    // This node may not have watched since the mark, but its hosts have.
+    const marked = mark === undefined || isOwn ? [] : [...mark.hosts];
+    const holders = this.#holders;
+    const hasWitness = marked.some(([pid, losses]) => losses !== undefined && holders.has(pid));
+    const gone = marked.find(([pid]) => !holders.has(pid) && (this.#departed.get(pid) ?? !hasWitness));
+    if (gone !== undefined) throw this.#errorFor(gone[0]);
     const before = isOwn ? mark.losses : this.#losses;
     return () => {
       if (this.#latest !== undefined && this.#losses > before) throw this.#errorFor(this.#latest);
+      const now = marked.length === 0 ? holders : this.#holders;
+      const witness = marked.find(([pid, losses]) => losses !== undefined && (now.get(pid) ?? 0) > losses);
+      if (witness !== undefined) throw this.#errorFor(this.#lastLossOf(witness[0]));
     };
   }
 
@@ -79,10 +92,14 @@ export class LostHosts {
   }
 
   /** The hosts, without those that have dropped their states and are about to leave. */
-  get #holders(): Pid[] {
-    return this.#hosts.flatMap((host) =>
-      isAble(host) || this.#departed.get(host.pid) !== true ? host.pid : [],
-    );
+  get #holders(): HostsMark["hosts"] {
+    const holders = this.#hosts.filter((host) => isAble(host) || this.#departed.get(host.pid) !== true);
+    return new Map(holders.map((host) => [host.pid, hostMetaOf(host)?.losses]));
+  }
+
+  #lastLossOf(witness: Pid): Pid {
+    const host = this.#hosts.find(({ pid }) => pid === witness);
+    return (host && hostMetaOf(host)?.lastLoss) ?? witness;
   }
 
   #record(pid: Pid, isLoss: boolean): void {
@@ -92,6 +109,7 @@ export class LostHosts {
     if (!isLoss) return;
     this.#losses += 1;
     this.#latest = pid;
+    this.#onLoss?.();
   }
 
   #errorFor(host: Pid): NodeDownError {

@@ -78,9 +78,19 @@ test("a listing without a store does not fail on another node for a loss before 
   expect(await restOf(a, next)).toEqual({ resolved: a.stats().objects.active - 5 });
 });
 
-test("a listing without a store continues on the nodes that saw a host drain", async () => {
+test("a listing without a store fails on another node if a host joins and is lost between its pages", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
-  await firstPage(a);
+  const { next } = await firstPage(b);
+  reader.host(Counter);
+  await shells.run(100);
+  await shells.until(b.drain());
+  await shells.until(reader.stop());
+  await shells.run(100);
+  expect(await restOf(a, next)).toMatchObject({ ...INCOMPLETE, node: reader.id });
+});
+
+test("a listing without a store continues on any node after a host has drained", async () => {
+  const { a, b, firstPage, reader, restOf, shells } = await setUp();
   const { next } = await firstPage(reader);
   await shells.until(b.drain());
   await shells.run(100);

@@ -113,6 +113,8 @@ export class MirroredCluster implements NodeWorld {
     return Object.fromEntries(entries) as T;
   }
 
+  probeSubscribers(): void {}
+
   /** Each node probes one other, so it is probed as often as it probes. */
   probe(): void {
     this.probes += 1;

@@ -83,7 +83,8 @@ export class NodeMachine implements NodeMachinePort {
       node: {
         self,
         isAlive: (pid) => this.#locals.isAlive(pid),
-        isSuspect: (node) => this.#membership.peer(node)?.state === "suspect",
+        isSuspect: (node) => this.#membership.isSuspect(node),
+        roundTripMs: (node) => this.roundTripMs(node),
         isGone: (node) => this.#membership.downCause(node) !== undefined,
         busConnected: () => this.#busConnected,
         nextStamp: () => this.#hlc.next(this.#now),
@@ -134,6 +135,10 @@ export class NodeMachine implements NodeMachinePort {
     return node === this.id || this.#membership.isUp(node);
   }
 
+  roundTripMs(node: NodeId): number {
+    return this.#membership.roundTripMs(node);
+  }
+
   hasEntriesOf(pid: Pid): boolean {
     return this.#scopes.hasEntriesOf(pid);
   }
@@ -182,11 +187,12 @@ export class NodeMachine implements NodeMachinePort {
       case "tick":
       case "busConnected":
       case "busDisconnected":
-      case "noResponders":
-      case "advisory":
-      case "goodbye":
         this.#handleBusInput(input);
         return;
+      case "noResponders":
+      case "noSubscribers":
+      case "advisory":
+      case "goodbye":
       case "busLagging":
         this.#stepMembership(input);
         return;
@@ -238,12 +244,7 @@ export class NodeMachine implements NodeMachinePort {
   }
 
   #handleBusInput(
-    input: Extract<
-      NodeInput,
-      {
-        kind: "start" | "tick" | "busConnected" | "busDisconnected" | "noResponders" | "advisory" | "goodbye";
-      }
-    >,
+    input: Extract<NodeInput, { kind: "start" | "tick" | "busConnected" | "busDisconnected" }>,
   ): void {
     switch (input.kind) {
       case "start":
@@ -263,11 +264,6 @@ export class NodeMachine implements NodeMachinePort {
         return;
       case "busDisconnected":
         this.#busConnected = false;
-        this.#stepMembership(input);
-        return;
-      case "noResponders":
-      case "advisory":
-      case "goodbye":
         this.#stepMembership(input);
         return;
     }
@@ -376,6 +372,8 @@ export class NodeMachine implements NodeMachinePort {
     switch (effect.kind) {
       case "send":
       case "probe":
+      case "probeSubscribers":
+      case "subscribe":
       case "log":
         this.#emit(effect);
         return;

@@ -11,6 +11,7 @@ import type { Gauges } from "../kernel/gauges.ts";
 import type { Stamp } from "../kernel/hlc.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Value } from "../kernel/value.ts";
+import type { MembershipEffect, MembershipInput } from "../monitor/membership-types.ts";
 import type { DetectionTimes } from "../monitor/settings.ts";
 import type { Down, NodeEvent, NodeView } from "../monitor/types.ts";
 import type { Registration } from "../resolve/types.ts";
@@ -48,7 +49,8 @@ export type ScopeCommand =
 
 /** All inputs of the node machine. The runtime feeds them one at a time. */
 export type NodeInput =
-  | { readonly kind: "start"; readonly serverId: string; readonly replaces: boolean }
+  | Omit<Extract<MembershipInput, { kind: "start" }>, "scopes">
+  | Extract<MembershipInput, { kind: "busLagging" | "noResponders" | "noSubscribers" | "advisory" }>
   | { readonly kind: "tick" }
   /** The messages of one frame. The runtime has checked the frame's cluster, secret, version and order. */
   | {
@@ -59,10 +61,6 @@ export type NodeInput =
     }
   | { readonly kind: "busConnected"; readonly epoch: number; readonly serverId: string }
   | { readonly kind: "busDisconnected" }
-  /** Incoming bus messages are delayed by `lagMs` behind other data. */
-  | { readonly kind: "busLagging"; readonly lagMs: number }
-  | { readonly kind: "noResponders"; readonly node: NodeId }
-  | { readonly kind: "advisory"; readonly node: NodeId }
   | { readonly kind: "spawned"; readonly pid: Pid }
   | { readonly kind: "exited"; readonly pid: Pid; readonly reason: ExitReason }
   | {
@@ -97,7 +95,7 @@ export type NodeEffect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: ClusterMessage }
   /** Sends to every node in the scope, or in the cluster if `scope` is undefined. */
   | { readonly kind: "broadcast"; readonly scope: string | undefined; readonly message: ClusterMessage }
-  | { readonly kind: "probe"; readonly node: NodeId }
+  | Extract<MembershipEffect, { kind: "probe" | "probeSubscribers" | "subscribe" }>
   /** Log entries are waiting to be sent, so the runtime must schedule a `flush`. */
   | { readonly kind: "wrote" }
   /** The result of the command with this request id, from which its public method resolves or rejects. */
@@ -139,6 +137,8 @@ export interface NodeMachinePort {
   readonly rejoins: number;
   /** True if this incarnation is up or suspected. Frames from other nodes affect no table, and nothing is sent to them. */
   isUp(node: NodeId): boolean;
+  /** The measured round trip to a peer, or 0 if it is unknown. */
+  roundTripMs(node: NodeId): number;
   /** True if the process holds a name or is in a group, in any open scope. */
   hasEntriesOf(pid: Pid): boolean;
   /** Returns the nodes that a `settle` or `retire` request is still waiting for. */

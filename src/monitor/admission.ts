@@ -2,7 +2,7 @@ import { type NodeId, nameOfNode } from "../kernel/ids.ts";
 import type { Discovery } from "./discovery.ts";
 import { resolveDuplicateName } from "./duplicate-name.ts";
 import type { EffectCollector } from "./effect-collector.ts";
-import { Handshake } from "./handshake.ts";
+import { type EchoRequest, Handshake } from "./handshake.ts";
 import type { MembershipCounts, VersionRange } from "./membership-types.ts";
 import type { Peer } from "./peer.ts";
 import type { Peers } from "./peers.ts";
@@ -18,13 +18,18 @@ interface AdmissionPort {
   /** Marks a node as up, after it has echoed a nonce. */
   admit(node: NodeId, hello: Hello, version: number, nowMs: number): void;
   /** Updates a peer from a new hello. */
-  refresh(peer: Peer, hello: Hello): void;
+  refresh(peer: Peer, hello: Hello, nowMs: number): void;
   /** Closes this node in favour of another node with the same name. */
   yieldTo(other: NodeId): void;
 }
 
 /** The fields that differ from one hello to the next. */
-type HandshakeFields = Partial<Pick<Hello, "nonce" | "echo" | "wantReply" | "anew">>;
+interface HandshakeFields extends Partial<Pick<Hello, "nonce" | "wantReply" | "anew">> {
+  readonly repliesTo?: EchoRequest | undefined;
+}
+
+/** A challenge that arrives within this many round trips of the echo was sent before the echo arrived. */
+const ROUND_TRIPS_TO_ECHO = 1.25;
 
 /** Runs the hello handshake, which admits peers to this node's membership and this node to theirs. */
 export class Admission {
@@ -80,7 +85,7 @@ export class Admission {
   broadcastHello(nowMs: number, repeats: boolean): void {
     const nonce = this.#handshake.broadcastNonce(nowMs, repeats);
     this.#counts.hellos += 1;
-    this.#effects.broadcast(this.#makeHello({ nonce, wantReply: true }));
+    this.#effects.broadcast(this.#makeHello({ nonce, wantReply: true }, nowMs));
   }
 
   challengeDue(nowMs: number): void {
@@ -114,9 +119,9 @@ export class Admission {
     this.#peers.addTombstone(from, "left", this.lastNonce);
   }
 
-  /** Asks a peer for a fresh hello. */
-  requestHello(peer: Peer): void {
-    this.#sendHello(peer.id, { wantReply: true });
+  /** Asks a peer for a fresh hello. All releases reply to that, so it also serves as a ping. */
+  requestHello(peer: Peer, nowMs: number): void {
+    this.#sendHello(peer.id, { wantReply: true }, nowMs);
   }
 
   hello(from: NodeId, hello: Hello, nowMs: number): void {
@@ -124,7 +129,7 @@ export class Admission {
     if (nameOfNode(from) === this.#name) {
       this.#helloFromSameName(from, hello, nowMs);
     } else if (peer !== undefined) {
-      this.#helloFromPeer(peer, hello);
+      this.#helloFromPeer(peer, hello, nowMs);
     } else if (this.#peers.isAdmissible(from)) {
       this.#helloFromNewNode(from, hello, nowMs);
     }
@@ -143,11 +148,11 @@ export class Admission {
       this.#rejectIncompatible(from, hello, nowMs);
     } else if (this.#isValidEcho(from, hello.echo, nowMs)) {
       // Reply before the upper layers send anything, because the peer drops our messages until it has seen this echo.
-      if (hello.wantReply) this.#sendHello(from, { echo: hello.nonce });
+      if (hello.wantReply) this.#reply(from, hello, nowMs);
       this.#handshake.forget(from);
       this.#port.admit(from, hello, version, nowMs);
-    } else if (hello.wantReply) {
-      this.#challenge(from, nowMs, hello.nonce);
+    } else if (hello.wantReply && this.#handshake.requested(from, requestOf(hello, nowMs))) {
+      this.#challenge(from, nowMs, requestOf(hello, nowMs));
     } else {
       this.#challengeThrottled(from, nowMs);
     }
@@ -161,12 +166,17 @@ export class Admission {
    * echo, which is lost. 4. n2 drops n1's state, since n1 is not up there. 5. n2 → n1: hello with `anew`. n1's echo now brings it
    * up at n2, but only n1 knows that its state was lost and must be resent.
    */
-  #helloFromPeer(peer: Peer, hello: Hello): void {
-    this.#port.refresh(peer, hello);
+  #helloFromPeer(peer: Peer, hello: Hello, nowMs: number): void {
+    this.#port.refresh(peer, hello, nowMs);
     const isToAll = hello.nonce !== 0 && !hello.anew;
     if (!hello.wantReply || isToAll) return;
-    this.#sendHello(peer.id, { echo: hello.nonce });
+    // A distant peer repeats its challenge before the echo arrives. Nothing was lost then, so no state must be resent.
+    const isEchoInFlight = nowMs < peer.echoedAtMs + ROUND_TRIPS_TO_ECHO * peer.roundTripMs;
+    if (hello.anew && hello.nonce === peer.echoedNonce && isEchoInFlight) return;
+    this.#reply(peer.id, hello, nowMs);
     if (!hello.anew) return;
+    peer.echoedNonce = hello.nonce;
+    peer.echoedAtMs = nowMs;
     this.#counts.rejoins += 1;
     this.#effects.emit({ kind: "rejoined", node: peer.id });
   }
@@ -176,7 +186,7 @@ export class Admission {
     const proven = this.#isValidEcho(from, hello.echo, nowMs);
     switch (resolveDuplicateName(this.#self, from, hello, this.#port.mayBeReplaced(nowMs), proven)) {
       case "greet":
-        if (hello.wantReply) this.#challenge(from, nowMs, hello.nonce);
+        if (hello.wantReply) this.#challenge(from, nowMs, requestOf(hello, nowMs));
         else this.#challengeThrottled(from, nowMs);
         break;
       case "dismiss":
@@ -191,8 +201,8 @@ export class Admission {
   /** Rejects an incompatible node. It still gets a reply, because it may be starting and must report why it cannot. */
   #rejectIncompatible(from: NodeId, hello: Hello, nowMs: number): void {
     const isNew = this.#handshake.refuse(from, nowMs);
-    this.#discovery.metIncompatible(from, [hello.minVersion, hello.maxVersion]);
-    if (hello.wantReply) this.#sendHello(from, { echo: hello.nonce });
+    this.#discovery.metIncompatible(from, [hello.minVersion, hello.maxVersion], nowMs);
+    if (hello.wantReply) this.#reply(from, hello, nowMs);
     if (!isNew) return;
     this.#counts.incompatible += 1;
     const theirs = `${hello.minVersion} to ${hello.maxVersion}`;
@@ -208,32 +218,44 @@ export class Admission {
     if (!this.#handshake.wasJustChallenged(node, nowMs)) this.#challenge(node, nowMs);
   }
 
-  #challenge(node: NodeId, nowMs: number, echo = 0): void {
+  #challenge(node: NodeId, nowMs: number, repliesTo = this.#handshake.requestOf(node)): void {
     if (!this.#peers.isAdmissible(node)) {
       this.#handshake.forget(node);
       return;
     }
     const nonce = this.#handshake.challenge(node, nowMs);
-    if (nonce === 0 && echo === 0) return;
+    if (nonce === 0 && (repliesTo?.nonce ?? 0) === 0) return;
     this.#counts.challenges += 1;
-    this.#sendHello(node, { nonce, echo, wantReply: nonce !== 0, anew: nonce !== 0 });
+    this.#sendHello(node, { nonce, repliesTo, wantReply: nonce !== 0, anew: nonce !== 0 }, nowMs);
   }
 
-  #sendHello(to: NodeId, greeting: HandshakeFields): void {
+  #reply(to: NodeId, hello: Hello, nowMs: number): void {
+    this.#sendHello(to, { repliesTo: requestOf(hello, nowMs) }, nowMs);
+  }
+
+  #sendHello(to: NodeId, greeting: HandshakeFields, nowMs: number): void {
     this.#counts.hellos += 1;
-    this.#effects.send(to, this.#makeHello(greeting));
+    this.#effects.send(to, this.#makeHello(greeting, nowMs));
   }
 
-  #makeHello(greeting: HandshakeFields): Hello {
+  #makeHello(greeting: HandshakeFields, nowMs: number): Hello {
+    const { repliesTo, wantReply = false } = greeting;
     return {
       kind: "hello",
       nonce: greeting.nonce ?? 0,
-      echo: greeting.echo ?? 0,
-      wantReply: greeting.wantReply ?? false,
+      echo: repliesTo?.nonce ?? 0,
+      wantReply,
       minVersion: this.#versions.min,
       maxVersion: this.#versions.max,
       anew: greeting.anew ?? false,
       ...this.#port.describeSelf(),
+      clockMs: wantReply ? Math.ceil(nowMs) : undefined,
+      echoClockMs:
+        repliesTo?.clockMs === undefined ? undefined : repliesTo.clockMs + Math.floor(nowMs - repliesTo.atMs),
     };
   }
+}
+
+function requestOf({ clockMs, nonce }: Hello, atMs: number): EchoRequest {
+  return { nonce, clockMs, atMs };
 }

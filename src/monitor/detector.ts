@@ -10,12 +10,14 @@ import {
   REPORTS_PER_DISCONNECT,
 } from "./limits.ts";
 import type { MembershipCounts } from "./membership-types.ts";
+import { NeighbourWatch, type NeighbourWatchPort } from "./neighbour-watch.ts";
 import type { Peer } from "./peer.ts";
 import { Ring } from "./ring.ts";
+import { ServerPaths, type ServerPathsPort } from "./server-paths.ts";
 import { beatIntervalMs, type DetectionTimes } from "./settings.ts";
 
 /** The actions that the detector can take. They are called synchronously, within the step. */
-interface DetectorPort extends DisconnectTrackerPort {
+interface DetectorPort extends DisconnectTrackerPort, NeighbourWatchPort, ServerPathsPort {
   /** Asks a silent peer to show that it is alive. */
   pingSuspect(peer: Peer): void;
   suspect(peer: Peer): void;
@@ -32,7 +34,9 @@ export class FailureDetector {
   readonly #port: DetectorPort;
   readonly #counts: MembershipCounts;
   readonly #ring: Ring;
+  readonly #paths: ServerPaths;
   readonly #disconnects: DisconnectTracker;
+  readonly #neighbours: NeighbourWatch;
   /** Number of this node's current bus connection. Increases with each reconnect. */
   #connection = 0;
   #connectedAtMs = 0;
@@ -55,7 +59,9 @@ export class FailureDetector {
     this.#port = port;
     this.#counts = counts;
     this.#ring = new Ring(self);
-    this.#disconnects = new DisconnectTracker(times, counts, port);
+    this.#paths = new ServerPaths(times, this.#ring, port);
+    this.#disconnects = new DisconnectTracker(times, counts, this.#paths, port);
+    this.#neighbours = new NeighbourWatch(times, this.#ring, port);
   }
 
   get connection(): number {
@@ -103,6 +109,7 @@ export class FailureDetector {
 
   heard(peer: Peer, nowMs: number): void {
     peer.heardAtMs = nowMs;
+    peer.replyDeadline = undefined;
     if (peer.heardOnConnection !== this.#connection) {
       peer.heardOnConnection = this.#connection;
       this.#heardCount += 1;
@@ -114,12 +121,29 @@ export class FailureDetector {
     this.#port.alive(peer);
   }
 
+  /** Handles the peer's reply to a ping. */
+  answered(peer: Peer, pingedAtMs: number | undefined, nowMs: number): void {
+    const sentAtMs = this.#paths.answered(peer, pingedAtMs);
+    if (sentAtMs !== undefined) this.#disconnects.answered(peer, sentAtMs, nowMs);
+  }
+
+  queueReported(from: Peer, nowMs: number): void {
+    this.#paths.queueReported(from, nowMs);
+  }
+
+  silenceReported(peer: Peer, silentMs: number, nowMs: number): void {
+    this.#neighbours.reported(peer, silentMs, nowMs);
+    this.#silenceCheckAtMs = Math.min(this.#silenceCheckAtMs, peer.replyDeadline?.suspectFromMs ?? nowMs);
+  }
+
   connected(serverId: string, nowMs: number): void {
     this.#connection += 1;
     this.#heardCount = 0;
     this.#connectedAtMs = nowMs;
     this.#disconnectedAtMs = undefined;
-    this.#disconnects.connected(serverId);
+    this.#paths.connected(serverId);
+    this.#disconnects.connected();
+    for (const peer of this.#ring.peers) peer.replyDeadline = undefined;
     this.#probeRingAtMs = nowMs;
     this.#silenceCheckAtMs = Number.NEGATIVE_INFINITY;
   }
@@ -195,6 +219,7 @@ export class FailureDetector {
     }
     this.#disconnects.probeDue(nowMs);
     if (!mayJudge) return;
+    if (this.#neighbours.tick(this.beatMs, this.#lagMs, nowMs)) this.#silenceCheckAtMs = nowMs;
     this.#disconnects.expireGracePeriods(nowMs);
     if (nowMs >= this.#silenceCheckAtMs) this.#checkSilence(nowMs);
   }
@@ -239,25 +264,51 @@ export class FailureDetector {
     const dead: Peer[] = [];
     let nextMs = Number.POSITIVE_INFINITY;
     for (const peer of this.#ring.peers) {
-      const sinceMs = this.#silentSince(peer) + this.#lagMs;
-      // A peer affected by a bus fault has until the end of the bus grace period.
-      const deadAtMs = Math.max(sinceMs + this.#deadAfter(peer), this.#disconnects.busFaultEnd(peer));
-      const suspectAtMs = sinceMs + this.#scaledTimeout(peer, this.#times.suspectAfterMs);
-      if (nowMs >= deadAtMs || (nowMs >= suspectAtMs && peer.maybeReplaced)) {
+      const [suspectAtMs, deadAtMs] = [this.#suspectAt(peer), this.#deadAt(peer)];
+      const isSuspect = nowMs >= suspectAtMs;
+      if (isSuspect && peer.maybeReplaced) {
         dead.push(peer);
-      } else if (nowMs >= suspectAtMs) {
-        nextMs = Math.min(nextMs, deadAtMs, this.#suspect(peer, nowMs));
+      } else if (nowMs >= deadAtMs && !this.#mayBeQueued(peer, nowMs)) {
+        dead.push(peer);
       } else {
-        nextMs = Math.min(nextMs, deadAtMs, suspectAtMs);
+        if (deadAtMs > nowMs) nextMs = Math.min(nextMs, deadAtMs);
+        nextMs = Math.min(nextMs, isSuspect ? this.#suspect(peer, nowMs) : suspectAtMs);
       }
     }
     this.#silenceCheckAtMs = nextMs;
     for (const peer of dead) this.#port.declareDown(peer, silenceCause(peer));
   }
 
+  #suspectAt(peer: Peer): number {
+    const { suspectAfterMs } = this.#times;
+    const { replyDeadline } = peer;
+    const atMs = this.#silentSince(peer) + this.#scaledTimeout(peer, suspectAfterMs);
+    if (replyDeadline === undefined) return atMs + this.#lagMs;
+    const unscaledMs = Math.max(replyDeadline.silentFromMs + suspectAfterMs, replyDeadline.suspectFromMs);
+    return Math.min(atMs, unscaledMs) + this.#lagMs;
+  }
+
+  #deadAt(peer: Peer): number {
+    const { busGraceMs, deadAfterMs } = this.#times;
+    const { replyDeadline } = peer;
+    let atMs = this.#silentSince(peer) + this.#deadAfter(peer);
+    if (replyDeadline !== undefined) {
+      const isHeard = peer.heardOnConnection === this.#connection;
+      const unscaledMs = replyDeadline.silentFromMs + deadAfterMs;
+      atMs = Math.min(atMs, isHeard ? unscaledMs : Math.max(unscaledMs, this.#connectedAtMs + busGraceMs));
+    }
+    // A peer affected by a bus fault has until the end of the bus grace period.
+    return Math.max(atMs + this.#lagMs, this.#disconnects.busFaultEnd(peer));
+  }
+
+  #mayBeQueued(peer: Peer, nowMs: number): boolean {
+    const sinceMs = peer.replyDeadline?.silentFromMs ?? this.#silentSince(peer);
+    return peer.evidence === undefined && this.#paths.mayBeQueued(peer, sinceMs, nowMs);
+  }
+
   /** @returns when to ask the peer again, in case the request is lost */
   #suspect(peer: Peer, nowMs: number): number {
-    const askEveryMs = this.#interval(peer);
+    const askEveryMs = peer.replyDeadline === undefined ? this.#interval(peer) : this.#times.heartbeatMs;
     if (!peer.suspect) {
       peer.suspect = true;
       this.#counts.suspicions += 1;
@@ -267,6 +318,7 @@ export class FailureDetector {
     }
     peer.askedAtMs = nowMs;
     this.#port.pingSuspect(peer);
+    if (this.#paths.isRemote(peer) && peer.evidence === undefined) this.#paths.testForQueue(peer, nowMs);
     return nowMs + askEveryMs;
   }
 

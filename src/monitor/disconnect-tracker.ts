@@ -1,6 +1,7 @@
 import type { NodeDownCause } from "../kernel/exit-reason.ts";
 import { compareText } from "../kernel/ids.ts";
 import {
+  MAX_ROUND_TRIP_MS,
   PROBE_SLACK_MS,
   PROBES_IN_BUS_FAULT,
   PROBES_UNTIL_CLEARED,
@@ -8,6 +9,7 @@ import {
 } from "./limits.ts";
 import type { MembershipCounts } from "./membership-types.ts";
 import type { DisconnectEvidence, Peer } from "./peer.ts";
+import type { ServerPaths } from "./server-paths.ts";
 import type { DetectionTimes } from "./settings.ts";
 
 export interface DisconnectTrackerPort {
@@ -22,28 +24,33 @@ export interface DisconnectTrackerPort {
  * Tracks peers whose bus connection seems to be gone. One "no responders" reply may be transient, so the peer is probed again at
  * once. A second counts as evidence and starts a grace period, in which the peer may reconnect. Any frame from the peer clears
  * the evidence.
+ *
+ * A peer on another bus server gives the same replies if only the path to that server is broken. So it gets `busGraceMs`, unless
+ * a witness shows that the path works, or an advisory reports the disconnect.
  */
 export class DisconnectTracker {
   readonly #times: DetectionTimes;
   readonly #counts: MembershipCounts;
+  readonly #paths: ServerPaths;
   readonly #port: DisconnectTrackerPort;
   /** Peers with evidence of a lost connection, or whose name a new node has claimed. */
   readonly #tracked = new Set<Peer>();
-  /** Peers that disconnected within the last grace period and whose bus server may be at fault, even if they are back. */
-  #recentDisconnects: { readonly peer: Peer; readonly atMs: number }[] = [];
-  #serverId = "";
   /** When this node's last stall ended. Earlier probe results are older than the observed clock suggests. */
   #freshFromMs = 0;
 
-  constructor(times: DetectionTimes, counts: MembershipCounts, port: DisconnectTrackerPort) {
+  constructor(
+    times: DetectionTimes,
+    counts: MembershipCounts,
+    paths: ServerPaths,
+    port: DisconnectTrackerPort,
+  ) {
+    this.#paths = paths;
     this.#times = times;
     this.#counts = counts;
     this.#port = port;
   }
 
-  connected(serverId: string): void {
-    this.#serverId = serverId;
-    this.#recentDisconnects = [];
+  connected(): void {
     for (const peer of [...this.#tracked]) this.#clear(peer);
   }
 
@@ -67,6 +74,7 @@ export class DisconnectTracker {
    */
   noResponders(peer: Peer, isResponsible: boolean, nowMs: number, settledAtMs: number): void {
     peer.failedProbes += 1;
+    peer.refusedAtMs = nowMs;
     const { evidence } = peer;
     if (evidence !== undefined) {
       evidence.probeFailedAtMs = nowMs;
@@ -86,7 +94,16 @@ export class DisconnectTracker {
       this.#recordDisconnect(peer, true, isResponsible, nowMs);
     } else {
       peer.evidence.hasAdvisory = true;
-      peer.evidence.busFault = false;
+    }
+  }
+
+  /** Handles the reply of a peer to a ping that was sent at `pingedAtMs`. */
+  answered(witness: Peer, pingedAtMs: number, nowMs: number): void {
+    for (const peer of this.#tracked) {
+      const { evidence } = peer;
+      if (evidence === undefined || evidence.sinceMs > pingedAtMs || peer.serverId !== witness.serverId)
+        continue;
+      if (this.#isPathInDoubt(peer)) evidence.witness = { peer: witness, repliedAtMs: nowMs };
     }
   }
 
@@ -110,9 +127,9 @@ export class DisconnectTracker {
   /** Returns when the next grace period ends. A peer whose grace has ended waits for the next "no responders", not for a timer. */
   nextGraceEndMs(): number {
     let nextMs = Number.POSITIVE_INFINITY;
-    for (const { evidence } of this.#tracked) {
-      if (evidence !== undefined && !evidence.graceExpired)
-        nextMs = Math.min(nextMs, this.#graceEnd(evidence));
+    for (const peer of this.#tracked) {
+      if (peer.evidence?.graceExpired === false)
+        nextMs = Math.min(nextMs, this.#graceEnd(peer, peer.evidence));
     }
     return nextMs;
   }
@@ -120,7 +137,9 @@ export class DisconnectTracker {
   /** Returns the time until which the peer must not be declared down, because the bus seems to be at fault. */
   busFaultEnd(peer: Peer): number {
     const { evidence } = peer;
-    return evidence?.busFault === true ? this.#graceEnd(evidence) : Number.NEGATIVE_INFINITY;
+    return evidence !== undefined && this.#paths.isRemote(peer) && !evidence.hasAdvisory
+      ? this.#graceEnd(peer, evidence)
+      : Number.NEGATIVE_INFINITY;
   }
 
   probeDue(nowMs: number): void {
@@ -128,7 +147,7 @@ export class DisconnectTracker {
     for (const peer of [...this.#tracked]) {
       const everyMs = this.#probeEvery(peer);
       const { evidence } = peer;
-      if (evidence !== undefined && nowMs > evidence.probeFailedAtMs + PROBES_UNTIL_CLEARED * everyMs) {
+      if (evidence !== undefined && nowMs > lastNewsMs(evidence) + PROBES_UNTIL_CLEARED * everyMs) {
         // Probes are being delivered again, so the peer has reconnected but not been heard yet. Only the silence timeout applies
         // now.
         this.#clear(peer);
@@ -146,7 +165,7 @@ export class DisconnectTracker {
     const gone: Peer[] = [];
     for (const peer of this.#tracked) {
       const { evidence } = peer;
-      if (evidence === undefined || nowMs < this.#graceEnd(evidence)) continue;
+      if (evidence === undefined || nowMs < this.#graceEnd(peer, evidence)) continue;
       evidence.graceExpired = true;
       if (this.#isDownConfirmed(peer, evidence, nowMs)) gone.push(peer);
     }
@@ -156,18 +175,29 @@ export class DisconnectTracker {
 
   #isDownConfirmed(peer: Peer, evidence: DisconnectEvidence, nowMs: number): boolean {
     const oldestMs = nowMs - 2 * this.#probeEvery(peer) - PROBE_SLACK_MS;
-    return (
-      nowMs >= this.#graceEnd(evidence) && evidence.probeFailedAtMs >= Math.max(oldestMs, this.#freshFromMs)
-    );
+    const freshFromMs = Math.max(oldestMs, this.#freshFromMs, evidence.witness?.repliedAtMs ?? oldestMs);
+    return nowMs >= this.#graceEnd(peer, evidence) && evidence.probeFailedAtMs >= freshFromMs;
   }
 
-  #graceEnd(evidence: DisconnectEvidence): number {
-    return evidence.sinceMs + (evidence.busFault ? this.#times.busGraceMs : this.#times.disconnectGraceMs);
+  #graceEnd(peer: Peer, { sinceMs, witness }: DisconnectEvidence): number {
+    const { busGraceMs, disconnectGraceMs } = this.#times;
+    if (this.#isPathInDoubt(peer)) return sinceMs + Math.max(busGraceMs, disconnectGraceMs);
+    // A path that has just been restored may not have carried the peer's subscriptions yet.
+    const settledMs = witness === undefined ? sinceMs : witness.repliedAtMs + disconnectGraceMs / 2;
+    return Math.max(sinceMs + disconnectGraceMs, settledMs);
+  }
+
+  /** True if the evidence against the peer could also come from a broken path to its server. */
+  #isPathInDoubt(peer: Peer): boolean {
+    const { evidence } = peer;
+    if (evidence === undefined || evidence.hasAdvisory || !this.#paths.isRemote(peer)) return false;
+    const { witness } = evidence;
+    return witness === undefined || witness.peer.refusedAtMs >= witness.repliedAtMs;
   }
 
   #probeEvery(peer: Peer): number {
     const { probeEveryMs, busGraceMs } = this.#times;
-    return peer.evidence?.busFault === true
+    return this.#isPathInDoubt(peer)
       ? Math.max(probeEveryMs, busGraceMs / PROBES_IN_BUS_FAULT)
       : probeEveryMs;
   }
@@ -176,7 +206,8 @@ export class DisconnectTracker {
     const evidence: DisconnectEvidence = {
       sinceMs: nowMs,
       probeFailedAtMs: nowMs,
-      busFault: false,
+      probeReplyMs: advised ? 0 : Math.min(nowMs - peer.probedAtMs, MAX_ROUND_TRIP_MS),
+      witness: undefined,
       hasAdvisory: advised,
       graceExpired: false,
       rumoursLeft: isResponsible ? REPORTS_PER_DISCONNECT : 0,
@@ -185,31 +216,8 @@ export class DisconnectTracker {
     peer.evidence = evidence;
     this.#counts.evidence += 1;
     this.#tracked.add(peer);
-    this.#detectBusFault(peer, nowMs);
     if (isResponsible) this.#broadcastDisconnect(peer, evidence, nowMs);
     this.#probe(peer, nowMs);
-  }
-
-  /**
-   * Treats several simultaneous disconnects as a bus fault: nodes rarely die together, but a server takes all its clients with
-   * it. This excludes peers on this node's server, which is evidently alive, and peers whose disconnect an advisory reported.
-   */
-  #detectBusFault(peer: Peer, nowMs: number): void {
-    if (this.#isExempt(peer)) return;
-    const graceMs = this.#times.disconnectGraceMs;
-    this.#recentDisconnects = this.#recentDisconnects.filter(
-      (other) => other.atMs + graceMs >= nowMs && other.peer.id !== peer.id,
-    );
-    this.#recentDisconnects.push({ peer, atMs: nowMs });
-    if (this.#recentDisconnects.length < 2) return;
-    this.#counts.busFaults += 1;
-    for (const { peer: other } of this.#recentDisconnects) {
-      if (other.evidence !== undefined && !this.#isExempt(other)) other.evidence.busFault = true;
-    }
-  }
-
-  #isExempt(peer: Peer): boolean {
-    return peer.evidence?.hasAdvisory === true || (peer.serverId !== "" && peer.serverId === this.#serverId);
   }
 
   #clear(peer: Peer): void {
@@ -220,6 +228,18 @@ export class DisconnectTracker {
   }
 
   #probe(peer: Peer, nowMs: number): void {
+    const { evidence } = peer;
+    if (evidence !== undefined && this.#isPathInDoubt(peer)) {
+      if (nowMs >= evidence.sinceMs + this.#times.disconnectGraceMs && peer.probedAtMs === evidence.sinceMs)
+        this.#counts.busFaults += 1;
+      // All disconnected peers of a server share a ping, if it was sent after their evidence.
+      const sinceMs = Math.max(evidence.sinceMs, nowMs - this.#probeEvery(peer) / 2);
+      const witness = this.#paths.test(peer.serverId, sinceMs, nowMs);
+      if (witness !== undefined) this.#port.probe(witness);
+    } else if (evidence?.witness !== undefined) {
+      // If the path breaks again, the witness gets "no responders" first.
+      this.#port.probe(evidence.witness.peer);
+    }
     peer.probedAtMs = nowMs;
     this.#port.probe(peer);
   }
@@ -229,4 +249,9 @@ export class DisconnectTracker {
     evidence.rumourAtMs = nowMs + this.#times.disconnectGraceMs / REPORTS_PER_DISCONNECT;
     this.#port.broadcastDisconnect(peer);
   }
+}
+
+/** Returns from when the next "no responders" is overdue. The reply of a witness restarts the frequent probes. */
+function lastNewsMs({ probeFailedAtMs, probeReplyMs, witness }: DisconnectEvidence): number {
+  return Math.max(probeFailedAtMs, witness?.repliedAtMs ?? probeFailedAtMs) + probeReplyMs;
 }

@@ -1,47 +1,103 @@
 import { compareText, type NodeId } from "../kernel/ids.ts";
-import { HELLO_EVERY_MS, MAX_INCOMPATIBLE } from "./limits.ts";
+import { exponentialBackoff } from "../kernel/random.ts";
+import { HELLO_EVERY_MS, LAST_PROBE_SHARE, MAX_INCOMPATIBLE } from "./limits.ts";
 
 interface Incompatible {
   readonly node: NodeId;
   readonly theirs: readonly [number, number];
 }
 
+interface DiscoveryPort {
+  /** Subscribes to the cluster's broadcasts. */
+  subscribe(): void;
+  broadcastHello(nowMs: number): void;
+  /** Probes the cluster's broadcast subject, and then this node's own subject. */
+  probeSubscribers(): void;
+  hasPeers(): boolean;
+  /** True if a handshake may still succeed with a node that was first heard by the given time. */
+  hasPendingHandshake(firstHeardByMs: number, nowMs: number): boolean;
+  /** Reports that another client is subscribed to the cluster, but has not replied. */
+  noReply(): void;
+  ended(): void;
+  jitter(): number;
+}
+
 /**
- * The startup phase in which a node repeatedly broadcasts hellos to find its peers. A node that concluded too early that it is
- * alone would grant names that other nodes hold.
+ * The startup phase in which a node broadcasts hellos to find its peers. A node that concluded too early that it is alone would
+ * grant names that other nodes hold. Silence proves nothing, because a peer may be far away or stalled. So the node asks the bus
+ * whether another client is subscribed to the cluster's broadcasts, and if so waits for a reply.
+ *
+ * It subscribes itself only after that reply. Otherwise two nodes that start together in a remote region would find each other,
+ * and stop waiting for the others. So every subscriber has either met an earlier one, or has found none.
  */
 export class Discovery {
   readonly #discoveryMs: number;
-  readonly #jitter: () => number;
+  readonly #port: DiscoveryPort;
   readonly #incompatible = new Map<NodeId, readonly [number, number]>();
+  #open = false;
+  #isSubscribed = false;
+  /** True while another client is known to be subscribed, and no node has replied. */
+  #expectsReply = false;
+  /** True if the current pair of probes has found no subscriber to the broadcasts. */
+  #foundNoSubscriber = false;
+  #replyTimeoutMs = 0;
+  #replyDueMs = 0;
   #endsMs = 0;
   #helloAtMs = 0;
-  #open = false;
+  #repeats = 0;
+  #lastProbeAtMs = Number.POSITIVE_INFINITY;
 
-  constructor(discoveryMs: number, jitter: () => number) {
+  constructor(discoveryMs: number, port: DiscoveryPort) {
     this.#discoveryMs = discoveryMs;
-    this.#jitter = jitter;
+    this.#port = port;
   }
 
-  begin(nowMs: number): void {
+  begin(hasSubscribers: boolean, replyTimeoutMs: number, nowMs: number): void {
     this.#open = true;
+    this.#expectsReply = hasSubscribers;
+    this.#replyTimeoutMs = replyTimeoutMs;
+    if (!hasSubscribers) this.#subscribe();
     this.restart(nowMs);
   }
 
   /** Restarts the discovery period after a bus outage, during which peers may have been missed. */
   restart(nowMs: number): void {
     if (!this.#open) return;
-    this.#endsMs = nowMs + this.#discoveryMs;
-    this.#scheduleHello(nowMs);
+    this.#foundNoSubscriber = false;
+    this.#replyDueMs = nowMs + this.#replyTimeoutMs;
+    this.#beginPeriod(nowMs);
   }
 
   nextMs(nowMs: number): number {
     if (!this.#open) return Number.POSITIVE_INFINITY;
-    return this.#endsMs > nowMs ? Math.min(this.#helloAtMs, this.#endsMs) : this.#helloAtMs;
+    const deadlines = [this.#endsMs, this.#replyDueMs].filter((atMs) => atMs > nowMs);
+    return Math.min(this.#helloAtMs, this.#lastProbeAtMs, ...deadlines);
   }
 
-  metIncompatible(node: NodeId, theirs: readonly [number, number]): void {
+  /** Called when a node has replied. Through it, this node learns of all others. */
+  replied(nowMs: number): void {
+    this.#expectsReply = false;
+    if (this.#open && !this.#isSubscribed) this.#subscribeAndGreet(nowMs);
+  }
+
+  /** Called when the probe of the broadcast subject got "no responders". */
+  noSubscribers(nowMs: number): void {
+    this.#foundNoSubscriber = true;
+    if (this.#open) this.#stopExpecting(nowMs);
+  }
+
+  /**
+   * Called when the probe of this node's own subject got "no responders". The bus replies in order, so if the probe before it got
+   * no such reply, it found a subscriber. A connection that receives its own messages gets neither reply.
+   */
+  probesAnswered(nowMs: number): void {
+    if (!this.#foundNoSubscriber && nowMs < this.#replyDueMs && this.#isAlone) this.#expectsReply = true;
+    this.#foundNoSubscriber = false;
+  }
+
+  metIncompatible(node: NodeId, theirs: readonly [number, number], nowMs: number): void {
     if (this.#open && this.#incompatible.size < MAX_INCOMPATIBLE) this.#incompatible.set(node, theirs);
+    this.replied(nowMs);
   }
 
   /** Returns the incompatible node with the lowest id, so that the result does not depend on the order of discovery. */
@@ -53,26 +109,63 @@ export class Discovery {
     return first;
   }
 
-  /** True while discovery is running. Call `tick` only then. */
-  get isOpen(): boolean {
-    return this.#open;
+  tick(nowMs: number): void {
+    if (!this.#open) return;
+    const isReplyOverdue = nowMs >= this.#replyDueMs;
+    if (this.#expectsReply && isReplyOverdue) {
+      this.#port.noReply();
+      this.#stopExpecting(nowMs);
+    }
+    if (
+      !this.#expectsReply &&
+      nowMs >= this.#endsMs &&
+      !this.#port.hasPendingHandshake(this.#endsMs, nowMs)
+    ) {
+      this.#open = false;
+      this.#port.ended();
+      return;
+    }
+    const [isHelloDue, isLastProbeDue] = [nowMs >= this.#helloAtMs, nowMs >= this.#lastProbeAtMs];
+    if (isLastProbeDue) this.#lastProbeAtMs = Number.POSITIVE_INFINITY;
+    if ((isHelloDue || isLastProbeDue) && this.#isAlone) this.#port.probeSubscribers();
+    if (!isHelloDue) return;
+    this.#repeats += 1;
+    this.#scheduleHello(nowMs);
+    this.#port.broadcastHello(nowMs);
   }
 
-  /** @param hasPendingHandshake returns whether a handshake may still succeed with a node first heard by the given time */
-  tick(
-    nowMs: number,
-    hasPendingHandshake: (firstHeardByMs: number) => boolean,
-  ): "greet" | "ended" | "waiting" {
-    if (nowMs >= this.#endsMs && !hasPendingHandshake(this.#endsMs)) {
-      this.#open = false;
-      return "ended";
-    }
-    if (nowMs < this.#helloAtMs) return "waiting";
+  get #isAlone(): boolean {
+    return !this.#port.hasPeers() && this.#incompatible.size === 0;
+  }
+
+  /** Gives up on the subscribers. Nodes that were waiting together with this one need a full period to find it. */
+  #stopExpecting(nowMs: number): void {
+    this.#expectsReply = false;
+    if (this.#isSubscribed) return;
+    this.#subscribeAndGreet(nowMs);
+    this.#beginPeriod(nowMs);
+  }
+
+  #subscribe(): void {
+    this.#isSubscribed = true;
+    this.#port.subscribe();
+  }
+
+  /** The hello is for nodes that started together with this one. Neither was subscribed when the other sent its first hello. */
+  #subscribeAndGreet(nowMs: number): void {
+    this.#subscribe();
+    this.#port.broadcastHello(nowMs);
+  }
+
+  #beginPeriod(nowMs: number): void {
+    this.#endsMs = nowMs + this.#discoveryMs;
+    this.#lastProbeAtMs = nowMs + Math.floor(this.#discoveryMs * LAST_PROBE_SHARE);
+    this.#repeats = 0;
     this.#scheduleHello(nowMs);
-    return "greet";
   }
 
   #scheduleHello(nowMs: number): void {
-    this.#helloAtMs = nowMs + HELLO_EVERY_MS + Math.floor((HELLO_EVERY_MS / 2) * this.#jitter());
+    const delayMs = exponentialBackoff(HELLO_EVERY_MS, this.#repeats);
+    this.#helloAtMs = nowMs + Math.floor(delayMs * (1 + this.#port.jitter() / 2));
   }
 }

@@ -1,4 +1,5 @@
 import type { NodeId } from "../kernel/ids.ts";
+import { exponentialBackoff } from "../kernel/random.ts";
 import {
   CHALLENGE_DELAY_MS,
   CHALLENGE_EVERY_MS,
@@ -9,6 +10,13 @@ import {
   NONCE_TTL_MS,
 } from "./limits.ts";
 
+/** A hello that asked for an echo. */
+export interface EchoRequest {
+  readonly nonce: number;
+  readonly clockMs: number | undefined;
+  readonly atMs: number;
+}
+
 /** A node that has been heard but is not up, because it has not echoed a nonce yet. */
 interface PendingHandshake {
   /** The nonce issued to this node alone, or 0 if none has been issued. */
@@ -18,7 +26,10 @@ interface PendingHandshake {
   heardAtMs: number;
   /** When to send the next challenge. Infinity means not before the node is heard again. */
   dueMs: number;
-  challengedAtMs: number;
+  /** A reply to the last challenge is awaited until this time. */
+  awaitedUntilMs: number;
+  /** The node's last hello that asked for an echo. Each challenge repeats the echo. */
+  request: EchoRequest | undefined;
   /** Challenges sent since the node was last heard. */
   challengesInARow: number;
   challenges: number;
@@ -89,10 +100,7 @@ export class Handshake {
     handshake.heardAtMs = nowMs;
     if (handshake.refused) return true;
     handshake.challengesInARow = 0;
-    this.#schedule(
-      handshake,
-      Math.max(nowMs + CHALLENGE_DELAY_MS, handshake.challengedAtMs + CHALLENGE_EVERY_MS),
-    );
+    this.#schedule(handshake, Math.max(nowMs + CHALLENGE_DELAY_MS, handshake.awaitedUntilMs));
     return true;
   }
 
@@ -105,19 +113,32 @@ export class Handshake {
       handshake.nonce = this.#lastNonce;
       handshake.nonceAtMs = nowMs;
     }
+    handshake.awaitedUntilMs = nowMs + exponentialBackoff(CHALLENGE_EVERY_MS, handshake.challenges);
     handshake.challenges += 1;
     handshake.challengesInARow += 1;
-    handshake.challengedAtMs = nowMs;
     handshake.dueMs = Number.POSITIVE_INFINITY;
     if (handshake.challengesInARow < MAX_CHALLENGES_IN_A_ROW)
-      this.#schedule(handshake, nowMs + CHALLENGE_EVERY_MS);
+      this.#schedule(handshake, handshake.awaitedUntilMs);
     return handshake.nonce;
   }
 
-  /** True if the node was challenged within the last `CHALLENGE_EVERY_MS`. */
+  /** Records a hello that asks for an echo. Returns false if it only repeats the last one. */
+  requested(node: NodeId, request: EchoRequest): boolean {
+    const handshake = this.#getOrCreate(node, request.atMs);
+    if (handshake === undefined) return true;
+    const isNew = handshake.request?.nonce !== request.nonce;
+    handshake.request = request;
+    return isNew;
+  }
+
+  requestOf(node: NodeId): EchoRequest | undefined {
+    return this.#pending.get(node)?.request;
+  }
+
+  /** True if the reply to the last challenge may still be on its way. */
   wasJustChallenged(node: NodeId, nowMs: number): boolean {
     const handshake = this.#pending.get(node);
-    return handshake !== undefined && nowMs < handshake.challengedAtMs + CHALLENGE_EVERY_MS;
+    return handshake !== undefined && nowMs < handshake.awaitedUntilMs;
   }
 
   /** Rejects a node, so that it is not challenged for as long as it is remembered. Returns true the first time. */
@@ -160,7 +181,7 @@ export class Handshake {
     for (const handshake of this.#pending.values()) {
       if (handshake.refused || handshake.firstHeardAtMs > firstHeardByMs) continue;
       if (handshake.challenges > MAX_DISCOVERY_CHALLENGES) continue;
-      if (nowMs < handshake.challengedAtMs + CHALLENGE_EVERY_MS) return true;
+      if (nowMs < handshake.awaitedUntilMs) return true;
       const isPlanned = handshake.dueMs !== Number.POSITIVE_INFINITY;
       if (isPlanned && handshake.challenges < MAX_DISCOVERY_CHALLENGES) return true;
     }
@@ -177,7 +198,8 @@ export class Handshake {
       firstHeardAtMs: nowMs,
       heardAtMs: nowMs,
       dueMs: Number.POSITIVE_INFINITY,
-      challengedAtMs: Number.NEGATIVE_INFINITY,
+      awaitedUntilMs: Number.NEGATIVE_INFINITY,
+      request: undefined,
       challengesInARow: 0,
       challenges: 0,
       refused: false,

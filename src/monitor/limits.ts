@@ -22,8 +22,8 @@ export const MAX_POSTPONED_MS = 2_000;
 /** How long a report of bus lag stays valid. The report is repeated while the backlog lasts. */
 export const LAG_REPORT_TTL_MS = 2_000;
 
-/** Minimum interval between handshake challenges to a node that is not up yet. */
-export const CHALLENGE_EVERY_MS = 250;
+/** Minimum interval between handshake challenges to a node that is not up yet. It doubles with each challenge. */
+export const CHALLENGE_EVERY_MS = { first: 250, last: 1_000 } as const;
 
 /** Delay before challenging a node that was heard but is not up, unless its frame already started the handshake. */
 export const CHALLENGE_DELAY_MS = 20;
@@ -32,7 +32,7 @@ export const CHALLENGE_DELAY_MS = 20;
 export const MAX_CHALLENGES_IN_A_ROW = 4;
 
 /** Discovery stops waiting for a node after this many challenges, even if the node is still heard. */
-export const MAX_DISCOVERY_CHALLENGES = 5;
+export const MAX_DISCOVERY_CHALLENGES = 4;
 
 /** Maximum age of an accepted nonce. Longer than any round trip at which a cluster can work. */
 export const NONCE_TTL_MS = 5_000;
@@ -52,8 +52,35 @@ export const MAX_INCOMPATIBLE = 64;
 /** Maximum open scopes per node. A single hello message lists them all. */
 export const MAX_SCOPES = 256;
 
-/** Interval between a starting node's hellos, plus up to 50% jitter. */
-export const HELLO_EVERY_MS = 100;
+/** Interval between a starting node's hellos, plus up to 50% jitter. It doubles with each hello. */
+export const HELLO_EVERY_MS = { first: 100, last: 800 } as const;
+
+/** A starting node looks for subscribers a last time after this share of `discoveryMs`, which leaves time for the reply. */
+export const LAST_PROBE_SHARE = 0.9;
+
+/** A round trip to a peer counts as at most this long. A longer one was a stall or a queue. */
+export const MAX_ROUND_TRIP_MS = 2_500;
+
+/** Round trips longer than this delay retries, so they are measured again: one peer with each heartbeat. */
+export const REMEASURE_FROM_MS = 150;
+
+/** Minimum time between two measurements of a long round trip that has been confirmed. */
+export const REMEASURE_AFTER_MS = 30_000;
+
+/** Maximum bus servers for which the state of the path is kept. */
+export const MAX_SERVER_PATHS = 1_024;
+
+/** A queue between bus servers extends `deadAfterMs` by at most this much. */
+export const MAX_QUEUED_SILENCE_MS = 60_000;
+
+/** A queue between bus servers is assumed for this many heartbeat intervals after it was last found or reported. */
+export const QUEUE_REPORT_BEATS = 5;
+
+/** How long a peer that was reported as silent has to refute that before it is suspected, besides the round trip. */
+export const REFUTE_WAIT_MS = 300;
+
+/** Heartbeat intervals differ while nodes disagree about the cluster's size. A larger ratio comes from their settings. */
+export const MAX_BEAT_RATIO = 1.5;
 
 /** Allowance for the round trip: a "no responders" reply proves a disconnect for two probe intervals plus this long. */
 export const PROBE_SLACK_MS = 50;
@@ -61,10 +88,10 @@ export const PROBE_SLACK_MS = 50;
 /** A disconnected peer counts as reconnected after this many probe intervals without a "no responders" reply. */
 export const PROBES_UNTIL_CLEARED = 5;
 
-/** Number of probes per peer over the bus grace period. Kept low, because every node may be probing many peers at once. */
+/** Number of probes per peer while the path to its server is in doubt. Kept low, because every node may be probing many peers at once. */
 export const PROBES_IN_BUS_FAULT = 10;
 
-/** How many times a node broadcasts a peer's disconnect, in case the first broadcast is lost. */
+/** How many times a node broadcasts a peer's disconnect or silence, in case the first broadcast is lost. */
 export const REPORTS_PER_DISCONNECT = 3;
 
 /** A node that cannot judge a peer reports it on the second of every four "no responders", up to `REPORTS_PER_DISCONNECT` times. */

@@ -16,6 +16,10 @@ export type MembershipInput =
       readonly scopes: readonly string[];
       /** True if the startup check found no other live node with this name. */
       readonly replaces: boolean;
+      /** True if the startup check found that another client is subscribed to the cluster's broadcasts. */
+      readonly hasSubscribers?: boolean;
+      /** The longest wait for a reply from such a client, if that is less than `suspectAfterMs`. */
+      readonly maxWaitMs?: number;
     }
   /** The complete list of scopes that this node now has open. */
   | { readonly kind: "scopes"; readonly scopes: readonly string[] }
@@ -28,6 +32,8 @@ export type MembershipInput =
   | { readonly kind: "message"; readonly from: NodeId; readonly message: MembershipMessage }
   /** A probe found no subscriber on the private subject of `node`. */
   | { readonly kind: "noResponders"; readonly node: NodeId }
+  /** A probe found no other subscriber to the cluster's broadcasts. */
+  | { readonly kind: "noSubscribers" }
   /** The bus reported that the connection of `node` has closed. */
   | { readonly kind: "advisory"; readonly node: NodeId }
   | { readonly kind: "tick" }
@@ -48,6 +54,10 @@ export type MembershipEffect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: MembershipMessage }
   | { readonly kind: "broadcast"; readonly message: MembershipMessage }
   | { readonly kind: "probe"; readonly node: NodeId }
+  /** Probe the cluster's broadcast subject, and then this node's own subject. */
+  | { readonly kind: "probeSubscribers" }
+  /** Subscribe to the cluster's broadcasts. Emitted once, during discovery. */
+  | { readonly kind: "subscribe" }
   /** Broadcast a heartbeat now. */
   | { readonly kind: "beat" }
   | { readonly kind: "up"; readonly peer: NewPeer }
@@ -96,6 +106,7 @@ export interface MembershipCounts {
   evidence: number;
   /** "No responders" replies ignored because the peer had not been heard since this node reconnected. */
   refusalsIgnored: number;
+  /** Times that a peer was still disconnected after `disconnectGraceMs`, but the path to its server was in doubt. */
   busFaults: number;
   rumoursSent: number;
   rumoursHeard: number;

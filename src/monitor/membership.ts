@@ -17,9 +17,10 @@ import {
   zeroCounts,
 } from "./membership-types.ts";
 import { ObservedClock } from "./observed-clock.ts";
-import type { Peer } from "./peer.ts";
+import { newPeer, type Peer } from "./peer.ts";
 import { Peers } from "./peers.ts";
 import type { Hello, MembershipMessage } from "./protocol.ts";
+import { measureRoundTrip, nextToRemeasure } from "./round-trips.ts";
 import type { DetectionTimes } from "./settings.ts";
 
 interface MembershipOptions {
@@ -58,7 +59,7 @@ export class Membership {
     this.#self = options.self;
     this.#times = options.times;
     this.#peers = new Peers(options.self);
-    this.#discovery = new Discovery(options.times.discoveryMs, () => this.#jitter());
+    this.#discovery = this.#makeDiscovery(options.times);
     this.#detector = this.#makeDetector(options.times);
     const shared = {
       peers: this.#peers,
@@ -76,7 +77,7 @@ export class Membership {
       }),
       mayBeReplaced: (nowMs) => nowMs < this.#maybeReplacedUntilMs,
       admit: (node, hello, version, nowMs) => this.#admit(node, hello, version, nowMs),
-      refresh: (peer, hello) => this.#refresh(peer, hello),
+      refresh: (peer, hello, nowMs) => this.#refresh(peer, hello, nowMs),
       yieldTo: (other) => this.#yieldTo(other),
     });
   }
@@ -97,7 +98,7 @@ export class Membership {
     const elapsedMs = this.#clock.advance(now.monotonicMs);
     const nowMs = this.#clock.nowMs;
     if (this.#phase === "new") {
-      if (input.kind === "start") this.#start(input.serverId, input.scopes, input.replaces, nowMs);
+      if (input.kind === "start") this.#start(input, nowMs);
     } else {
       if (elapsedMs > MAX_CLOCK_STEP_MS) this.#onStall(elapsedMs, nowMs);
       this.#handleInput(input, nowMs);
@@ -120,6 +121,15 @@ export class Membership {
     return peer === undefined ? undefined : viewOf(peer);
   }
 
+  isSuspect(node: NodeId): boolean {
+    return this.#peers.get(node)?.suspect === true;
+  }
+
+  /** Returns the measured round trip to a peer, or 0 if it is unknown. */
+  roundTripMs(node: NodeId): number {
+    return this.#peers.get(node)?.roundTripMs ?? 0;
+  }
+
   /** Returns why an incarnation went down, if that is still remembered. */
   downCause(node: NodeId): NodeDownCause | undefined {
     return this.#peers.downCause(node);
@@ -134,18 +144,32 @@ export class Membership {
     };
   }
 
+  #makeDiscovery(times: DetectionTimes): Discovery {
+    return new Discovery(times.discoveryMs, {
+      subscribe: () => this.#effects.emit({ kind: "subscribe" }),
+      broadcastHello: (nowMs) => this.#admission.broadcastHello(nowMs, true),
+      probeSubscribers: () => this.#effects.emit({ kind: "probeSubscribers" }),
+      hasPeers: () => this.#peers.size > 0,
+      hasPendingHandshake: (byMs, nowMs) => this.#admission.hasPendingHandshake(byMs, nowMs),
+      noReply: () => this.#effects.emit({ kind: "log", level: "warn", message: NO_REPLY, details: {} }),
+      ended: () => this.#endDiscovery(),
+      jitter: () => this.#jitter(),
+    });
+  }
+
   #makeDetector(times: DetectionTimes): FailureDetector {
     return new FailureDetector(this.#self, times, this.counts, {
       probe: (peer) => {
         this.counts.probes += 1;
         this.#effects.emit({ kind: "probe", node: peer.id });
       },
+      ping: (peer) => this.#admission.requestHello(peer, this.#clock.nowMs),
       // Ask only the suspect. With a broadcast, one hung node would cost O(n²) messages.
-      pingSuspect: (peer) => this.#effects.send(peer.id, { kind: "rumour", about: peer.id, silent: true }),
-      broadcastDisconnect: (peer) => {
-        this.counts.rumoursSent += 1;
-        this.#effects.broadcast({ kind: "rumour", about: peer.id, silent: false });
-      },
+      pingSuspect: (peer) =>
+        this.#effects.send(peer.id, { kind: "rumour", about: peer.id, silent: true, silentMs: undefined }),
+      broadcastDisconnect: (peer) => this.#broadcastRumour(peer, undefined),
+      broadcastSilence: (peer, silentMs) => this.#broadcastRumour(peer, silentMs),
+      reportQueue: () => this.#pulse(true),
       suspect: (peer) => this.#effects.emit({ kind: "suspect", node: peer.id }),
       alive: (peer) => this.#effects.emit({ kind: "alive", node: peer.id }),
       declareDown: (peer, cause) => this.#declareDown(peer, cause),
@@ -184,8 +208,12 @@ export class Membership {
       case "advisory": {
         const peer = this.#peers.get(input.node);
         if (peer !== undefined) this.#detector[input.kind](peer, nowMs);
+        else if (input.node === this.#self) this.#discovery.probesAnswered(nowMs);
         break;
       }
+      case "noSubscribers":
+        this.#discovery.noSubscribers(nowMs);
+        break;
       case "tick":
         this.#tick(nowMs);
         break;
@@ -195,12 +223,19 @@ export class Membership {
     }
   }
 
-  #start(serverId: string, scopes: readonly string[], replaces: boolean, nowMs: number): void {
+  #start(input: Extract<MembershipInput, { kind: "start" }>, nowMs: number): void {
+    const {
+      hasSubscribers = false,
+      maxWaitMs = Number.POSITIVE_INFINITY,
+      replaces,
+      scopes,
+      serverId,
+    } = input;
     checkScopes(scopes);
     this.#phase = "running";
     this.#scopes = scopes;
     this.#replaces = replaces;
-    this.#discovery.begin(nowMs);
+    this.#discovery.begin(hasSubscribers, Math.min(this.#times.suspectAfterMs, maxWaitMs), nowMs);
     this.#connected(serverId, nowMs);
   }
 
@@ -238,13 +273,14 @@ export class Membership {
         else this.#admission.goodbye(from);
         break;
       case "rumour":
-        this.#rumour(message.about, nowMs);
+        this.#rumour(message.about, message.silentMs, nowMs);
         break;
       case "pulse":
         if (peer === undefined) break;
         peer.beatMs = message.beatMs;
+        if (message.queued === true) this.#detector.queueReported(peer, nowMs);
         // A `scopesChanged` message was lost. Request a hello, which also lists the scopes.
-        if (message.scopesRevision > peer.scopesRevision) this.#admission.requestHello(peer);
+        if (message.scopesRevision > peer.scopesRevision) this.#admission.requestHello(peer, nowMs);
         break;
       case "scopesChanged":
         if (peer !== undefined) this.#setScopes(peer, message.revision, message.scopes);
@@ -260,11 +296,18 @@ export class Membership {
     }
   }
 
-  #rumour(about: NodeId, nowMs: number): void {
+  #broadcastRumour(peer: Peer, silentMs: number | undefined): void {
+    this.counts.rumoursSent += 1;
+    this.#effects.broadcast({ kind: "rumour", about: peer.id, silent: silentMs !== undefined, silentMs });
+  }
+
+  #rumour(about: NodeId, silentMs: number | undefined, nowMs: number): void {
     this.counts.rumoursHeard += 1;
     const peer = this.#peers.get(about);
     if (about === this.#self) this.#sendEarlyHeartbeat(nowMs);
-    else if (peer !== undefined) this.#detector.disconnectReported(peer);
+    if (peer === undefined) return;
+    this.#detector.disconnectReported(peer);
+    if (silentMs !== undefined) this.#detector.silenceReported(peer, silentMs, nowMs);
   }
 
   #tick(nowMs: number): void {
@@ -274,17 +317,7 @@ export class Membership {
       if (nowMs >= this.#beatAtMs) this.#beat(nowMs);
     }
     this.#detector.tick(nowMs);
-    if (!connected || !this.#discovery.isOpen) return;
-    switch (this.#discovery.tick(nowMs, (byMs) => this.#admission.hasPendingHandshake(byMs, nowMs))) {
-      case "greet":
-        this.#admission.broadcastHello(nowMs, true);
-        break;
-      case "ended":
-        this.#endDiscovery();
-        break;
-      case "waiting":
-        break;
-    }
+    if (connected) this.#discovery.tick(nowMs);
   }
 
   #endDiscovery(): void {
@@ -299,8 +332,15 @@ export class Membership {
     const beatMs = this.#detector.beatMs;
     this.#lastBeatMs = nowMs;
     this.#beatAtMs = nowMs + Math.floor(beatMs * (1 - BEAT_JITTER + 2 * BEAT_JITTER * this.#jitter()));
-    this.#effects.broadcast({ kind: "pulse", beatMs, scopesRevision: this.#scopesRevision });
+    this.#pulse(undefined);
     this.#effects.emit({ kind: "beat" });
+    const distant = nextToRemeasure(this.#detector.peers, nowMs);
+    if (distant !== undefined) this.#admission.requestHello(distant, nowMs);
+  }
+
+  #pulse(queued: true | undefined): void {
+    const { beatMs } = this.#detector;
+    this.#effects.broadcast({ kind: "pulse", beatMs, scopesRevision: this.#scopesRevision, queued });
   }
 
   /** Sends an early heartbeat, because a peer suspects this node. */
@@ -324,28 +364,12 @@ export class Membership {
 
   #admit(node: NodeId, hello: Hello, version: number, nowMs: number): void {
     this.counts.handshakes += 1;
-    const peer: Peer = {
-      id: node,
-      name: nameOfNode(node),
-      version,
-      scopes: hello.scopes,
-      scopesRevision: hello.scopesRevision,
-      serverId: hello.serverId,
-      replaces: hello.replaces,
-      blockedPredecessor: undefined,
-      beatMs: hello.beatMs,
-      heardAtMs: nowMs,
-      heardOnConnection: this.#detector.connection,
-      suspect: false,
-      askedAtMs: 0,
-      failedProbes: 0,
-      evidence: undefined,
-      maybeReplaced: false,
-      probedAtMs: 0,
-    };
+    const peer = newPeer(node, hello, version, this.#detector.connection, nowMs);
+    measureRoundTrip(peer, hello, nowMs);
     // If the predecessor is certainly gone, emit its `down` before the successor's `up`.
     if (peer.replaces)
       for (const other of this.#peers.named(peer.name)) this.#detector.markMaybeReplaced(other, nowMs);
+    this.#discovery.replied(nowMs);
     this.#peers.add(peer);
     this.#detector.add(peer);
     this.#effects.emit({
@@ -354,10 +378,13 @@ export class Membership {
     });
   }
 
-  #refresh(peer: Peer, hello: Hello): void {
+  #refresh(peer: Peer, hello: Hello, nowMs: number): void {
     peer.serverId = hello.serverId;
     peer.beatMs = hello.beatMs;
     this.#setScopes(peer, hello.scopesRevision, hello.scopes);
+    measureRoundTrip(peer, hello, nowMs);
+    const isPingReply = !hello.wantReply && hello.echo === 0;
+    if (isPingReply) this.#detector.answered(peer, hello.echoClockMs, nowMs);
   }
 
   #setScopes(peer: Peer, revision: number, scopes: readonly string[]): void {
@@ -391,6 +418,9 @@ export class Membership {
     return hashText(`${this.#self}/${this.#jitterDraws}`) / 0x1_0000_0000;
   }
 }
+
+const NO_REPLY =
+  "Another client is subscribed to this cluster but does not reply, so this node starts alone. It may be a node that hangs, is too far away, or has another secret.";
 
 const DOWN_COUNT = {
   left: "downLeft",

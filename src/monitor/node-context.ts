@@ -9,6 +9,8 @@ export interface NodeContext {
   isSuspect(node: NodeId): boolean;
   /** True if the node is known to be down or to have left. */
   isGone(node: NodeId): boolean;
+  /** The measured round trip to a peer, for `retryDelayMs`. 0 if it is unknown. */
+  roundTripMs(node: NodeId): number;
   busConnected(): boolean;
   nextStamp(): Stamp;
 }

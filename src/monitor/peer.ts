@@ -1,4 +1,5 @@
-import type { NodeId } from "../kernel/ids.ts";
+import { type NodeId, nameOfNode } from "../kernel/ids.ts";
+import type { Hello } from "./protocol.ts";
 
 /** Failure-detection state of a peer that is up or suspected. Times are on the observed clock. */
 export interface Peer {
@@ -16,7 +17,15 @@ export interface Peer {
   blockedPredecessor: NodeId | undefined;
   /** The peer's advertised heartbeat interval. */
   beatMs: number;
+  /** The last measured round trip to the peer. 0 for earlier releases, with which it cannot be measured. */
+  roundTripMs: number;
+  remeasureAtMs: number;
+  /** The peer's nonce that this node last echoed, and when. */
+  echoedNonce: number;
+  echoedAtMs: number;
   heardAtMs: number;
+  /** Set in large clusters when the peer is pinged or reported as silent, and cleared by any frame. */
+  replyDeadline: ReplyDeadline | undefined;
   /** Number of this node's bus connection on which the peer was last heard. */
   heardOnConnection: number;
   suspect: boolean;
@@ -24,6 +33,8 @@ export interface Peer {
   askedAtMs: number;
   /** Consecutive "no responders" replies since the peer was last heard. */
   failedProbes: number;
+  /** When a probe of the peer last got "no responders". */
+  refusedAtMs: number;
   evidence: DisconnectEvidence | undefined;
   /** True if a new node with the same name claims to have replaced this peer, which has not been heard since. */
   maybeReplaced: boolean;
@@ -31,12 +42,50 @@ export interface Peer {
   probedAtMs: number;
 }
 
+/** Returns the state of a peer that `hello` has just brought up. */
+export function newPeer(id: NodeId, hello: Hello, version: number, connection: number, nowMs: number): Peer {
+  return {
+    id,
+    name: nameOfNode(id),
+    version,
+    scopes: hello.scopes,
+    scopesRevision: hello.scopesRevision,
+    serverId: hello.serverId,
+    replaces: hello.replaces,
+    blockedPredecessor: undefined,
+    beatMs: hello.beatMs,
+    roundTripMs: 0,
+    remeasureAtMs: nowMs,
+    echoedNonce: hello.wantReply ? hello.nonce : 0,
+    echoedAtMs: nowMs,
+    heardAtMs: nowMs,
+    replyDeadline: undefined,
+    heardOnConnection: connection,
+    suspect: false,
+    askedAtMs: 0,
+    failedProbes: 0,
+    refusedAtMs: Number.NEGATIVE_INFINITY,
+    evidence: undefined,
+    maybeReplaced: false,
+    probedAtMs: 0,
+  };
+}
+
+export interface ReplyDeadline {
+  /** `suspectAfterMs` and `deadAfterMs` count from here, without scaling. */
+  readonly silentFromMs: number;
+  /** The peer is not suspected before this time. */
+  readonly suspectFromMs: number;
+}
+
 /** Evidence that a peer is disconnected. Created by two "no responders" replies or an advisory, and cleared by any frame. */
 export interface DisconnectEvidence {
   readonly sinceMs: number;
   probeFailedAtMs: number;
-  /** True if peers on other bus servers than this node's disconnected together, so the bus may be at fault. */
-  busFault: boolean;
+  /** How long this node's own server took to reply to a probe. */
+  readonly probeReplyMs: number;
+  /** A peer on the same remote server that has since replied to a ping, which shows that the path to that server works. */
+  witness: { readonly peer: Peer; readonly repliedAtMs: number } | undefined;
   /** True if the grace period has ended, and only a fresh "no responders" is needed to declare the peer down. */
   graceExpired: boolean;
   /** True if a bus advisory reported the disconnect. */

@@ -46,16 +46,20 @@ export const membershipMessages = {
       scopesRevision: nat,
       /** The sender's current heartbeat interval. */
       beatMs: nat,
+      /** The sender's clock, if it wants a reply. A hello with `wantReply` and without a nonce is a ping. */
+      clockMs: optional(nat),
+      /** The `clockMs` that this hello replies to, plus the time for which the reply was held back. */
+      echoClockMs: optional(nat),
     },
   ],
   goodbye: [2, {}],
   /**
    * With `silent`, asks the suspect to respond. Otherwise a broadcast that asks all nodes to probe a peer that seems
-   * disconnected.
+   * disconnected. With `silentMs`, a broadcast that the peer has not replied to pings for that long.
    */
-  rumour: [3, { about: nodeId, silent: flag }],
-  /** Sent with each heartbeat. */
-  pulse: [4, { beatMs: nat, scopesRevision: nat }],
+  rumour: [3, { about: nodeId, silent: flag, silentMs: optional(nat) }],
+  /** Sent with each heartbeat. `queued` reports that frames are queued between two bus servers. */
+  pulse: [4, { beatMs: nat, scopesRevision: nat, queued: optional(flag) }],
   scopesChanged: [5, { revision: nat, scopes }],
   /** Tells a later node with the same name to close. Echoes its nonce, so that a stale message cannot close a node. */
   duplicate: [6, { echo: nat }],

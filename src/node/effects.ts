@@ -23,6 +23,7 @@ interface EffectsOptions {
   readonly scopes: Scopes;
   readonly leases: Leases | undefined;
   readonly nodes: EventStreams<NodeEvent>;
+  onSubscribe(): void;
   onReady(): void;
   onFatal(error: RollcallError): void;
   onDown(node: NodeId): void;
@@ -46,6 +47,13 @@ export class Effects {
         return;
       case "probe":
         connection.probe(subjects.node(effect.node));
+        return;
+      case "probeSubscribers":
+        connection.probe(subjects.all);
+        connection.probe(subjects.node(core.self));
+        return;
+      case "subscribe":
+        this.#options.onSubscribe();
         return;
       case "wrote":
         outbox.expectState();
@@ -73,17 +81,9 @@ export class Effects {
       case "down":
         monitors.down(effect.monitor, effect.down);
         return;
-      case "resolve": {
-        const { clash, details, resolver } = effect;
-        pump.whenIdle(() =>
-          core.runQueue.runTask(() =>
-            resolvers.run(resolver, details, (outcome) =>
-              pump.feed({ kind: "resolved", scope: details.scope, clash, outcome }),
-            ),
-          ),
-        );
+      case "resolve":
+        this.#resolve(effect);
         return;
-      }
       case "forgetResolver":
         resolvers.forget(effect.resolver);
         return;
@@ -102,6 +102,17 @@ export class Effects {
         core.logger[effect.level](effect.details, effect.message);
         return;
     }
+  }
+
+  #resolve({ clash, details, resolver }: Extract<NodeEffect, { kind: "resolve" }>): void {
+    const { pump, resolvers, runQueue } = this.#options.core;
+    pump.whenIdle(() =>
+      runQueue.runTask(() =>
+        resolvers.run(resolver, details, (outcome) =>
+          pump.feed({ kind: "resolved", scope: details.scope, clash, outcome }),
+        ),
+      ),
+    );
   }
 
   #send(effect: Extract<NodeEffect, { kind: "send" | "broadcast" }>): void {

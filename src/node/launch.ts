@@ -139,7 +139,7 @@ export function makeName(host: string, random: Random): string {
 
 /**
  * Starts a node and joins its cluster. When the promise resolves, the node knows the names and groups of all other nodes, and
- * they know the node. A node that finds no peers first waits for `failureDetection.discoveryMs`.
+ * they know the node. A node that is alone first waits for `failureDetection.discoveryMs`.
  *
  * @throws InvalidArgumentError naming the invalid option
  * @throws DuplicateNodeError if a live node in the cluster has the same name

@@ -82,6 +82,7 @@ interface NodeHooks {
   checkOpen(): void;
   checkAcceptsWork(pid?: Pid): void;
   /** Called when the node has joined the cluster and synced its tables. */
+  onSubscribe(): void;
   onReady(): void;
   onFatal(error: RollcallError): void;
   onDown(node: NodeId): void;
@@ -126,7 +127,7 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
     onInterest: () => {},
   });
   const inbox = makeInbox(core, connection, scopes, deadlines, log);
-  const { onDown, onFatal, onReady } = hooks;
+  const { onDown, onFatal, onReady, onSubscribe } = hooks;
   const effects = new Effects({
     core,
     connection,
@@ -136,6 +137,7 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
     scopes,
     leases,
     nodes,
+    onSubscribe,
     onReady,
     onFatal,
     onDown,

@@ -23,6 +23,7 @@ import { Subjects } from "../wire/subjects.ts";
 import { readNodeGauges } from "./gauges.ts";
 import { assembleNode, type NodeDependencies, type NodeParts } from "./parts.ts";
 import { ReadThrottle } from "./read-throttle.ts";
+import { SubscriberCheck } from "./subscriber-check.ts";
 import type { NodeClosed } from "./types.ts";
 
 type Phase = "claiming" | "joining" | "running" | "draining" | "stopping" | "stopped";
@@ -57,6 +58,7 @@ export class Shell {
   /** Logs one warning per outage if the bus stays disconnected. */
   readonly #outageWarning: Deadline;
   #claim: NodeNameClaimer | undefined;
+  #subscriberCheck: SubscriberCheck | undefined;
   #phase: Phase = "claiming";
   #closing: Promise<void> | undefined;
   #closedError = new BusClosedError();
@@ -67,6 +69,7 @@ export class Shell {
     this.parts = assembleNode(deps, {
       checkOpen: this.checkOpen,
       checkAcceptsWork: this.#checkAcceptsWork,
+      onSubscribe: () => this.#subscribeToBroadcasts(),
       onReady: () => this.#ready.resolve(),
       onFatal: (error) => this.#fail(error),
       onDown: (node) => this.#reconnectWait.markSeen(node),
@@ -160,7 +163,14 @@ export class Shell {
   onNoResponders(subject: string): void {
     const { core } = this.parts;
     const destination = core.subjects.parse(subject);
-    if (destination?.kind === "name") this.#claim?.feed({ kind: "noResponders" });
+    if (destination?.kind === "all") {
+      this.#subscriberCheck?.noSubscribers();
+      if (this.#isJoined) core.pump.feed({ kind: "noSubscribers" });
+    }
+    if (destination?.kind === "name") {
+      this.#subscriberCheck?.conclude();
+      this.#claim?.feed({ kind: "noResponders" });
+    }
     if (destination?.kind === "node" && this.#isJoined) {
       core.outbox.flow.silentNodes.delete(destination.node);
       core.pump.feed({ kind: "noResponders", node: destination.node });
@@ -218,22 +228,33 @@ export class Shell {
       subjects.node(core.self),
       subjects.name(nameOfNode(core.self)),
     );
-    await this.#claimName();
+    const hasSubscribers = await this.#claimName();
     this.checkOpen();
     this.parts.leases?.open();
     this.#phase = "joining";
     this.connection.subscribe(Subjects.withAnySender(subjects.name(nameOfNode(core.self))));
-    this.connection.subscribe(Subjects.withAnySender(subjects.all));
     await scopes.open(DEFAULT_SCOPE, undefined, wait);
-    core.pump.feed({ kind: "start", serverId: this.connection.serverId, replaces: true });
+    // Waiting for a subscriber that hangs must not make the start time out.
+    const maxWaitMs = wait.timeoutMs / 2;
+    const { serverId } = this.connection;
+    core.pump.feed({ kind: "start", serverId, replaces: true, hasSubscribers, maxWaitMs });
     if (!this.connection.connected) core.pump.feed({ kind: "busDisconnected" });
     await this.#ready.promise;
   }
 
-  async #claimName(): Promise<void> {
-    const { core } = this.parts;
+  #subscribeToBroadcasts(): void {
+    this.connection.subscribe(Subjects.withAnySender(this.parts.core.subjects.all));
+    this.connection.confirm?.().catch((error: unknown) => this.#ready.reject(error));
+  }
+
+  /** Resolves when the node's name is free, to whether other nodes are subscribed to the cluster. */
+  async #claimName(): Promise<boolean> {
+    const { core, deadlines } = this.parts;
     const { clock, settings } = this.#deps;
     const name = nameOfNode(core.self);
+    const listenAfterMs = settings.failureDetection.deadAfterMs / 2;
+    const check = new SubscriberCheck(this.connection, core.subjects, deadlines, listenAfterMs);
+    this.#subscriberCheck = check;
     this.#claim = new NodeNameClaimer({
       clock,
       times: settings.failureDetection,
@@ -243,9 +264,12 @@ export class Shell {
     if (!this.connection.connected) this.#claim.feed({ kind: "busDisconnected" });
     await this.#claim.run();
     this.#claim = undefined;
+    this.#subscriberCheck = undefined;
+    return check.end();
   }
 
   #handleClaimAnswer(frame: AdmittedFrame): void {
+    this.#subscriberCheck?.conclude();
     const messages = this.parts.inbox.decodeClusterMessages(frame);
     if (messages.some(({ kind }) => kind === "nodeNameHeld"))
       this.#claim?.feed({ kind: "answer", from: frame.from });

@@ -19,8 +19,8 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/kernel": 4_000,
   "src/lease": 7_600,
   "src/machine": 1_900,
-  "src/monitor": 3_000,
-  "src/node": 8_800,
+  "src/monitor": 3_600,
+  "src/node": 8_900,
   "src/objects": 18_200,
   "src/otel": 300,
   "src/pubsub": 600,
@@ -31,8 +31,8 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_300,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 90_300,
-  tools: 19_000,
+  test: 90_600,
+  tools: 19_100,
 };
 
 const root = fileURLToPath(new URL("../../", import.meta.url));

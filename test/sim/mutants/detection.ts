@@ -91,8 +91,8 @@ export const DETECTION: readonly Mutant[] = [
     edits: [
       {
         file: "src/monitor/detector.ts",
-        find: "if (nowMs >= deadAtMs || (nowMs >= suspectAtMs && peer.maybeReplaced)) {",
-        replace: "if (nowMs >= deadAtMs || nowMs >= suspectAtMs) {",
+        find: "if (isSuspect && peer.maybeReplaced) {",
+        replace: "if (isSuspect) {",
       },
     ],
     by: ["a node is given up only after its time", "nobody who is well is given up"],
@@ -103,8 +103,8 @@ export const DETECTION: readonly Mutant[] = [
     edits: [
       {
         file: "src/monitor/disconnect-tracker.ts",
-        find: "return evidence.sinceMs + (evidence.busFault",
-        replace: "return 0 * evidence.sinceMs * (evidence.busFault",
+        find: "return Math.max(sinceMs + disconnectGraceMs, settledMs);",
+        replace: "return 0 * Math.max(sinceMs + disconnectGraceMs, settledMs);",
       },
     ],
     by: ["a node is given up only after its time", "nobody who is well is given up"],
@@ -232,9 +232,9 @@ export const DETECTION: readonly Mutant[] = [
     edits: [
       {
         file: "src/monitor/membership.ts",
-        find: "if (message.scopesRevision > peer.scopesRevision) this.#admission.requestHello(peer);",
+        find: "if (message.scopesRevision > peer.scopesRevision) this.#admission.requestHello(peer, nowMs);",
         replace:
-          "if (message.scopesRevision > peer.scopesRevision) {\n          peer.scopesRevision = message.scopesRevision;\n          this.#admission.requestHello(peer);\n        }",
+          "if (message.scopesRevision > peer.scopesRevision) {\n          peer.scopesRevision = message.scopesRevision;\n          this.#admission.requestHello(peer, nowMs);\n        }",
       },
     ],
     by: SCOPES,

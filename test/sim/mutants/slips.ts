@@ -116,12 +116,12 @@ export const SLIPS: readonly Mutant[] = [
     seeds: 16000,
   },
   {
-    name: "who crashed long ago makes the next crash a fault of the bus",
+    name: "the reply of a witness is ignored",
     edits: [
       {
         file: "src/monitor/disconnect-tracker.ts",
-        find: "(other) => other.atMs + graceMs >= nowMs && other.peer.id !== peer.id,",
-        replace: "(other) => other.atMs + graceMs >= 0 && other.peer.id !== peer.id,",
+        find: "return witness === undefined || witness.peer.refusedAtMs >= witness.repliedAtMs;",
+        replace: "return witness === undefined || witness.peer.refusedAtMs >= Number.NEGATIVE_INFINITY;",
       },
     ],
     by: ["who crashes alone is soon given up"],

@@ -55,6 +55,7 @@ export class ScopeNode {
         isAlive: (pid) => this.pids.includes(pid),
         isSuspect: () => false,
         isGone: (node) => this.#gone.has(node),
+        roundTripMs: () => 0,
         busConnected: () => true,
         nextStamp: () => this.#hlc.next({ monotonicMs: port.nowMs(), wallMs: port.nowMs() }),
       },

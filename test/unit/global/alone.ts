@@ -26,6 +26,7 @@ export class Alone implements NameContext {
       isAlive: () => true,
       isSuspect: (node) => this.suspects.has(node),
       isGone: (node) => this.gone.has(node),
+      roundTripMs: () => 0,
       busConnected: () => true,
       nextStamp: () => stampAt(1),
     };

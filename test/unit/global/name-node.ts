@@ -88,6 +88,7 @@ export class NameNode {
         isAlive: (pid) => this.alive.has(pid),
         isSuspect: (node) => this.suspects.has(node),
         isGone: (node) => this.gone.has(node),
+        roundTripMs: () => 0,
         busConnected: () => this.isBusConnected,
         nextStamp: () => clock.next({ monotonicMs: network.nowMs, wallMs: network.nowMs }),
       },

@@ -46,6 +46,7 @@ export class SimulatedNode {
   connection = 1;
   alive = true;
   frozen = false;
+  isSubscribed = false;
   server: string;
   backlog: (() => void)[] = [];
   timer: (() => void) | undefined;
@@ -77,6 +78,9 @@ export class Cluster {
   reaches: (from: SimulatedNode, to: SimulatedNode) => boolean = () => true;
   /** Whether the bus knows of what does not get through, and answers probes of it: else they are lost as well. */
   tellsOfCuts = true;
+  loses: (from: SimulatedNode, message: MembershipMessage) => boolean = () => false;
+  /** Added to the delay of a frame. */
+  extraDelayMs: (from: SimulatedNode, to: SimulatedNode) => number = () => 0;
   readonly #random: Random;
   readonly #lastArrival = new Map<string, number>();
   #incarnations = 0;
@@ -107,6 +111,7 @@ export class Cluster {
       serverId: node.server,
       scopes: options.scopes ?? ["default"],
       replaces: options.replaces ?? false,
+      hasSubscribers: this.#hasSubscribers(node),
     });
     return node;
   }
@@ -200,12 +205,12 @@ export class Cluster {
       }
       case "broadcast":
         for (const other of this.nodes.values()) {
-          if (other !== node) this.#deliver(node, other, { message: effect.message });
+          if (other !== node && other.isSubscribed) this.#deliver(node, other, { message: effect.message });
         }
         break;
       case "beat":
         for (const other of this.nodes.values()) {
-          if (other === node) continue;
+          if (other === node || !other.isSubscribed) continue;
           const owes = node.membership.isUp(other.id) && !node.acknowledgedBy.has(other.id);
           this.#deliver(node, other, owes ? { layer: "handOver" } : {});
         }
@@ -224,6 +229,13 @@ export class Cluster {
       case "down":
         node.takenFrom.delete(effect.node);
         break;
+      case "subscribe":
+        node.isSubscribed = true;
+        break;
+      case "probeSubscribers":
+        if (!this.#hasSubscribers(node)) this.#answer(node, { kind: "noSubscribers" });
+        this.#answer(node, { kind: "noResponders", node: node.id });
+        break;
       case "duplicate":
       case "discovered":
       case "incompatible":
@@ -238,6 +250,7 @@ export class Cluster {
   #deliver(from: SimulatedNode, to: SimulatedNode, frame: Frame): void {
     if (!from.connected || !from.alive || !this.reaches(from, to)) return;
     if (frame.message !== undefined && fraction(this.#random) < this.link.loss) return;
+    if (frame.message !== undefined && this.loses(from, frame.message)) return;
     const connection = to.connection;
     this.#later(from, to, () => {
       if (!to.alive || !to.connected || to.connection !== connection) return;
@@ -256,6 +269,27 @@ export class Cluster {
     to.takenFrom.add(from);
     const sender = this.nodes.get(from);
     if (sender !== undefined) this.#deliver(to, sender, { layer: "taken" });
+  }
+
+  #hasSubscribers(from: SimulatedNode): boolean {
+    return [...this.nodes.values()].some(
+      (to) =>
+        to !== from &&
+        to.isSubscribed &&
+        to.alive &&
+        to.connected &&
+        (!this.tellsOfCuts || this.reaches(from, to)),
+    );
+  }
+
+  /** Delivers a reply of the node's own bus server. */
+  #answer(to: SimulatedNode, input: MembershipInput): void {
+    const { connection } = to;
+    this.#later(to, to, () => {
+      if (to.connection !== connection) return;
+      if (to.frozen) to.backlog.push(() => this.feed(to, input));
+      else this.feed(to, input);
+    });
   }
 
   #probe(from: SimulatedNode, target: NodeId): void {
@@ -277,7 +311,7 @@ export class Cluster {
   #later(from: SimulatedNode, to: SimulatedNode, run: () => void): void {
     const key = `${from.id}>${to.id}`;
     const [least, most] = this.link.delayMs;
-    const drawn = this.nowMs + least + (most - least) * fraction(this.#random);
+    const drawn = this.nowMs + this.extraDelayMs(from, to) + least + (most - least) * fraction(this.#random);
     const atMs = Math.max(drawn, this.#lastArrival.get(key) ?? 0);
     this.#lastArrival.set(key, atMs);
     this.clock.after(atMs - this.nowMs, run);

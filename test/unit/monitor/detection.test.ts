@@ -107,7 +107,7 @@ describe("a connection that is gone", () => {
   test("a rumour about a live node ends with its heartbeat, and downs nobody", () => {
     const { cluster, nodes } = settled(4);
     const [liar, about] = [at(nodes, 0), at(nodes, 1)];
-    const message = { kind: "rumour", about: about.id, silent: false } as const;
+    const message = { kind: "rumour", about: about.id, silent: false, silentMs: undefined } as const;
     for (const node of nodes.slice(1)) cluster.feed(node, { kind: "message", from: liar.id, message });
     cluster.run(110);
     expect(cluster.of("beat", about).length).toBeGreaterThanOrEqual(1);
@@ -288,7 +288,7 @@ describe("silence", () => {
     expect(slow.up).toEqual([alive.id]);
   });
 
-  test("heartbeats of many nodes are rare, and silence is measured accordingly", () => {
+  test("heartbeats of many nodes are rare, but a hang is noticed as soon", () => {
     const { cluster, nodes } = settled(120);
     cluster.run(3_000);
     cluster.happenings.length = 0;
@@ -300,9 +300,9 @@ describe("silence", () => {
     mark(cluster);
     const frozen = at(nodes, 60);
     cluster.freeze(frozen);
-    cluster.run(8_000);
+    cluster.run(6_900);
     expect(cluster.of("down")).toEqual([]);
-    cluster.run(2_000);
+    cluster.run(1_200);
     expect(downs(cluster, frozen).length).toBe(119);
   });
 
@@ -387,9 +387,9 @@ describe("the bus", () => {
     );
   });
 
-  test("several that vanish at once from another server are waited for; one alone is not", () => {
+  test("all nodes of another server that vanish at once get busGraceMs", () => {
     const cluster = new Cluster();
-    const here = [1, 2, 3].map((index) => cluster.start(`here${index}`, { server: "s1" }));
+    for (const index of [1, 2, 3]) cluster.start(`here${index}`, { server: "s1" });
     const there = [1, 2, 3].map((index) => cluster.start(`there${index}`, { server: "s2" }));
     cluster.run(1_000);
     cluster.happenings.length = 0;
@@ -406,12 +406,6 @@ describe("the bus", () => {
         expect(afterMs).toBeLessThan(10_300);
       }
     }
-    const alone = cluster.start("alone", { server: "s2" });
-    cluster.run(1_000);
-    mark(cluster);
-    cluster.kill(alone);
-    cluster.run(1_000);
-    expect(downs(cluster, alone).length).toBe(here.length);
   });
 
   test("those on our own server are not waited for, nor those that the bus names", () => {
@@ -424,17 +418,6 @@ describe("the bus", () => {
     cluster.feed(observer, { kind: "advisory", node: at(far, 0).id });
     cluster.run(2_000);
     expect(observer.up).toEqual([at(far, 1).id, at(far, 2).id]);
-  });
-
-  test("one from another server is not excused by one from our own that vanished with it", () => {
-    const cluster = new Cluster();
-    const observer = cluster.start("a-observer", { server: "s1" });
-    const [near, far] = [cluster.start("b", { server: "s1" }), cluster.start("c", { server: "s2" })];
-    cluster.run(1_000);
-    cluster.kill(near);
-    cluster.kill(far);
-    cluster.run(1_500);
-    expect(observer.up).toEqual([]);
   });
 
   test("which server a peer is on follows its reconnects", () => {

@@ -60,6 +60,8 @@ function hello(parts: Partial<Hello>): Hello {
     anew: false,
     scopesRevision: 0,
     beatMs: 1_000,
+    clockMs: undefined,
+    echoClockMs: undefined,
     ...parts,
   };
 }
@@ -104,7 +106,7 @@ describe("coming up", () => {
   test("nobody comes up by anything but an echo of a nonce that this node gave out", () => {
     const lone = new Lone();
     lone.hear(peer, hello({ nonce: 5, wantReply: true }));
-    lone.hear(peer, { kind: "pulse", beatMs: 1_000, scopesRevision: 0 });
+    lone.hear(peer, { kind: "pulse", beatMs: 1_000, scopesRevision: 0, queued: undefined });
     lone.hear(peer, { kind: "scopesChanged", revision: 4, scopes: ["x"] });
     for (const echo of [0, 3, 99, 2 ** 50]) lone.hear(peer, hello({ echo }));
     expect(lone.machine.isUp(peer)).toBe(false);
@@ -180,7 +182,7 @@ describe("coming up", () => {
     expect(lone.machine.isUp(other)).toBe(true);
   });
 
-  test("a stranger that keeps being heard is challenged four times a second, and no more", () => {
+  test("a stranger that keeps being heard is challenged at growing intervals", () => {
     const lone = new Lone();
     lone.run(2_000);
     const effects: MembershipEffect[] = [];
@@ -189,8 +191,7 @@ describe("coming up", () => {
       effects.push(...lone.run(10));
     }
     const challenges = hellosIn(effects);
-    expect(challenges.length).toBeGreaterThanOrEqual(7);
-    expect(challenges.length).toBeLessThanOrEqual(9);
+    expect(challenges).toHaveLength(4);
     expect(new Set(challenges.map(({ nonce }) => nonce)).size).toBe(1);
     expect(challenges.every(({ wantReply, anew }) => wantReply && anew)).toBe(true);
   });
@@ -309,10 +310,10 @@ describe("discovery", () => {
     expect(hellosIn(lone.run(2_000))).toEqual([]);
   });
 
-  test("it says hello several times meanwhile, with one nonce, so that a late answer still counts", () => {
+  test("it repeats its hello with the same nonce, so that a late answer still counts", () => {
     const lone = new Lone();
     const hellos = [...hellosIn(lone.start), ...hellosIn(lone.run(299))];
-    expect(hellos.length).toBeGreaterThanOrEqual(3);
+    expect(hellos.length).toBeGreaterThanOrEqual(2);
     expect(new Set(hellos.map(({ nonce }) => nonce)).size).toBe(1);
   });
 
@@ -325,11 +326,11 @@ describe("discovery", () => {
     expect(lone.run(100)).toContainEqual({ kind: "discovered", alone: false });
   });
 
-  test("it is over after a second or so even when somebody is heard who never answers", () => {
+  test("it ends within three seconds if a node is heard that never replies", () => {
     const lone = new Lone();
     lone.run(290);
     const effects: MembershipEffect[] = [];
-    for (let ms = 0; ms < 1_500; ms += 50) {
+    for (let ms = 0; ms < 3_000; ms += 50) {
       lone.hear(peer);
       effects.push(...lone.run(50));
     }

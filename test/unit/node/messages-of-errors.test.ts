@@ -144,7 +144,7 @@ test("frames signed with another secret, or none, are logged as just that, with 
   await shells.start("signs", { secret: "correct horse" });
   await shells.start("signs-not");
   await shells.run(1_000);
-  const warnings = shells.log.filter(({ message }) => message.includes("secret"));
+  const warnings = shells.log.filter(({ message }) => message.includes("were dropped"));
   expect(warnings.map(({ message }) => message)).toEqual([
     "Messages from another node were dropped. It has another secret, or only one of the two nodes has a secret.",
     "Messages from another node were dropped. It has another secret, or only one of the two nodes has a secret.",

@@ -32,6 +32,11 @@ export class CrashesAreFound implements Invariant {
     world.mark("a node crashes while all else is well");
     for (const node of world.present) {
       if (node.startedAtMs > atMs - QUIET_MS || !node.machine.isUp(crashed.id)) continue;
+      // Without a witness on its server, a crash cannot be told from a broken link between servers.
+      const hasWitness = [...world.present].some(
+        (other) => other.serverId === crashed.serverId && other.startedAtMs <= atMs - QUIET_MS,
+      );
+      if (!hasWitness) continue;
       this.#missed ??= `${crashed.id} is up on ${node.id}`;
     }
   }

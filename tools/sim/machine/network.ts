@@ -110,13 +110,21 @@ export class Network {
 
   /** Whether anybody listens at `to`. "No responders" comes after the last words of who has gone. */
   probe(from: Station, to: Station | undefined, place: number, absent: () => void): void {
-    if (!from.connected) return;
-    const reaches = this.#reaches(from.place, place);
-    if (to?.isAlive === true && to.connected && reaches) return;
-    if (!reaches && this.#blackHoles > 0) return;
-    const { drops } = from;
-    this.#later(this.#way(-1, from.place), this.#way(place, from.place).lastAtMs, () => {
-      if (from.isAlive && from.connected && from.drops === drops) absent();
+    if (!this.seesSubscriber(from, to, place))
+      this.reply(from, absent, this.#way(place, from.place).lastAtMs);
+  }
+
+  /** True if the server of `from` believes that `to` is connected. */
+  seesSubscriber(from: Station, to: Station | undefined, place: number): boolean {
+    return this.#reaches(from.place, place) ? to?.isAlive === true && to.connected : this.#blackHoles > 0;
+  }
+
+  /** Delivers a reply of the node's own server. */
+  reply(to: Station, arrive: () => void, notBeforeMs = 0): void {
+    if (!to.connected) return;
+    const { drops } = to;
+    this.#later(this.#way(-1, to.place), notBeforeMs, () => {
+      if (to.isAlive && to.connected && to.drops === drops) arrive();
     });
   }
 

@@ -43,6 +43,7 @@ export interface NodeWorld {
   ready(node: SimNode): void;
   ended(node: SimNode): void;
   probe(from: SimNode, to: NodeId): void;
+  probeSubscribers(from: SimNode): void;
   resolve(node: SimNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void;
   transmit(
     from: SimNode,
@@ -92,6 +93,8 @@ export class SimNode implements Station {
   #outbox: { to: NodeId | undefined; scope: string | undefined; messages: ClusterMessage[] }[] = [];
   #counted: { readonly atEvent: number; readonly counters: Readonly<Record<string, number>> } | undefined;
   /** What came while its process stood still. */
+  /** True once the node receives the broadcasts of the cluster. */
+  isSubscribed = false;
   #kept: NodeInput[] | undefined;
   #late: (() => void)[] = [];
 
@@ -299,6 +302,12 @@ export class SimNode implements Station {
         return;
       case "probe":
         if (this.#knowsItIsConnected) this.#world.probe(this, effect.node);
+        return;
+      case "probeSubscribers":
+        if (this.#knowsItIsConnected) this.#world.probeSubscribers(this);
+        return;
+      case "subscribe":
+        this.isSubscribed = true;
         return;
       case "wrote":
         this.#wrote = true;

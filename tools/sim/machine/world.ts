@@ -29,6 +29,7 @@ const UNTOLD_EFFECTS: ReadonlySet<NodeEffect["kind"]> = new Set([
   "send",
   "broadcast",
   "probe",
+  "probeSubscribers",
   "wrote",
   "log",
 ]);
@@ -185,9 +186,9 @@ export class World {
       if (receiver !== undefined) this.#send(from, receiver, stamp, messages);
       return;
     }
-    void scope;
     for (const other of this.#present.values()) {
-      if (other !== from) this.#send(from, other, stamp, messages);
+      if (other !== from && (scope !== undefined || other.isSubscribed))
+        this.#send(from, other, stamp, messages);
     }
   }
 
@@ -206,6 +207,18 @@ export class World {
     const node = this.#byId.get(to);
     if (node === undefined) return;
     this.network.probe(from, node, node.place, () => from.feed({ kind: "noResponders", node: to }));
+  }
+
+  probeSubscribers(from: SimNode): void {
+    if (!this.#hasSubscribers(from)) this.network.reply(from, () => from.feed({ kind: "noSubscribers" }));
+    this.network.reply(from, () => from.feed({ kind: "noResponders", node: from.id }));
+  }
+
+  #hasSubscribers(from: SimNode): boolean {
+    return [...this.#present.values()].some(
+      (other) =>
+        other !== from && other.isSubscribed && this.network.seesSubscriber(from, other, other.place),
+    );
   }
 
   ready(node: SimNode): void {
@@ -266,7 +279,12 @@ export class World {
     this.#present.set(place, node);
     this.#byId.set(id, node);
     this.everyone.push(node);
-    node.feed({ kind: "start", serverId: node.serverId, replaces: true });
+    node.feed({
+      kind: "start",
+      serverId: node.serverId,
+      replaces: true,
+      hasSubscribers: this.#hasSubscribers(node),
+    });
     return node;
   }
 }

@@ -1,0 +1,282 @@
+import { describe, expect, test } from "vitest";
+import { Cluster, type SimulatedNode } from "./cluster.ts";
+
+/** Starts `count` nodes on each server, lets them meet, and clears the recorded effects. */
+function onServers(counts: Record<string, number>, delayMs = 0) {
+  const cluster = new Cluster();
+  cluster.extraDelayMs = (from, to) => (from.server === to.server ? 0 : delayMs);
+  const nodes = Object.entries(counts).flatMap(([server, count]) =>
+    Array.from({ length: count }, (_, index) => cluster.start(`${server}-${100 + index}`, { server })),
+  );
+  cluster.run(3_000 + 6 * delayMs);
+  expect(cluster.disagreements()).toEqual([]);
+  cluster.happenings.length = 0;
+  const node = (server: string, index = 0): SimulatedNode => {
+    const found = nodes.filter((each) => each.server === server)[index];
+    if (found === undefined) throw new Error(`no node ${index} on ${server}`);
+    return found;
+  };
+  return { cluster, nodes, node };
+}
+
+/** Runs the cluster for `ms`, and returns how long after the start each node declared `peer` down. */
+function timesToDown(cluster: Cluster, peer: SimulatedNode, ms: number): number[] {
+  const startMs = cluster.nowMs;
+  cluster.run(ms);
+  return cluster.of("down").flatMap(({ atMs, effect }) => (effect.node === peer.id ? [atMs - startMs] : []));
+}
+
+const discovered = (cluster: Cluster, node: SimulatedNode) => cluster.of("discovered", node)[0];
+
+describe("discovery", () => {
+  test("a node that is alone starts after discoveryMs", () => {
+    const cluster = new Cluster();
+    const node = cluster.start("alone");
+    cluster.run(5_000);
+    expect(discovered(cluster, node)).toMatchObject({ atMs: 300, effect: { alone: true } });
+  });
+
+  test.each([200, 1_000])("a node waits for a peer that is %i ms away", (delayMs) => {
+    const { cluster } = onServers({ near: 1 }, delayMs);
+    const far = cluster.start("far", { server: "far" });
+    cluster.run(5_000);
+    expect(discovered(cluster, far)?.effect.alone).toBe(false);
+  });
+
+  test("a node waits for a peer that is stalled", () => {
+    const { cluster, node } = onServers({ s1: 1 });
+    cluster.freeze(node("s1"));
+    const second = cluster.start("second");
+    cluster.run(2_800);
+    cluster.thaw(node("s1"));
+    cluster.run(1_000);
+    expect(discovered(cluster, second)?.effect.alone).toBe(false);
+  });
+
+  test("nodes that start together in a remote region both wait for the first region", () => {
+    const { cluster, node } = onServers({ near: 1 }, 400);
+    const starters = ["x", "y"].map((name) => cluster.start(name, { server: "far" }));
+    cluster.run(4_000);
+    for (const starter of starters) {
+      const met = cluster.of("up", starter).find(({ effect }) => effect.peer.id === node("near").id);
+      expect(met?.atMs).toBeLessThanOrEqual(discovered(cluster, starter)?.atMs ?? 0);
+    }
+    expect(cluster.disagreements()).toEqual([]);
+  });
+
+  test("a node that found no subscriber waits for one that appears during discovery", () => {
+    const cluster = new Cluster();
+    cluster.extraDelayMs = (from, to) => (from === to ? 0 : 400);
+    const first = cluster.start("first");
+    cluster.reaches = () => false;
+    const second = cluster.start("second");
+    cluster.run(200);
+    cluster.reaches = () => true;
+    cluster.run(4_000);
+    expect([first, second].map((node) => discovered(cluster, node)?.effect.alone)).toEqual([false, false]);
+  });
+
+  test("nodes give up on a subscriber that hangs, warn, and find each other", () => {
+    const { cluster, node } = onServers({ s1: 1 });
+    cluster.freeze(node("s1"));
+    const startMs = cluster.nowMs;
+    const starters = ["x", "y"].map((name) => cluster.start(name));
+    cluster.run(5_000);
+    for (const starter of starters) {
+      expect(discovered(cluster, starter)).toMatchObject({ atMs: startMs + 3_300, effect: { alone: false } });
+      expect(cluster.of("log", starter)[0]?.effect.message).toContain("does not reply");
+    }
+  });
+
+  test("a node stops waiting when the subscriber is killed", () => {
+    const { cluster, node } = onServers({ s1: 1 });
+    cluster.freeze(node("s1"));
+    const second = cluster.start("second");
+    cluster.run(50);
+    cluster.kill(node("s1"));
+    cluster.run(500);
+    expect(discovered(cluster, second)?.effect.alone).toBe(true);
+  });
+});
+
+describe("long round trips", () => {
+  test("a handshake with a distant peer does not make it resend its state", () => {
+    const { cluster, node } = onServers({ near: 1 }, 1_000);
+    const far = cluster.start("far", { server: "far" });
+    cluster.run(8_000);
+    expect(cluster.disagreements()).toEqual([]);
+    expect(cluster.of("rejoined")).toEqual([]);
+    expect(node("near").membership.counts.challenges).toBeLessThanOrEqual(4);
+    for (const [from, to] of [
+      [far, node("near")],
+      [node("near"), far],
+    ] as const)
+      expect(from.membership.roundTripMs(to.id)).toBeCloseTo(2_004, -1);
+  });
+
+  test("a round trip that a stall inflated is measured again", () => {
+    const { cluster, node } = onServers({ s1: 1 });
+    cluster.freeze(node("s1"));
+    const second = cluster.start("second");
+    cluster.run(2_000);
+    cluster.thaw(node("s1"));
+    cluster.run(10);
+    expect(second.membership.roundTripMs(node("s1").id)).toBeGreaterThan(1_900);
+    cluster.run(1_200);
+    expect(second.membership.roundTripMs(node("s1").id)).toBeLessThan(10);
+  });
+
+  test("a node that is far from its server still detects a kill by probes", () => {
+    const cluster = new Cluster();
+    cluster.link = { delayMs: [700, 700], loss: 0 };
+    const [, victim] = [cluster.start("a"), cluster.start("b")];
+    cluster.run(6_000);
+    cluster.kill(victim);
+    expect(timesToDown(cluster, victim, 3_500)).toHaveLength(1);
+  });
+});
+
+describe("paths between servers", () => {
+  test.each([1, 3])("a link that breaks for 9 s downs none of %i nodes behind it", (count) => {
+    const { cluster } = onServers({ hub: count, leaf: count });
+    cluster.reaches = (from, to) => from.server === to.server;
+    cluster.run(9_000);
+    cluster.reaches = () => true;
+    cluster.run(12_000);
+    expect(cluster.of("down")).toEqual([]);
+  });
+
+  test("a link that breaks in one direction downs no node, although heartbeats arrive", () => {
+    const { cluster } = onServers({ a: 3, b: 3 }, 75);
+    cluster.reaches = (from, to) => from.server === to.server || from.server === "b";
+    cluster.run(5_000);
+    cluster.reaches = () => true;
+    cluster.run(12_000);
+    expect(cluster.of("down")).toEqual([]);
+  });
+
+  test("a link that breaks again after a witness replied leaves the peer its busGraceMs", () => {
+    const { cluster, node } = onServers({ a: 1, b: 2 });
+    cluster.disconnect(node("b"));
+    cluster.run(400);
+    cluster.reaches = (from, to) => from.server === to.server;
+    cluster.run(3_000);
+    expect(cluster.of("down", node("a"))).toEqual([]);
+  });
+
+  test("a link that stays broken downs the nodes behind it after busGraceMs", () => {
+    const { cluster, node } = onServers({ hub: 2, leaf: 2 });
+    cluster.reaches = (from, to) => from.server === to.server;
+    const times = timesToDown(cluster, node("leaf"), 12_000);
+    expect(times.map((ms) => Math.floor(ms / 1_000))).toEqual([10, 10]);
+  });
+
+  test("nodes that are killed together beside a witness are down everywhere within a second", () => {
+    const { cluster, node } = onServers({ a: 2, b: 4 }, 75);
+    for (const index of [1, 2, 3]) cluster.kill(node("b", index));
+    cluster.run(1_100);
+    expect(cluster.disagreements()).toEqual([]);
+  });
+
+  test("a witness that hangs is replaced by another", () => {
+    const { cluster, node } = onServers({ a: 1, b: 4 });
+    for (const index of [1, 2]) cluster.freeze(node("b", index));
+    cluster.kill(node("b", 0));
+    expect(timesToDown(cluster, node("b", 0), 2_600)).toHaveLength(2);
+  });
+});
+
+describe("a queue between servers", () => {
+  /** Delays what the hub sends to the leaf by 25 s, while data of the first hub node keeps arriving at the first leaf node. */
+  function congest() {
+    const world = onServers({ hub: 3, leaf: 2 });
+    const { cluster, node } = world;
+    const endMs = cluster.nowMs + 25_000;
+    cluster.extraDelayMs = (from, to) =>
+      from.server === "hub" && to.server === "leaf" ? Math.max(0, endMs - cluster.nowMs) : 0;
+    for (let ms = 0; ms < 25_000; ms += 500)
+      cluster.clock.after(ms, () => cluster.feed(node("leaf"), { kind: "heard", from: node("hub").id }));
+    return world;
+  }
+
+  test("neither the receiver of the data nor a node beside it declares the senders down", () => {
+    const { cluster } = congest();
+    cluster.run(40_000);
+    expect(cluster.of("down")).toEqual([]);
+  });
+
+  test("a node that hangs behind the queue is down once the queue has emptied", () => {
+    const { cluster, node } = congest();
+    cluster.freeze(node("hub", 2));
+    const times = timesToDown(cluster, node("hub", 2), 40_000);
+    expect(times.map((ms) => (ms <= 8_100 ? "at once" : ms <= 28_000 ? "after the queue" : ms))).toEqual([
+      "at once",
+      "at once",
+      "after the queue",
+      "after the queue",
+    ]);
+  });
+
+  test("frames without replies excuse silence only for a minute", () => {
+    const { cluster, node } = onServers({ a: 1, b: 2 });
+    cluster.tellsOfCuts = false;
+    // Only the pings are lost, so the witness keeps the observer as a peer.
+    cluster.loses = (from, message) => from === node("a") && message.kind === "hello";
+    cluster.freeze(node("b"));
+    const [, remote] = timesToDown(cluster, node("b"), 75_000);
+    expect(Math.round((remote ?? 0) / 10_000)).toBe(7);
+  });
+
+  test.each([0, 1_000])("a hang %i ms away is down after deadAfterMs if no link is full", (delayMs) => {
+    const { cluster, node } = onServers({ a: 2, b: 2, c: 1 }, delayMs);
+    for (const server of ["b", "c"]) cluster.freeze(node(server));
+    cluster.run(8_050 + delayMs);
+    expect(cluster.of("down")).toHaveLength(6);
+  });
+});
+
+describe("hangs in a cluster with rare heartbeats", () => {
+  /** Twenty nodes with these times have heartbeats as rare, relative to their timeouts, as 1,000 nodes with the defaults. */
+  const times = { heartbeatMs: 20, suspectAfterMs: 600, deadAfterMs: 1_600 };
+  function large() {
+    const cluster = new Cluster();
+    const nodes = Array.from({ length: 20 }, (_, index) => cluster.start(`n${100 + index}`, { times }));
+    cluster.run(1_000);
+    return { cluster, nodes };
+  }
+
+  test.each([1, 5])("%i neighbours that hang are down everywhere after deadAfterMs", (count) => {
+    const { cluster, nodes } = large();
+    for (const node of nodes.slice(3, 3 + count)) cluster.freeze(node);
+    cluster.run(1_500);
+    expect(cluster.of("down")).toEqual([]);
+    cluster.run(350);
+    expect(cluster.of("down")).toHaveLength(count * (20 - count));
+  });
+
+  test("a stall shorter than deadAfterMs downs no node", () => {
+    const { cluster, nodes } = large();
+    for (const node of nodes.slice(3, 5)) cluster.freeze(node);
+    cluster.run(1_400);
+    for (const node of nodes.slice(3, 5)) cluster.thaw(node);
+    cluster.run(3_000);
+    expect(cluster.of("down")).toEqual([]);
+  });
+
+  test("a report by a node that cannot hear its successor makes no other node suspect it", () => {
+    const { cluster, nodes } = large();
+    cluster.tellsOfCuts = false;
+    cluster.reaches = (from, to) => from !== nodes[4] || to !== nodes[3];
+    cluster.run(1_500);
+    expect(nodes[3]?.membership.counts.rumoursSent).toBeGreaterThan(0);
+    expect(cluster.of("suspect").map(({ on }) => on)).toEqual([nodes[3]?.id]);
+  });
+
+  test("a node that hears nobody reports nobody", () => {
+    const { cluster, nodes } = large();
+    cluster.tellsOfCuts = false;
+    cluster.reaches = (_, to) => to !== nodes[3];
+    cluster.run(3_000);
+    expect(nodes[3]?.membership.counts.rumoursSent).toBe(0);
+  });
+});

@@ -4,7 +4,10 @@ import type { Clock } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import type { Random } from "../kernel/random.ts";
 import { MemoryConnection, type MemorySubscription, type Transport } from "./memory-bus/connection.ts";
-import { type DelayRange, Link } from "./memory-bus/link.ts";
+import { type DelayRange, Link, type LinkSettings } from "./memory-bus/link.ts";
+import { once } from "./memory-bus/once.ts";
+import { Pipe, type PipeShape, through } from "./memory-bus/pipe.ts";
+import { type ServerLink, Servers } from "./memory-bus/servers.ts";
 
 export interface MemoryNetworkOptions {
   /** The virtual or real clock that drives all delays. */
@@ -12,6 +15,8 @@ export interface MemoryNetworkOptions {
   readonly random: Random;
   /** The latency of a frame, in milliseconds. It is drawn per frame, from a random stream per link. Default: 0.2 to 2. */
   readonly delayMs?: DelayRange;
+  /** The bandwidth between each node and its server, in each direction. Default: unlimited. */
+  readonly bytesPerSecond?: number | undefined;
   readonly maxPayload?: number;
   /** Whether closed connections are announced to the others, as NATS does if `$SYS` advisories are imported. Default: false. */
   readonly advisories?: boolean;
@@ -34,6 +39,23 @@ interface MemoryBus extends Bus {
   connectNow(options: BusConnectOptions): BusConnection;
 }
 
+interface BusOptions {
+  /** The bus server that the node connects to. By default all nodes share one server. */
+  readonly serverId?: string | undefined;
+  /** Replaces the network's `bytesPerSecond` for this node. */
+  readonly bytesPerSecond?: number | undefined;
+}
+
+/** A frame, with the state of its sender when it was published. */
+interface Published {
+  readonly from: MemoryConnection;
+  readonly serverId: string;
+  readonly drops: number;
+  readonly number: number;
+  readonly subject: string;
+  readonly data: Uint8Array;
+}
+
 interface Cut {
   separates(left: string, right: string): boolean;
   readonly isBlackHole: boolean;
@@ -48,6 +70,8 @@ interface FaultCounts {
   repeated: number;
 }
 
+type Loss = "lostToCut" | "lostToDrop" | "lostOneWay";
+
 const DEFAULT_DELAY_MS: DelayRange = { min: 0.2, max: 2 };
 const DEFAULT_MAX_PAYLOAD = 1_048_576;
 const DEFAULT_SERVER = "memory-1";
@@ -58,12 +82,17 @@ const SERVER = "(server)";
  * An in-memory bus with the failure modes of NATS, injected on demand and reproducibly. Order is kept between two connections.
  * Frames of different senders can overtake each other, and one publish reaches its receivers at different times. Faults refer to
  * connections by the names passed to `bus`.
+ *
+ * A frame passes the sender's socket, the link to the receiver's server, and the receiver's socket, as far as these have been
+ * given a bandwidth or a delay. Then it takes the random `delayMs`.
  */
 export class MemoryNetwork {
   readonly #options: MemoryNetworkOptions;
   readonly #interest = new SubscriberIndex<MemorySubscription>();
   readonly #connections = new Map<string, MemoryConnection>();
   readonly #links = new Map<string, Map<string, Link>>();
+  readonly #linkSettings: LinkSettings;
+  readonly #servers: Servers;
   /** For each connection, the arrival time of the last frame that a closed connection sent to it. */
   readonly #lastFrameAtMs = new Map<string, number>();
   readonly #transport: Transport & { maxPayload: number };
@@ -73,12 +102,17 @@ export class MemoryNetwork {
 
   constructor(options: MemoryNetworkOptions) {
     this.#options = options;
+    this.#linkSettings = { clock: options.clock, delayMs: options.delayMs ?? DEFAULT_DELAY_MS };
+    this.#servers = new Servers(options.clock);
     this.#transport = {
       maxPayload: options.maxPayload ?? DEFAULT_MAX_PAYLOAD,
       add: (subscription) => this.#interest.add(subscription.pattern, subscription),
-      remove: (subscription) => this.#interest.remove(subscription.pattern, subscription),
+      remove: (subscription) => {
+        this.#interest.remove(subscription.pattern, subscription);
+        this.#servers.unsubscribed(subscription);
+      },
       publish: (from, subject, data) => this.#publish(from, subject, data),
-      probe: (from, subject) => this.#probe(from, subject),
+      probe: (from, subject) => this.#request(from, () => this.#probe(from, subject)),
       flush: (from, taken) => this.#flush(from, taken),
       onGone: (connection) => this.#onConnectionGone(connection),
     };
@@ -93,17 +127,17 @@ export class MemoryNetwork {
     this.#transport.maxPayload = bytes;
   }
 
-  /**
-   * Returns the bus of one node. After its connection has ended it can connect again, as a restarted node would.
-   * @param serverId the bus server that the node connects to. By default all nodes share one server
-   */
-  bus(name: string, options: { readonly serverId?: string } = {}): MemoryBus {
+  /** Returns the bus of one node. After its connection has ended it can connect again, as a restarted node would. */
+  bus(name: string, options: BusOptions = {}): MemoryBus {
     const connectNow = (connectOptions: BusConnectOptions): BusConnection => {
       if (this.#connections.get(name)?.hasEnded === false || name === SERVER) {
         throw new InvalidArgumentError("MemoryNetwork.bus", name, "a name that no open connection uses");
       }
       const serverId = options.serverId ?? DEFAULT_SERVER;
-      const connection = new MemoryConnection(name, serverId, this.#transport, connectOptions);
+      const bytesPerSecond = options.bytesPerSecond ?? this.#options.bytesPerSecond;
+      const pipe = (): Pipe => new Pipe(this.#options.clock, { bytesPerSecond });
+      const socket = bytesPerSecond === undefined ? undefined : { up: pipe(), down: pipe() };
+      const connection = new MemoryConnection(name, serverId, this.#transport, connectOptions, socket);
       this.#connections.set(name, connection);
       return connection;
     };
@@ -115,6 +149,14 @@ export class MemoryNetwork {
         return connectNow(connectOptions);
       },
     };
+  }
+
+  /**
+   * Puts a link between two servers, before nodes connect to them. All frames in one direction share its queue, and a frame
+   * crosses it once, however many nodes receive it.
+   */
+  linkServers(left: string, right: string, shape: PipeShape = {}): ServerLink {
+    return this.#servers.link(left, right, shape);
   }
 
   /**
@@ -157,26 +199,26 @@ export class MemoryNetwork {
 
   /** Drops the frames from `from` to `to`, or only the fraction `share` of them. Returns a function that ends the fault. */
   deafen(from: string, to: string, share = 1): () => void {
-    const { lossRates } = this.#link(from, to);
+    const { lossRates } = this.#link(from, to).ensureFaults();
     lossRates.push(share);
     return once(() => lossRates.splice(lossRates.indexOf(share), 1));
   }
 
   /** Delays the frames from `from` to `to` by an extra `byMs`. Returns a function that ends the fault. */
   clog(from: string, to: string, byMs: number): () => void {
-    const link = this.#link(from, to);
-    link.extraDelayMs += byMs;
+    const faults = this.#link(from, to).ensureFaults();
+    faults.extraDelayMs += byMs;
     return once(() => {
-      link.extraDelayMs -= byMs;
+      faults.extraDelayMs -= byMs;
     });
   }
 
   /** Duplicates the frames from `from` to `to`, until the returned function is called. No real bus does, but receivers must cope. */
   repeat(from: string, to: string): () => void {
-    const link = this.#link(from, to);
-    link.duplicateFaults += 1;
+    const faults = this.#link(from, to).ensureFaults();
+    faults.duplicates += 1;
     return once(() => {
-      link.duplicateFaults -= 1;
+      faults.duplicates -= 1;
     });
   }
 
@@ -219,99 +261,154 @@ export class MemoryNetwork {
     return this.#interest.size;
   }
 
+  /** Sends a request to the node's own server, behind the frames that the node has published. */
+  #request(from: MemoryConnection, arrive: () => void): void {
+    through(from.socket?.up, 0, (isLost) => {
+      if (!isLost) arrive();
+    });
+  }
+
   #flush(from: MemoryConnection, taken: () => void): void {
     const upTo = from.published;
-    this.#answer(from, () => {
-      from.confirmed = Math.max(from.confirmed, upTo);
-      taken();
-    });
+    this.#request(from, () =>
+      this.#answer(from, () => {
+        from.confirmed = Math.max(from.confirmed, upTo);
+        taken();
+      }),
+    );
   }
 
   #publish(from: MemoryConnection, subject: string, data: Uint8Array): void {
     from.published += 1;
-    const receivers = new Map<MemoryConnection, MemorySubscription[]>();
-    for (const subscription of this.#interest.match(subject)) {
-      if (subscription.connection === from) continue;
-      const subscriptions = receivers.get(subscription.connection);
-      if (subscriptions === undefined) receivers.set(subscription.connection, [subscription]);
-      else subscriptions.push(subscription);
-    }
-    for (const [to, subscriptions] of receivers) this.#transmit(from, to, subscriptions, subject, data);
+    const frame = { from, serverId: from.serverId, drops: from.drops, number: from.published, subject, data };
+    through(from.socket?.up, data.length, (isLost) => {
+      if (isLost) this.#loseAll(frame, "lostToDrop");
+      else this.#route(frame);
+    });
   }
 
-  #transmit(
-    from: MemoryConnection,
-    to: MemoryConnection,
-    subscriptions: readonly MemorySubscription[],
-    subject: string,
-    data: Uint8Array,
-  ): void {
-    const { effects } = this;
-    const see = (isLost: boolean): void =>
-      this.#options.onFrame?.({ from: from.name, to: to.name, isLost, data });
-    const lose = (how: "lostToCut" | "lostToDrop" | "lostOneWay"): void => {
-      effects[how] += 1;
-      see(true);
-    };
+  /** Passes on a frame that has reached its sender's server. */
+  #route(frame: Published): void {
+    const routes = this.#servers.routesFrom(frame.serverId);
+    const remote = new Set<string>();
+    for (const [to, subscriptions] of this.#receiversOf(frame)) {
+      if (routes?.has(to.serverId) === true) remote.add(to.serverId);
+      else this.#transmit(frame, to, subscriptions);
+    }
+    for (const serverId of remote) {
+      through(routes?.get(serverId), frame.data.length, (isLost) => {
+        if (isLost) this.#loseAll(frame, "lostToCut", serverId);
+        else for (const [to, each] of this.#receiversOf(frame, serverId)) this.#transmit(frame, to, each);
+      });
+    }
+  }
+
+  /** The subscribers of a frame's subject, on one server or on all. */
+  #receiversOf({ from, subject }: Published, serverId?: string): Map<MemoryConnection, MemorySubscription[]> {
+    const receivers = new Map<MemoryConnection, MemorySubscription[]>();
+    for (const subscription of this.#interest.match(subject)) {
+      const { connection } = subscription;
+      if (connection === from || (serverId !== undefined && connection.serverId !== serverId)) continue;
+      const subscriptions = receivers.get(connection);
+      if (subscriptions === undefined) receivers.set(connection, [subscription]);
+      else subscriptions.push(subscription);
+    }
+    return receivers;
+  }
+
+  #transmit(frame: Published, to: MemoryConnection, subscriptions: readonly MemorySubscription[]): void {
+    if (to.socket === undefined) this.#deliver(frame, to, subscriptions);
+    else
+      to.socket.down.send(frame.data.length, (isLost) => {
+        if (isLost) this.#lose(frame, to, "lostToDrop");
+        else this.#deliver(frame, to, subscriptions);
+      });
+  }
+
+  #deliver(frame: Published, to: MemoryConnection, subscriptions: readonly MemorySubscription[]): void {
+    const { from } = frame;
     if (!this.#isReachable(from.name, to.name)) {
-      lose("lostToCut");
+      this.#lose(frame, to, "lostToCut");
       return;
     }
     const link = this.#link(from.name, to.name);
-    if (link.losesNext()) {
-      lose("lostOneWay");
+    const { faults } = link;
+    if (faults?.losesNext() === true) {
+      this.#lose(frame, to, "lostOneWay");
       return;
     }
-    if (link.extraDelayMs > 0) effects.clogged += 1;
-    if (link.duplicateFaults > 0) effects.repeated += 1;
-    const drops = [from.drops, to.drops] as const;
-    const number = from.published;
+    const isRepeated = faults !== undefined && faults.duplicates > 0;
+    if (faults !== undefined && faults.extraDelayMs > 0) this.effects.clogged += 1;
+    if (isRepeated) this.effects.repeated += 1;
+    const { drops } = to;
     const arrive = (): void => {
-      const isGone = from.drops !== drops[0] && number > from.confirmed;
-      if (isGone || to.drops !== drops[1]) lose("lostToDrop");
-      else if (!this.#isReachable(from.name, to.name)) lose("lostToCut");
+      const isGone = from.drops !== frame.drops && frame.number > from.confirmed;
+      if (isGone || to.drops !== drops) this.#lose(frame, to, "lostToDrop");
+      else if (!this.#isReachable(from.name, to.name)) this.#lose(frame, to, "lostToCut");
       else {
-        see(false);
-        to.receive(subscriptions, subject, data);
+        this.#options.onFrame?.({ from: from.name, to: to.name, isLost: false, data: frame.data });
+        to.receive(subscriptions, frame.subject, frame.data);
       }
     };
     link.send(arrive);
-    if (link.duplicateFaults > 0) link.send(arrive);
+    if (isRepeated) link.send(arrive);
+    if (from.hasEnded) this.#noteLastFrame(to.name, link);
+  }
+
+  #lose({ from, data }: Published, to: MemoryConnection, how: Loss): void {
+    this.effects[how] += 1;
+    this.#options.onFrame?.({ from: from.name, to: to.name, isLost: true, data });
+  }
+
+  #loseAll(frame: Published, how: Loss, serverId?: string): void {
+    for (const to of this.#receiversOf(frame, serverId).keys()) this.#lose(frame, to, how);
   }
 
   #probe(from: MemoryConnection, subject: string): void {
-    let isBlackHole = false;
+    const isFound = (connection: MemoryConnection): boolean =>
+      connection !== from &&
+      (this.#isReachable(from.name, connection.name) ||
+        this.#cutsBetween(from.name, connection.name).some((cut) => cut.isBlackHole));
     for (const { connection } of this.#interest.match(subject)) {
-      if (connection === from) continue;
-      if (this.#isReachable(from.name, connection.name)) return;
-      isBlackHole ||= this.#cutsBetween(from.name, connection.name).some((cut) => cut.isBlackHole);
+      if (isFound(connection) && this.#servers.route(from.serverId, connection.serverId)?.isBroken !== true)
+        return;
     }
-    if (isBlackHole) return;
+    if (this.#servers.staleSubscribers(subject, from.serverId).some(isFound)) return;
     this.#answer(from, () => from.receiveNoResponders(subject));
   }
 
   /**
-   * Sends a reply from the bus itself, after the last frames of closed connections. A server sees a connection close only after
-   * all its data, so "no responders" never overtakes the frames of a dead node.
+   * Sends a reply from the bus itself, behind the frames that are queued for the node, and after the last frames of closed
+   * connections. A server sees a connection close only after all its data, so "no responders" never overtakes the frames of a dead
+   * node.
    */
   #answer(to: MemoryConnection, arrive: () => void): void {
     const drops = to.drops;
-    this.#link(SERVER, to.name).send(() => {
-      if (to.drops === drops && !to.hasEnded) arrive();
-    }, this.#lastFrameAtMs.get(to.name));
+    through(to.socket?.down, 0, (isLost) => {
+      if (isLost) return;
+      this.#link(SERVER, to.name).send(() => {
+        if (to.drops === drops && !to.hasEnded) arrive();
+      }, this.#lastFrameAtMs.get(to.name));
+    });
+  }
+
+  #noteLastFrame(to: string, link: Link): void {
+    this.#lastFrameAtMs.set(to, Math.max(this.#lastFrameAtMs.get(to) ?? 0, link.lastAtMs));
   }
 
   #onConnectionGone(gone: MemoryConnection): void {
     // Only a closed connection has last frames to wait for. A dropped connection loses its frames in flight.
-    if (gone.hasEnded) {
-      for (const [name, link] of this.#links.get(gone.name) ?? []) {
-        this.#lastFrameAtMs.set(name, Math.max(this.#lastFrameAtMs.get(name) ?? 0, link.lastAtMs));
-      }
-    }
-    if (this.#options.advisories !== true) return;
+    if (gone.hasEnded)
+      for (const [to, link] of this.#links.get(gone.name) ?? []) this.#noteLastFrame(to, link);
+    if (this.#options.advisories === true) this.#request(gone, () => this.#announceGone(gone));
+  }
+
+  #announceGone(gone: MemoryConnection): void {
     for (const other of this.#connections.values()) {
       if (other === gone || !other.isUp || !this.#isReachable(gone.name, other.name)) continue;
-      this.#answer(other, () => other.receiveAdvisory(gone.clientName));
+      through(this.#servers.route(gone.serverId, other.serverId), 0, (isLost) => {
+        if (!isLost && other.isUp) this.#answer(other, () => other.receiveAdvisory(gone.clientName));
+      });
     }
   }
 
@@ -329,8 +426,7 @@ export class MemoryNetwork {
     this.#links.set(from, outgoing);
     const known = outgoing.get(to);
     if (known !== undefined) return known;
-    const { clock, random, delayMs = DEFAULT_DELAY_MS } = this.#options;
-    const link = new Link(clock, random.fork(`link:${from}→${to}`), delayMs);
+    const link = new Link(this.#linkSettings, this.#options.random.fork(`link:${from}→${to}`));
     outgoing.set(to, link);
     return link;
   }
@@ -338,12 +434,4 @@ export class MemoryNetwork {
 
 function sidesOf(groups: readonly (readonly string[])[]): ReadonlyMap<string, number> {
   return new Map(groups.flatMap((group, side) => group.map((name) => [name, side] as const)));
-}
-
-function once(run: () => void): () => void {
-  let isDone = false;
-  return () => {
-    if (!isDone) run();
-    isDone = true;
-  };
 }

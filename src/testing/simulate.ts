@@ -18,6 +18,11 @@ export interface SimulateOptions {
   readonly options?: SimulatedNodeOptions;
   /** The minimum and maximum latency of a frame, in milliseconds, drawn per frame. Default: 0.2 to 10. */
   readonly delayMs?: readonly [number, number];
+  /**
+   * The bandwidth between each node and the bus, in each direction: a whole number from 1. Frames wait in a queue for it, in
+   * addition to `delayMs`. Default: unlimited.
+   */
+  readonly bytesPerSecond?: number;
   /** How much virtual time a run may take, in milliseconds. Default: an hour. */
   readonly withinMs?: number;
   /** Runs the scenario: application code and injected faults. If it throws, the seed fails. */
@@ -49,6 +54,7 @@ export const SIMULATE_OPTIONS = {
   nodes: true,
   options: true,
   delayMs: true,
+  bytesPerSecond: true,
   withinMs: true,
   workload: true,
   check: true,
@@ -108,6 +114,8 @@ function check(options: SimulateOptions): void {
   checkCount("nodes", nodes, MAX_NODES);
   if (withinMs !== undefined) checkMs("withinMs", withinMs, 1);
   if (delayMs !== undefined) checkMs("delayMs[1]", delayMs[1], checkMs("delayMs[0]", delayMs[0]));
+  if (options.bytesPerSecond !== undefined)
+    checkCount("bytesPerSecond", options.bytesPerSecond, Number.MAX_SAFE_INTEGER);
   if (typeof workload !== "function")
     throw new InvalidArgumentError("workload", workload, "a function that takes the simulation");
   parseOptions({ ...options.options, cluster: "simulated", name: "n1" });
@@ -122,6 +130,7 @@ async function runOne(seed: string, nodes: number, options: SimulateOptions): Pr
   const world = new SimulatedCluster({
     seed,
     delayMs: options.delayMs ?? DEFAULT_DELAY_MS,
+    bytesPerSecond: options.bytesPerSecond,
     turnMs: [0, 0],
     onLog: (who, what) => log.push({ atMs: world.nowMs, who, what }),
     afterEvent: () => {

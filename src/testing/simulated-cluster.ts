@@ -14,6 +14,10 @@ interface SimulatedClusterOptions {
   readonly seed: string;
   readonly delayMs: readonly [number, number];
   readonly turnMs: readonly [number, number];
+  /** The bandwidth between each node and its server, in each direction. */
+  readonly bytesPerSecond?: number | undefined;
+  /** Returns the bus server of the node with this name. By default all nodes share one. */
+  readonly serverOf?: ((name: string) => string) | undefined;
   /** The bus's maximum frame size. */
   readonly frameBytes?: number | undefined;
   /** A tracing hook, called with one log line per event. */
@@ -62,6 +66,7 @@ export class SimulatedCluster {
       clock: this.clock,
       random: this.random.fork("network"),
       delayMs: { min, max },
+      bytesPerSecond: options.bytesPerSecond,
       ...(options.frameBytes === undefined ? {} : { maxPayload: options.frameBytes }),
       onFrame: options.onFrame,
     });
@@ -94,7 +99,7 @@ export class SimulatedCluster {
       resolve,
       name,
     });
-    const bus = this.network.bus(name);
+    const bus = this.network.bus(name, { serverId: this.#options.serverOf?.(name) });
     const started = launch(settings, { clock, random, host: "simulated", bus });
     const member: NodeInstance = {
       name,
@@ -128,7 +133,8 @@ export class SimulatedCluster {
     const clock = new ProcessClock(this.clock, this.#turnDurations(random.fork("turns")));
     const settings = parseOptions({ logger: this.loggerOf(label), cluster: "simulated", name });
     this.tell(name, "is started once more", "input");
-    return launch(settings, { clock, random, host: "simulated", bus: this.network.bus(label) });
+    const bus = this.network.bus(label, { serverId: this.#options.serverOf?.(name) });
+    return launch(settings, { clock, random, host: "simulated", bus });
   }
 
   /** Kills a node like SIGKILL: it sends no goodbye, and none of its code runs again. */

@@ -28,10 +28,10 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/resolve": 200,
   "src/runtime": 5_100,
   "src/socket-io": 2_500,
-  "src/testing": 2_300,
+  "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 90_600,
+  test: 90_800,
   tools: 19_100,
 };
 

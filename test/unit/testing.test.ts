@@ -203,6 +203,8 @@ describe("simulate", () => {
     ["withinMs", { withinMs: Number.NaN }],
     ["delayMs[0]", { delayMs: [-1, 5] }],
     ["delayMs[1]", { delayMs: [5, 1] }],
+    ["bytesPerSecond", { bytesPerSecond: 0 }],
+    ["bytesPerSecond", { bytesPerSecond: Number.NaN }],
     ["workload", { workload: undefined }],
     ["node", { node: 5 }],
     ["resolve", { options: { resolve: "mine" } }],

@@ -1,5 +1,6 @@
 import type { BusConnection, BusConnectOptions } from "../../bus/port.ts";
 import { BusClosedError } from "../../kernel/errors.ts";
+import type { Pipe } from "./pipe.ts";
 
 /** The operations that a connection needs from its network. */
 export interface Transport {
@@ -19,6 +20,12 @@ export interface MemorySubscription {
   isLive: boolean;
 }
 
+/** The two directions between a node and its server. */
+export interface Socket {
+  readonly up: Pipe;
+  readonly down: Pipe;
+}
+
 /** One node's connection to a `MemoryNetwork`. The network drops, revives, pauses and ends it. */
 export class MemoryConnection implements BusConnection {
   /** The connection's name in the network, which faults refer to. */
@@ -31,6 +38,8 @@ export class MemoryConnection implements BusConnection {
   confirmed = 0;
   serverId: string;
   epoch = 1;
+  /** Undefined if the bandwidth is unlimited. */
+  readonly socket: Socket | undefined;
   readonly #transport: Transport;
   readonly #options: BusConnectOptions;
   readonly #subscriptions = new Map<string, MemorySubscription>();
@@ -42,8 +51,15 @@ export class MemoryConnection implements BusConnection {
   /** Callbacks buffered while the node is paused. */
   #buffered: (() => void)[] | undefined;
 
-  constructor(name: string, serverId: string, transport: Transport, options: BusConnectOptions) {
+  constructor(
+    name: string,
+    serverId: string,
+    transport: Transport,
+    options: BusConnectOptions,
+    socket?: Socket,
+  ) {
     this.name = name;
+    this.socket = socket;
     this.clientName = options.clientName;
     this.serverId = serverId;
     this.#transport = transport;
@@ -80,7 +96,7 @@ export class MemoryConnection implements BusConnection {
     if (subscription === undefined) return;
     subscription.isLive = false;
     this.#subscriptions.delete(subject);
-    this.#transport.remove(subscription);
+    if (this.isUp) this.#transport.remove(subscription);
   }
 
   publish(subject: string, data: Uint8Array): boolean {
@@ -144,6 +160,8 @@ export class MemoryConnection implements BusConnection {
     this.#isUp = false;
     this.#knowsOfDrop = false;
     this.drops += 1;
+    this.socket?.up.reset();
+    this.socket?.down.reset();
     for (const subscription of this.#subscriptions.values()) this.#transport.remove(subscription);
     this.#transport.onGone(this);
   }
@@ -171,8 +189,10 @@ export class MemoryConnection implements BusConnection {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
     this.#buffered = undefined;
+    this.socket?.down.reset();
+    if (!this.#isUp) return;
     for (const subscription of this.#subscriptions.values()) this.#transport.remove(subscription);
-    if (this.#isUp) this.#transport.onGone(this);
+    this.#transport.onGone(this);
   }
 
   pause(): void {

@@ -1,0 +1,110 @@
+import { SubscriberIndex } from "../../bus/subscriber-index.ts";
+import type { Clock } from "../../kernel/clock.ts";
+import { InvalidArgumentError } from "../../kernel/errors.ts";
+import type { MemoryConnection, MemorySubscription } from "./connection.ts";
+import { once } from "./once.ts";
+import { type PipeShape, through } from "./pipe.ts";
+import { Route } from "./route.ts";
+
+/** The link between two bus servers. Its faults affect both directions, and return a function that ends them. */
+export interface ServerLink {
+  /** The bytes that have entered the link, in both directions together. */
+  readonly sentBytes: number;
+  /** Holds all frames, and loses none. The servers do not notice, so probes still find their subscribers. */
+  stall(): () => void;
+  /** Loses all frames, also those in flight. Probes for subscribers on the other side get "no responders". */
+  break(): () => void;
+}
+
+/** A subscription that has ended, while some servers have not learned that yet. */
+interface EndedSubscription {
+  readonly connection: MemoryConnection;
+  readonly serverId: string;
+  /** The linked servers that have learned it. Undefined until the subscriber's own server has. */
+  informed: Set<string> | undefined;
+}
+
+/**
+ * The links between the servers of a `MemoryNetwork`. As in NATS, a frame crosses at most one. Servers without a declared link
+ * reach each other at once.
+ */
+export class Servers {
+  readonly #clock: Clock;
+  readonly #routes = new Map<string, Map<string, Route>>();
+  readonly #ended = new SubscriberIndex<EndedSubscription>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  link(left: string, right: string, shape: PipeShape): ServerLink {
+    if (left === right || this.route(left, right) !== undefined)
+      throw new InvalidArgumentError(
+        "MemoryNetwork.linkServers",
+        right,
+        `a server not yet linked to ${left}`,
+      );
+    const routes = [this.#addRoute(left, right, shape), this.#addRoute(right, left, shape)] as const;
+    const fault = (begin: "stall" | "break", end: "resume" | "repair") => (): (() => void) => {
+      for (const route of routes) route[begin]();
+      return once(() => {
+        for (const route of routes) route[end]();
+      });
+    };
+    return {
+      get sentBytes() {
+        return routes[0].sentBytes + routes[1].sentBytes;
+      },
+      stall: fault("stall", "resume"),
+      break: fault("break", "repair"),
+    };
+  }
+
+  routesFrom(serverId: string): ReadonlyMap<string, Route> | undefined {
+    return this.#routes.get(serverId);
+  }
+
+  route(from: string, to: string): Route | undefined {
+    return this.#routes.get(from)?.get(to);
+  }
+
+  /**
+   * Spreads the end of a subscription. The news follows the subscriber's last frames, so that "no responders" cannot overtake
+   * them in a queue.
+   */
+  unsubscribed({ connection, pattern }: MemorySubscription): void {
+    const { serverId, socket } = connection;
+    const routes = this.#routes.get(serverId) ?? new Map<string, Route>();
+    if (socket === undefined && routes.size === 0) return;
+    const ended: EndedSubscription = { connection, serverId, informed: undefined };
+    this.#ended.add(pattern, ended);
+    through(socket?.up, 0, () => {
+      const informed = new Set<string>();
+      ended.informed = informed;
+      if (routes.size === 0) this.#ended.remove(pattern, ended);
+      for (const [other, route] of routes) {
+        route.send(0, () => {
+          if (informed.add(other).size === routes.size) this.#ended.remove(pattern, ended);
+        });
+      }
+    });
+  }
+
+  /** The connections whose subscription to the subject has ended, but is still known to the given server. */
+  staleSubscribers(subject: string, serverId: string): MemoryConnection[] {
+    return this.#ended
+      .match(subject)
+      .filter(({ informed, serverId: own }) => {
+        const route = this.route(own, serverId);
+        if (route === undefined) return informed === undefined;
+        return !route.isBroken && informed?.has(serverId) !== true;
+      })
+      .map(({ connection }) => connection);
+  }
+
+  #addRoute(from: string, to: string, shape: PipeShape): Route {
+    const route = new Route(this.#clock, shape);
+    this.#routes.set(from, (this.#routes.get(from) ?? new Map<string, Route>()).set(to, route));
+    return route;
+  }
+}

@@ -151,6 +151,8 @@ export interface NodeMachinePort {
 /** Synchronous access to the local replica of a scope's names. It reflects the log entries that this node has applied. */
 export interface NameReader {
   whereis(name: string): Registration | undefined;
+  /** Returns the live registrations of a name. There are several while a clash is being resolved. */
+  visible(name: string): readonly { readonly owner: NodeId; readonly serial: number }[];
   list(): IterableIterator<Registration>;
   count(node?: NodeId): number;
   namesOf(pid: Pid): readonly string[];

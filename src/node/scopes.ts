@@ -1,6 +1,7 @@
 import type { BusConnection } from "../bus/port.ts";
 import { InvariantError, LimitExceededError, type RollcallError } from "../kernel/errors.ts";
 import { printAs } from "../kernel/print.ts";
+import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
 import type { ResolverRef } from "../machine/types.ts";
 import type { Resolver } from "../resolve/types.ts";
 import { Wait, type WaitOptions } from "../runtime/waits.ts";
@@ -121,6 +122,7 @@ export class Scopes {
     const known = this.#open.get(scope);
     const resolver = known?.resolver ?? resolvers.add(resolve ?? this.#defaultResolver);
     if (known !== undefined && resolve !== undefined) resolvers.replace(resolver, resolve);
+    if (scope === DEFAULT_SCOPE) resolvers.defaultScopeRef = resolver;
     let opened = known;
     await requests.submit(
       wait,

@@ -23,6 +23,7 @@ import type { Process } from "../runtime/types.ts";
 import { type Deferred, deferred } from "../runtime/waits.ts";
 import { checkSpawnOptions } from "./arguments.ts";
 import { type NodeCore, spawnProcess } from "./core.ts";
+import { singletonResolver, watchName } from "./singleton-name.ts";
 import { SingletonRun } from "./singleton-run.ts";
 import type { Lease } from "./strict/types.ts";
 import type { ClusterNode, Role, Singleton, SingletonOptions, Started } from "./types.ts";
@@ -367,23 +368,12 @@ class Candidate<T> implements Singleton {
       return { lease, lost: lease.signal, release: () => lease.release() };
     }
     checkSameStrictness(this.#node, this.#name, false);
-    await this.#node.names.register(this.#name, process, wait);
+    await this.#node.names.register(this.#name, process, { ...wait, resolve: singletonResolver(this.#core) });
     const lost = new AbortController();
-    void this.#watchName(process.pid, stopping).then(
-      () => lost.abort(),
-      (error: unknown) => lost.abort(error),
-    );
+    watchName(this.#node, this.#core, { name: this.#name, pid: process.pid, stopping }, lost);
     this.#watchOthers(stopping).catch((error: unknown) => lost.abort(error));
     // Ending the process releases the name.
     return { lease: undefined, lost: lost.signal, release: async () => process.exit() };
-  }
-
-  /** Resolves when `pid` no longer holds the name. A watch is needed because `unregister` does not notify the holder. */
-  async #watchName(pid: Pid, signal: AbortSignal): Promise<void> {
-    for await (const _event of this.#node.names.watch(this.#name, { signal }))
-      if (this.#node.names.whereis(this.#name)?.pid !== pid) return;
-    // The run ended for another reason and the name is still held, so never resolve.
-    await new Promise(() => undefined);
   }
 
   /**

@@ -25,6 +25,8 @@ interface ResolverTableOptions {
 
 /** Stores and runs the clash resolvers. The state machine holds only plain data, so it refers to them by number. */
 export class ResolverTable {
+  /** The resolver of the default scope, once that is open. */
+  defaultScopeRef: ResolverRef = 0;
   readonly #options: ResolverTableOptions;
   readonly #byRef = new Map<ResolverRef, Resolver>();
   #lastRef: ResolverRef = 0;
@@ -37,6 +39,10 @@ export class ResolverTable {
     this.#lastRef += 1;
     this.#byRef.set(this.#lastRef, resolver);
     return this.#lastRef;
+  }
+
+  get(ref: ResolverRef): Resolver {
+    return this.#byRef.get(ref) ?? keepOldest;
   }
 
   replace(ref: ResolverRef, resolver: Resolver): void {
@@ -53,7 +59,7 @@ export class ResolverTable {
    * @param onOutcome called once; synchronously if the resolver is synchronous
    */
   run(ref: ResolverRef, clash: Clash, onOutcome: (outcome: ResolverOutcome) => void): void {
-    const resolver = this.#byRef.get(ref) ?? keepOldest;
+    const resolver = this.get(ref);
     const onVerdict = (verdict: unknown): void => onOutcome(this.#parseVerdict(verdict, clash));
     const fail = (error: unknown): void => onOutcome(this.#failed(clash, error));
     const { name, scope } = clash;

@@ -184,7 +184,9 @@ function readServers(input: string | readonly string[], owner: string): readonly
     } catch (error) {
       if (!(error instanceof InvalidAddressError)) throw error;
       const path = typeof input === "string" ? "servers" : `servers[${index}]`;
-      throw invalidSetting(`${owner}.${path}`, text, error.message);
+      const isWebSocket = owner === FUNCTION_NAME && /(?:^|,)\s*wss?:\/\//i.test(text);
+      const remedy = isWebSocket ? `. For WebSocket, pass your own connection as ${owner}.connection` : "";
+      throw invalidSetting(`${owner}.${path}`, text, `${error.message}${remedy}`);
     }
   });
   if (servers.length === 0) throw new InvalidArgumentError(`${owner}.servers`, input, EXPECTED.servers);

@@ -29,12 +29,19 @@ export interface BusConnectOptions {
   /** Called when a probe has reached the server and no other client subscribes to its subject. */
   onNoResponders(subject: string): void;
   onStatus(status: BusStatus): void;
+  /** Returns the round trip to the farthest node, which tells how long a move to another server must take. */
+  readonly longestRoundTripMs?: () => number;
 }
 
 export type BusStatus =
   /** Reconnected, with a higher `epoch`. Anything sent since the disconnect may be lost, in both directions. */
   | { readonly kind: "connected"; readonly epoch: number; readonly serverId: string }
   | { readonly kind: "disconnected" }
+  /**
+   * Changed to another server within the same epoch, because the previous one is about to stop. Nothing is lost, but the latest
+   * messages in both directions are repeated, and the node may receive its own.
+   */
+  | { readonly kind: "moved"; readonly serverId: string }
   /** Closed permanently: the user's connection was closed, or the credentials were revoked. Not reported after close(). */
   | { readonly kind: "closed"; readonly error?: Error; readonly unauthorized: boolean }
   /**

@@ -97,6 +97,7 @@ async function connect(
       onMessage: callbacks.onMessage,
       onNoResponders: callbacks.onNoResponders,
       onStatus: callbacks.onStatus,
+      longestRoundTripMs: callbacks.longestRoundTripMs,
     });
   } finally {
     cancel();
@@ -104,7 +105,9 @@ async function connect(
   }
 }
 
-type Callbacks = Pick<BusConnectOptions, "onMessage" | "onNoResponders" | "onStatus">;
+type Callbacks = Required<
+  Pick<BusConnectOptions, "onMessage" | "onNoResponders" | "onStatus" | "longestRoundTripMs">
+>;
 
 /** Forwards bus callbacks to a target that is attached later: the connection needs its callbacks before the shell exists. */
 class DeferredBusCallbacks {
@@ -120,6 +123,8 @@ class DeferredBusCallbacks {
   readonly onMessage = (subject: string, data: Uint8Array): void => this.#target?.onMessage(subject, data);
 
   readonly onNoResponders = (subject: string): void => this.#target?.onNoResponders(subject);
+
+  readonly longestRoundTripMs = (): number => this.#target?.longestRoundTripMs() ?? 0;
 
   readonly onStatus = (status: BusStatus): void => {
     if (this.#target === undefined) this.#bufferedStatuses.push(status);

@@ -184,6 +184,9 @@ export class Shell {
       case "connected":
         this.#connected(status.epoch, status.serverId);
         return;
+      case "moved":
+        this.#announceServer(this.connection.epoch, status.serverId);
+        return;
       case "disconnected":
         core.outbox.suspend();
         this.#reconnectWait.interrupt();
@@ -205,6 +208,11 @@ export class Shell {
         core.logger.warn({ bus: status.message }, "The bus reported a problem.");
         return;
     }
+  }
+
+  longestRoundTripMs(): number {
+    const { machine } = this.parts.core;
+    return Math.max(0, ...machine.nodes().map(({ id }) => machine.roundTripMs(id)));
   }
 
   get #isJoined(): boolean {
@@ -281,11 +289,17 @@ export class Shell {
     // Suspend even if no disconnect was reported, because frames that were unconfirmed before it may be lost.
     core.outbox.suspend();
     this.#outageWarning.cancel();
+    this.#announceServer(epoch, serverId);
+    this.#reconnectWait.begin(core.machine.nodes().flatMap(({ id }) => (id === core.self ? [] : [id])));
+  }
+
+  /** Tells the state machines which server the node uses now. They pass that on to the peers. */
+  #announceServer(epoch: number, serverId: string): void {
+    const { core } = this.parts;
     const payloadError = checkMaxPayload(this.connection.maxPayload);
     if (payloadError !== undefined) core.logger.warn({}, payloadError.message);
     if (this.#isJoined) core.pump.feed({ kind: "busConnected", epoch, serverId });
     else this.#claim?.feed({ kind: "busConnected" });
-    this.#reconnectWait.begin(core.machine.nodes().flatMap(({ id }) => (id === core.self ? [] : [id])));
   }
 
   #resumeSending(): void {

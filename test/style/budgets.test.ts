@@ -9,7 +9,7 @@ import { expect, test } from "vitest";
  */
 const BUDGETS: Readonly<Record<string, number>> = {
   src: 300,
-  "src/bus": 3_500,
+  "src/bus": 3_700,
   "src/channels": 5_900,
   "src/cli": 4_600,
   "src/clients": 1_400,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 90_800,
+  test: 91_100,
   tools: 19_100,
 };
 

@@ -48,6 +48,11 @@ export class TcpProxy implements AsyncDisposable {
     return this.#pairs.size;
   }
 
+  /** Connections to this target port that are open now. */
+  openTo(targetPort: number): number {
+    return [...this.#pairs].filter(({ far }) => far.remotePort === targetPort).length;
+  }
+
   /** Bytes that went on to the target, so far. */
   get forwarded(): number {
     return this.#forwarded;

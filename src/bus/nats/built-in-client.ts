@@ -21,6 +21,7 @@ import { type Attempt, firstSuccessful } from "./first-successful.ts";
 import { HostResolver } from "./host-resolver.ts";
 import { Link } from "./link.ts";
 import { type KnownServer, ServerList } from "./server-list.ts";
+import { isLameDuck, ServerMove } from "./server-move.ts";
 
 /** Reconnect delay: short, and with jitter so that nodes do not all retry at once. Retries never stop. */
 const RECONNECT_MS = 100;
@@ -36,9 +37,15 @@ interface ClientOptions {
   readonly clientName: string;
   readonly clock: Clock;
   readonly random: Random;
+  readonly longestRoundTripMs?: (() => number) | undefined;
   readonly redialDelayMs?: (() => number) | undefined;
   /** Ping interval for tests, which cannot wait 15 s for a silent server to time out. */
   readonly pingMs?: number | undefined;
+}
+
+interface Dialed {
+  readonly link: Link;
+  readonly server: KnownServer;
 }
 
 interface Subscription {
@@ -66,7 +73,8 @@ function failureOf(
 
 /**
  * A minimal core NATS client for one node, with only what the bus needs. A wall-clock jump, a DNS outage or a single rejection
- * cannot keep it from reconnecting. It retries forever, and closes only if its credentials are rejected for a long time.
+ * cannot keep it from reconnecting. It retries forever, and closes only if its credentials are rejected for a long time. It leaves
+ * a server in lame duck mode before it is cut off.
  */
 export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
   readonly #options: ClientOptions;
@@ -80,6 +88,8 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
   #emit: (event: NatsEvent) => void = () => undefined;
   #lastSid = 0;
   #link: Link | undefined;
+  /** The next connection, while it overlaps with the current one. */
+  #next: (Dialed & { readonly move: ServerMove }) | undefined;
   #cancelPing: Cancel = () => undefined;
 
   private constructor(plan: ClientOptions) {
@@ -111,6 +121,8 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
   publish(subject: string, data: Uint8Array, options?: { reply?: string }): void {
     const reply = options?.reply === undefined ? "" : ` ${options.reply}`;
     this.#link?.command(`PUB ${subject}${reply} ${data.length}\r\n`, data);
+    // A probe is not repeated, because it asks about the present.
+    if (reply === "") this.#next?.move.published(subject, data);
   }
 
   readLater(): void {
@@ -121,17 +133,22 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     this.#lastSid += 1;
     const sid = String(this.#lastSid);
     this.#subscriptions.set(sid, { subject, callback });
-    this.#link?.command(`SUB ${subject} ${sid}\r\n`);
+    this.#changeSubscription(`SUB ${subject} ${sid}\r\n`);
     return {
       unsubscribe: () => {
-        if (this.#subscriptions.delete(sid)) this.#link?.command(`UNSUB ${sid}\r\n`);
+        if (this.#subscriptions.delete(sid)) this.#changeSubscription(`UNSUB ${sid}\r\n`);
       },
       isClosed: () => !this.#subscriptions.has(sid),
     };
   }
 
   flush(): Promise<void> {
-    return this.#link?.ping() ?? Promise.reject(new Error("there is no connection"));
+    if (this.#link === undefined) return Promise.reject(new Error("there is no connection"));
+    return this.#link.ping().catch((error: unknown) => {
+      // Only a move replaces a link at once. It has repeated the unconfirmed messages, so the new server can confirm them.
+      if (this.#link === undefined) throw error;
+      return this.flush();
+    });
   }
 
   /** Sends connection events to a single listener, until the returned function is called. */
@@ -156,19 +173,29 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     return new Promise((resolve) => this.#options.clock.endOfTurn(resolve));
   }
 
+  #changeSubscription(line: string): void {
+    this.#link?.command(line);
+    this.#next?.move.command(line);
+  }
+
+  #subscribeAll(link: Link): void {
+    for (const [sid, { subject }] of this.#subscriptions) link.command(`SUB ${subject} ${sid}\r\n`);
+  }
+
   #end(reason: unknown): void {
     if (this.isClosed()) return;
     this.#ending.abort(new Error("the client was closed"));
     this.#cancelPing();
+    this.#next?.move.abandon();
     this.#link?.destroy();
     this.#link = undefined;
     this.#subscriptions.clear();
     this.#resolveClosed(reason);
   }
 
-  async #dial(signal: AbortSignal): Promise<{ link: Link; server: KnownServer }> {
+  async #dial(signal: AbortSignal): Promise<Dialed> {
     const servers = this.#servers.inOrder();
-    const discard = ({ link }: { link: Link }): void => link.destroy();
+    const discard = ({ link }: Dialed): void => link.destroy();
     const options = { clock: this.#options.clock, signal };
     try {
       return await firstSuccessful(
@@ -185,7 +212,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
   }
 
   /** Tries each of the server's addresses. */
-  async #dialServer(server: KnownServer, outer: Attempt): Promise<{ link: Link; server: KnownServer }> {
+  async #dialServer(server: KnownServer, outer: Attempt): Promise<Dialed> {
     const { clientName, clock, settings } = this.#options;
     const { dialTimeoutMs, tls } = settings;
     const open = (address: string, { signal, onProgress }: Attempt): Promise<Link> =>
@@ -216,31 +243,80 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     return { link: await firstSuccessful(addresses, open, (link) => link.destroy(), options), server };
   }
 
-  #useLink({ link, server }: { link: Link; server: KnownServer }): void {
+  #useLink(dialed: Dialed): void {
     if (this.isClosed()) {
-      link.destroy();
+      dialed.link.destroy();
       return;
     }
+    this.#subscribeAll(dialed.link);
+    this.#makeCurrent(dialed);
+  }
+
+  #makeCurrent({ link, server }: Dialed): void {
+    let isLeaving = false;
+    const onInfo = (info: NatsServerInfo | undefined): void => {
+      this.#servers.connected(server, looseFields<"connect_urls">(info).connect_urls);
+      if (isLeaving || !isLameDuck(info)) return;
+      isLeaving = true;
+      this.#emit({ kind: "stopping" });
+      void this.#leave(link);
+    };
     this.#authFailures.accepted();
     const problem = this.#options.settings.credentialsProblem?.();
     if (problem !== undefined) this.#emit({ kind: "troubled", words: problem });
     this.#link = link;
-    this.#servers.connected(server, looseFields<"connect_urls">(link.info).connect_urls);
     link.attach({
       onMessage: (sid, message) => this.#subscriptions.get(sid)?.callback(null, message),
-      onInfo: (info) => {
-        const { connect_urls, ldm } = looseFields<"connect_urls" | "ldm">(info);
-        this.#servers.connected(server, connect_urls);
-        if (ldm === true) this.#emit({ kind: "stopping" });
-      },
+      onInfo,
       onRefusal: (error) => this.#refused(error),
-      onEnd: () => void this.#reconnect(),
+      onEnd: () => {
+        if (this.#link === link && !this.#finishMove()) void this.#reconnect();
+      },
     });
-    for (const [sid, { subject }] of this.#subscriptions) link.command(`SUB ${subject} ${sid}\r\n`);
+    onInfo(link.info);
     this.#cancelPing();
     this.#pingLater(link, 0);
     // The link may have ended before the handlers were attached.
     if (link.hasEnded) void this.#reconnect();
+  }
+
+  /** Tries to move to another server, for as long as this link is the current one. */
+  async #leave(current: Link): Promise<void> {
+    const { clock, longestRoundTripMs } = this.#options;
+    while (this.#link === current) {
+      // A server in lame duck mode accepts no connections, so its own address works only if it leads to another server.
+      const dialed = await this.#dial(this.#ending.signal).catch(() => undefined);
+      if (dialed !== undefined && this.#link === current) {
+        const move = new ServerMove(current, dialed.link);
+        this.#next = { ...dialed, move };
+        this.#subscribeAll(dialed.link);
+        await move.overlap(clock, longestRoundTripMs?.() ?? 0);
+        if (this.#link === current) this.#finishMove();
+      } else {
+        dialed?.link.destroy();
+      }
+      if (this.#link === current) await this.#pause();
+    }
+  }
+
+  /** Switches to the next connection, or gives it up if it cannot take over. Returns true if it switched. */
+  #finishMove(): boolean {
+    const next = this.#next;
+    const previous = this.#link;
+    this.#next = undefined;
+    if (next?.move.canSwitch !== true) {
+      next?.move.abandon();
+      return false;
+    }
+    const { published, received } = next.move.finish();
+    this.#makeCurrent(next);
+    previous?.destroy();
+    // A server closes the connection if a message exceeds its limit, which may be lower than the previous server's.
+    const maxBytes = this.info?.max_payload ?? 0;
+    for (const { data, subject } of published) if (data.length <= maxBytes) this.publish(subject, data);
+    this.#emit({ kind: "moved" });
+    for (const message of received) this.#subscriptions.get(message.sid)?.callback(null, message);
+    return true;
   }
 
   #refused(error: ServerRefusal): void {

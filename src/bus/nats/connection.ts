@@ -56,7 +56,7 @@ type BusClient = Omit<NatsClient, "status"> & { readLater?(): void };
  * reports a disconnect a few microtasks late, so this class also checks the client's `info`, which is exact: undefined from the
  * first attempt on, then that of the new connection. An epoch is one such connection, identified by the server id and the client
  * id. It begins with the `reconnect` status, which the client emits after it has resubscribed, or with the first message on the
- * new connection if that comes earlier.
+ * new connection if that comes earlier. A move to another server loses nothing, and so continues the epoch.
  */
 export class NatsBusConnection implements BusConnection {
   readonly #client: BusClient;
@@ -255,6 +255,9 @@ export class NatsBusConnection implements BusConnection {
           this.#reconnected(info);
         return;
       }
+      case "moved":
+        this.#moved();
+        return;
       case "stopping":
         this.#warn(
           "The NATS server is shutting down (lame duck mode). This node will connect to another server.",
@@ -310,6 +313,19 @@ export class NatsBusConnection implements BusConnection {
     const hasAnswered = await this.#roundTrip();
     this.#isRetryingPermissions = false;
     if (hasAnswered && !this.#open && !this.#permissions.isCutOff) this.#reconnected(info);
+  }
+
+  /** Continues the epoch on the client's new connection. */
+  #moved(): void {
+    const info = this.#client.info;
+    if (info === undefined) return;
+    if (!this.#open) {
+      // The previous server refused something that the node needs. This one may allow it.
+      this.#reconnected(info);
+      return;
+    }
+    this.#info = info;
+    this.#options.onStatus({ kind: "moved", serverId: info.server_id });
   }
 
   #reconnected(info: NatsServerInfo): void {

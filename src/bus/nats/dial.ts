@@ -19,10 +19,10 @@ interface DialOptions {
 /** Opens the first connection. Releases all resources if it fails or is aborted. */
 export async function dial(plan: DialOptions, options: BusConnectOptions): Promise<NatsBusConnection> {
   const { settings, redialDelayMs, pingMs } = plan;
-  const { clientName, clock, random, signal = new AbortController().signal } = options;
+  const { clientName, clock, longestRoundTripMs, random, signal = new AbortController().signal } = options;
   signal.throwIfAborted();
   const client = await BuiltInNatsClient.connect(
-    { settings, clientName, clock, random: random.fork("dials"), redialDelayMs, pingMs },
+    { settings, clientName, clock, random: random.fork("dials"), longestRoundTripMs, redialDelayMs, pingMs },
     signal,
   ).catch((cause: unknown) => {
     signal.throwIfAborted();

@@ -47,6 +47,8 @@ export type NatsEvent =
   | { readonly kind: "dialing" }
   | { readonly kind: "reconnected" }
   | { readonly kind: "stopping" }
+  /** The client has changed to another server without losing a message. */
+  | { readonly kind: "moved" }
   /** The server reported an error. `words` is its message. */
   | { readonly kind: "refused"; readonly words: string }
   /** A problem on the client's side. `words` describes it. */

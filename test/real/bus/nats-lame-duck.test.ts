@@ -1,0 +1,219 @@
+import { describe, expect, test } from "vitest";
+import { type ClusterNode, natsBus, startNode } from "../../../src/index.ts";
+import type { Clock } from "../../../src/kernel/clock.ts";
+import { retryDelayMs } from "../../../src/kernel/retry-delay.ts";
+import { BusPeer } from "../../support/bus-peer.ts";
+import { eventually, pause } from "../../support/eventually.ts";
+import { type NatsServer, startNatsCluster } from "../../support/nats-server.ts";
+import { ownedPerTest } from "../../support/per-test.ts";
+import { RealClock } from "../../support/real-clock.ts";
+import { TcpProxy } from "../../support/tcp-proxy.ts";
+
+const keep = ownedPerTest();
+
+/** No server cuts a client off by itself, however slow the machine is. */
+const config = 'lame_duck_grace_period: "200s"\nlame_duck_duration: "300s"';
+const ROUND_TRIP_MS = 777;
+const logger = { debug() {}, info() {}, warn() {}, error() {} };
+
+function closeAfterTest(peer: BusPeer): BusPeer {
+  keep({ [Symbol.asyncDispose]: () => peer.connection.close() });
+  return peer;
+}
+
+async function connectPeer(server: NatsServer): Promise<BusPeer> {
+  return closeAfterTest(await BusPeer.connect(natsBus({ servers: server.url }), `peer-${server.port}`));
+}
+
+/** Resolves when the servers have routes to each other. */
+async function untilRouted(servers: readonly NatsServer[]): Promise<void> {
+  const peers = await Promise.all(servers.map(connectPeer));
+  await Promise.all(peers.map((peer) => peer.listen("routed")));
+  await eventually(() => {
+    for (const peer of peers) peer.publish("routed", peer.name);
+    return peers.every(({ texts }) => new Set(texts).size === peers.length - 1);
+  });
+  await Promise.all(peers.map(({ connection }) => connection.close()));
+}
+
+/** Starts two servers behind one address, which leads to the first until `retire` is called. */
+async function startPair() {
+  const cluster = keep(await startNatsCluster({ size: 2, proxied: true, config }));
+  const [first = expect.unreachable(), second = expect.unreachable()] = cluster.servers;
+  await untilRouted(cluster.servers);
+  const proxy = keep(await TcpProxy.start(first.port));
+  const retire = (): void => {
+    proxy.redirect(second.port);
+    first.signal("SIGUSR2");
+  };
+  return { cluster, first, second, proxy, retire, bus: natsBus({ servers: `127.0.0.1:${proxy.port}` }) };
+}
+
+/** Connects a client to the first server and a peer to the second. The test decides when the overlap of a move ends. */
+async function startMover() {
+  const pair = await startPair();
+  const overlaps: (() => void)[] = [];
+  const real = new RealClock();
+  const clock: Clock = {
+    now: () => real.now(),
+    endOfTurn: (run) => real.endOfTurn(run),
+    after: (ms, run) => {
+      if (ms !== retryDelayMs(ROUND_TRIP_MS, 1)) return real.after(ms, run);
+      overlaps.push(run);
+      return () => undefined;
+    },
+  };
+  const mover = new BusPeer("mover");
+  const options = { ...mover.options({ clock }), longestRoundTripMs: () => ROUND_TRIP_MS };
+  closeAfterTest(mover.attach(await pair.bus.connect(options)));
+  const peer = await connectPeer(pair.second);
+  await Promise.all([mover.listen("in"), peer.listen("out")]);
+  await eventually(() => {
+    mover.publish("out", "ready");
+    peer.publish("in", "ready");
+    return mover.texts.length > 0 && peer.texts.length > 0;
+  });
+  return {
+    ...pair,
+    mover,
+    peer,
+    endOverlap: () => overlaps.shift()?.(),
+    beginOverlap: async () => {
+      pair.retire();
+      await eventually(() => overlaps.length > 0);
+    },
+    exchange: async (text: string) => {
+      mover.publish("out", text);
+      peer.publish("in", text);
+      await Promise.all([mover.connection.flush(), peer.connection.flush()]);
+    },
+    received: () => [mover, peer].map(({ texts }) => texts.filter((text) => text !== "ready").join(" ")),
+  };
+}
+
+describe("a connection to a server in lame duck mode", () => {
+  test("the new path does not overtake a slow old one", async () => {
+    const { beginOverlap, cluster, endOverlap, exchange, mover, peer, proxy, received } = await startMover();
+    cluster.cut(0, 1, "stall");
+    await exchange("before");
+    await beginOverlap();
+    await exchange("during");
+    cluster.heal(0, 1);
+    await eventually(() => received().every((texts) => texts.includes("during")));
+    endOverlap();
+    await eventually(() => mover.statusKinds.includes("moved") && proxy.open === 1);
+    await exchange("after");
+    await eventually(() => received().every((texts) => texts.includes("after")));
+    expect(received()).toEqual(["before during during after", "before during during after"]);
+    expect(mover.connection).toMatchObject({ epoch: 1, serverId: peer.connection.serverId });
+  });
+
+  test("nothing is lost if the old server ends during the overlap", async () => {
+    const { beginOverlap, cluster, exchange, first, mover, received } = await startMover();
+    await beginOverlap();
+    cluster.cut(0, 1, "stall");
+    await exchange("during");
+    first.signal("SIGSTOP");
+    const flushed = mover.connection.flush();
+    await first.kill();
+    await flushed;
+    await eventually(() => received().every((texts) => texts === "during"));
+    expect(mover.statusKinds).toEqual(["warning", "moved"]);
+  });
+
+  test("a subscription made during the overlap moves too", async () => {
+    const { beginOverlap, endOverlap, mover, peer } = await startMover();
+    await beginOverlap();
+    mover.connection.subscribe("late");
+    endOverlap();
+    await eventually(() => mover.statusKinds.includes("moved"));
+    await mover.connection.flush();
+    peer.publish("late", "news");
+    await eventually(() => mover.texts.includes("news"));
+  });
+
+  test("the client stays if the new server enters lame duck mode too", async () => {
+    const { beginOverlap, exchange, mover, proxy, received, second } = await startMover();
+    await beginOverlap();
+    second.signal("SIGUSR2");
+    await eventually(() => proxy.open === 1);
+    await exchange("stayed");
+    await eventually(() => received().every((texts) => texts === "stayed"));
+    expect(mover.statusKinds).toEqual(["warning"]);
+  });
+
+  test("closing during the overlap closes both connections", async () => {
+    const { beginOverlap, mover, proxy } = await startMover();
+    await beginOverlap();
+    expect(proxy.open).toBe(2);
+    await mover.connection.close();
+    await eventually(() => proxy.open === 0);
+  });
+});
+
+/** Makes each node call, send and publish to all nodes. The returned function stops that, and checks what has arrived. */
+async function beginTraffic(nodes: readonly ClusterNode[]): Promise<() => Promise<void>> {
+  const inboxes = nodes.map((node) => {
+    const numbers = nodes.map((): number[] => []);
+    const process = node.spawn(([from, number]: [number, number]) => numbers[from]?.push(number));
+    node.groups.join("all", process);
+    return { numbers, pid: process.pid };
+  });
+  await eventually(() => nodes.every((node) => node.groups.members("all").length === nodes.length));
+  const calls: Promise<unknown>[] = [];
+  let count = 0;
+  let isRunning = true;
+  const running = (async () => {
+    for (; isRunning; count += 3) {
+      for (const [from, node] of nodes.entries()) {
+        for (const { pid } of inboxes) {
+          calls.push(node.call(pid, [from, count], { timeoutMs: 20_000 }).catch((error: unknown) => error));
+          node.send(pid, [from, count + 1]);
+        }
+        node.groups.publish("all", [from, count + 2]);
+      }
+      await pause(5);
+    }
+  })();
+  return async () => {
+    isRunning = false;
+    await running;
+    expect((await Promise.all(calls)).filter((reply) => reply instanceof Error)).toEqual([]);
+    const streams = inboxes.flatMap(({ numbers }) => numbers);
+    await eventually(() => streams.every((stream) => stream.includes(count - 1)));
+    for (const stream of streams) expect(stream).toEqual(Array.from({ length: count }, (_, index) => index));
+  };
+}
+
+describe("nodes on a server in lame duck mode", () => {
+  test("a rolling restart of all servers loses, repeats and reorders no message", async () => {
+    const { servers } = keep(await startNatsCluster({ size: 3, config }));
+    const [first = expect.unreachable()] = servers;
+    await untilRouted(servers);
+    // All nodes begin on the first server, and so move at once.
+    const proxies = await Promise.all(servers.map(async () => keep(await TcpProxy.start(first.port))));
+    const bus = natsBus({ servers: proxies.map(({ port }) => `127.0.0.1:${port}`) });
+    const start = async (name: string) => keep(await startNode({ cluster: "duck", name, bus, logger }));
+    const nodes = await Promise.all(["a", "b", "c"].map(start));
+    for (const [index, { port }] of servers.entries()) proxies[index]?.redirect(port);
+    const checkTraffic = await beginTraffic(nodes);
+    for (const server of servers) {
+      server.signal("SIGUSR2");
+      await eventually(() => proxies.every((proxy) => proxy.openTo(server.port) === 0));
+      await server.kill();
+      await server.run();
+      await untilRouted(servers);
+    }
+    await checkTraffic();
+    expect(nodes.map((node) => node.stats().reconnects)).toEqual([0, 0, 0]);
+  });
+
+  test("a node announces its new server", async () => {
+    const { bus, retire, second } = await startPair();
+    keep(await startNode({ cluster: "duck", bus, logger }));
+    const observer = await connectPeer(second);
+    await observer.listen("rc.*.all.*");
+    retire();
+    await eventually(() => observer.texts.some((frame) => frame.includes(observer.connection.serverId)));
+  });
+});

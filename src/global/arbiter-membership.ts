@@ -1,8 +1,12 @@
 import { hashText, rendezvousWeight } from "../kernel/hash.ts";
 import { compareText, type NodeId } from "../kernel/ids.ts";
+import { retryDelayMs } from "../kernel/retry-delay.ts";
+import { ArbiterHandover, digestOfPositions, type LogPosition } from "./arbiter-handover.ts";
 import type { NameContext } from "./context.ts";
-import { RETRY_MS } from "./limits.ts";
 import type { ArbiterMembershipMessage } from "./messages.ts";
+import { NodeSetCheck } from "./node-set-check.ts";
+
+type MessageOfKind<Kind> = Extract<ArbiterMembershipMessage, { kind: Kind }>;
 
 type ArbiterStatus = "joining" | "active" | "leaving";
 
@@ -14,8 +18,10 @@ interface Peer {
   status: ArbiterStatus;
   /** The view in which the peer joined or began to leave. Claims from older views do not take that into account. */
   view: number;
-  /** Session of the peer's `joinAsk`, to be acknowledged once the claims from older views have ended. */
-  joinAckDue: number | undefined;
+  /** The peer's last `joinAsk`. */
+  joinAsk: MessageOfKind<"joinAsk"> | undefined;
+  /** True if `joinAsk` is to be acknowledged once the claims from older views have ended. */
+  joinAckDue: boolean;
   /** Session of the last `joinAsk` that this node acknowledged. Messages about earlier sessions are stale. */
   ackedSession: number | undefined;
   /** Session of the first `joinAsk` sent to the peer since it came up. */
@@ -23,13 +29,14 @@ interface Peer {
   leaveAckDue: boolean;
   /** The log position in the peer's `joinAck`. By then, none of its open claims bypassed this node. */
   joinAckPosition: number | undefined;
-  /** True once this node has sent `active` to the peer. */
-  activeSent: boolean;
+  /** The digest in the last `joinAsk` sent to the peer. This node had met all nodes behind it. */
+  askedDigest: number;
   askedAtMs: number;
-  leaveAckPosition: number | undefined;
-  leaveSynced: boolean;
+  retries: number;
   /** Log positions that the leaving peer asked this node to apply and confirm. */
-  leaveSyncPositions: readonly { readonly node: NodeId; readonly position: number }[] | undefined;
+  leaveSyncPositions: readonly LogPosition[] | undefined;
+  hasClaimed: boolean;
+  readsDigests: boolean;
 }
 
 /**
@@ -46,21 +53,42 @@ export class ArbiterMembership {
   readonly #context: NameContext;
   readonly #oldestOpenView: () => number;
   readonly #peers = new Map<NodeId, Peer>();
-  /** Nodes that a peer knows but this node has not met yet, each mapped to the peer that reported it. */
-  readonly #unknown = new Map<NodeId, NodeId>();
+  /** Peers that have not acknowledged this node. This and the next sets save a walk over all peers for each message. */
+  readonly #unacked = new Set<Peer>();
+  /** Peers whose logs may not be applied up to their acknowledgements. */
+  readonly #unapplied = new Set<Peer>();
+  /** Peers that have acknowledged this node, and have not been sent `active`. */
+  readonly #unannounced = new Set<Peer>();
+  /** Peers that have not sent `active` or `leaving`, or have not acknowledged this node. */
+  readonly #retried = new Set<Peer>();
+  /** Peers to which this node owes a reply. */
+  readonly #owed = new Set<Peer>();
+  readonly #nodeSets: NodeSetCheck;
   readonly #selfHash: number;
+  #handover: ArbiterHandover | undefined;
   #view = 0;
   #session = 0;
-  #leaving = false;
-  #syncSentAtMs = Number.NEGATIVE_INFINITY;
-  /** True while a handshake message is still to be sent. Usually false, which lets `review` return at once. */
-  #needsReview = false;
+  /** Cache for `#digest`. */
+  #knownDigest: number | undefined;
+  /** True if a node may have dropped out of the digest since the last tick. */
+  #hasLostNode = false;
 
   /** @param oldestOpenView returns the oldest view of this node's open claims, or Infinity if there are none */
   constructor(context: NameContext, oldestOpenView: () => number) {
+    const { node } = context;
     this.#context = context;
     this.#oldestOpenView = oldestOpenView;
-    this.#selfHash = hashText(context.node.self);
+    this.#selfHash = hashText(node.self);
+    this.#nodeSets = new NodeSetCheck({
+      digest: () => this.#digest,
+      isKnown: (id) => id === node.self || this.#peers.has(id) || node.isGone(id),
+      isSuspect: (id) => node.isSuspect(id),
+      longestRoundTripMs: () => Math.max(0, ...[...this.peers].map((id) => node.roundTripMs(id))),
+      ask: (id, wantsList) => {
+        const peer = this.#peers.get(id);
+        if (peer !== undefined) this.#sendJoinAsk(peer, wantsList);
+      },
+    });
   }
 
   /** Version of the arbiter set. Increases whenever a node joins or begins to leave. */
@@ -81,39 +109,32 @@ export class ArbiterMembership {
     return this.#peers.get(node)?.status === "active";
   }
 
-  /** True once all unsuspected peers have acknowledged this node, and their logs are applied up to the acknowledged positions. */
+  /**
+   * True once all unsuspected peers have acknowledged this node, their logs are applied up to the acknowledged positions, and this
+   * node has met all nodes that they know.
+   */
   get joined(): boolean {
-    for (const [unknown] of this.#unknown) {
-      if (!this.#peers.has(unknown) && !this.#context.node.isGone(unknown)) return false;
+    if (!this.#isAcknowledged) return false;
+    for (const peer of this.#unapplied) {
+      if (this.#hasApplied(peer)) this.#unapplied.delete(peer);
+      else if (!this.#context.node.isSuspect(peer.id)) return false;
     }
-    for (const peer of this.#peers.values()) {
-      if (this.#context.node.isSuspect(peer.id)) continue;
-      if (peer.joinAckPosition === undefined || !this.#context.log.isSynced(peer.id)) return false;
-      if (this.#context.log.positionOf(peer.id) < peer.joinAckPosition) return false;
-    }
-    return true;
+    return this.#nodeSets.isComplete;
   }
 
-  /** Returns the peers that this node's join or leave is still waiting for. */
+  /** Returns the nodes that this node's join or leave is still waiting for, including those that only its peers have met. */
   waitingFor(): readonly NodeId[] {
-    const waiting = [...this.#peers.values()].filter((peer) =>
-      this.#leaving
-        ? !peer.leaveSynced
-        : peer.joinAckPosition === undefined || this.#context.log.positionOf(peer.id) < peer.joinAckPosition,
-    );
-    return waiting.map((peer) => peer.id);
+    if (this.#handover !== undefined) return this.#handover.waitingFor();
+    const peers = [...this.#unacked, ...this.#unapplied].filter((peer) => !this.#hasApplied(peer));
+    return [...new Set([...peers.map((peer) => peer.id), ...this.#nodeSets.waitingFor()])];
   }
 
   get leaving(): boolean {
-    return this.#leaving;
+    return this.#handover !== undefined;
   }
 
   get left(): boolean {
-    if (!this.#leaving) return false;
-    for (const peer of this.#peers.values()) {
-      if (!peer.leaveSynced && !this.#context.node.isSuspect(peer.id)) return false;
-    }
-    return true;
+    return this.#handover?.isComplete === true;
   }
 
   /**
@@ -127,7 +148,7 @@ export class ArbiterMembership {
       {
         id: this.#context.node.self,
         weight: rendezvousWeight(nameHash, this.#selfHash),
-        active: !this.#leaving,
+        active: !this.leaving,
       },
     ];
     let best = candidates[0];
@@ -149,7 +170,7 @@ export class ArbiterMembership {
 
   /** True if no node is joining or leaving. This is the usual case, in which a name has a single arbiter. */
   #everyoneIsActive(): boolean {
-    if (this.#leaving) return false;
+    if (this.leaving) return false;
     for (const peer of this.#peers.values()) {
       if (peer.status !== "active") return false;
     }
@@ -170,215 +191,270 @@ export class ArbiterMembership {
 
   /** Starts the join handshake with a new or returning peer, and discards any earlier state for it. */
   peerUp(node: NodeId, nowMs: number): void {
+    const hasClaimed = this.#peers.get(node)?.hasClaimed === true;
+    this.#forget(node);
     this.#view += 1;
-    this.#needsReview = true;
-    this.#unknown.delete(node);
     const peer: Peer = {
       id: node,
       hash: hashText(node),
       status: "joining",
       view: this.#view,
-      joinAckDue: undefined,
+      joinAsk: undefined,
+      joinAckDue: false,
       ackedSession: undefined,
       firstSession: this.#session + 1,
       leaveAckDue: false,
       joinAckPosition: undefined,
-      activeSent: false,
+      askedDigest: 0,
       askedAtMs: nowMs,
-      leaveAckPosition: undefined,
-      leaveSynced: false,
+      retries: 0,
       leaveSyncPositions: undefined,
+      hasClaimed,
+      readsDigests: false,
     };
     this.#peers.set(node, peer);
-    this.#sendJoinAsk(peer, nowMs);
-    if (this.#leaving) this.#context.send(node, { kind: "leaving", scope: this.#context.log.scope });
+    this.#unacked.add(peer);
+    this.#retried.add(peer);
+    if (this.#knownDigest !== undefined && this.#isListed(peer))
+      this.#knownDigest = (this.#knownDigest + peer.hash) >>> 0;
+    this.#sendJoinAsk(peer, false);
+    this.#handover?.add(peer, nowMs);
   }
 
   peerDown(node: NodeId): void {
-    this.#peers.delete(node);
-    for (const [unknown, namedBy] of this.#unknown) {
-      if (namedBy === node || unknown === node) this.#unknown.delete(unknown);
-    }
+    this.#forget(node);
     this.review();
   }
 
-  /** Forces a review, because joins and leaves do not wait for suspected peers. */
+  /** Called when any peer becomes suspected or is heard again. */
   suspicionChanged(): void {
-    this.#needsReview = true;
+    this.#nodeSetChanged();
+  }
+
+  /** Records that a node has asked this node for a name. */
+  claimedBy(node: NodeId): void {
+    const peer = this.#peers.get(node);
+    if (peer !== undefined) peer.hasClaimed = true;
   }
 
   leave(nowMs: number): void {
-    if (this.#leaving) return;
-    this.#leaving = true;
-    this.#needsReview = true;
+    if (this.leaving) return;
+    this.#handover = new ArbiterHandover(this.#context);
     this.#view += 1;
-    for (const peer of this.#peers.values()) {
-      peer.askedAtMs = nowMs;
-      this.#context.send(peer.id, { kind: "leaving", scope: this.#context.log.scope });
-    }
+    this.#nodeSetChanged();
+    for (const peer of this.#peers.values()) this.#handover.add(peer, nowMs);
   }
 
   message(from: NodeId, message: ArbiterMembershipMessage, nowMs: number): void {
     const peer = this.#peers.get(from);
     if (peer === undefined) return;
-    this.#needsReview = true;
     const { scope } = this.#context.log;
     switch (message.kind) {
       case "joinAsk":
-        peer.joinAckDue = message.session;
+        peer.joinAsk = message;
+        peer.joinAckDue = true;
+        peer.readsDigests = message.digest !== undefined;
+        this.#owed.add(peer);
         break;
       case "joinAck":
-        this.#onJoinAck(peer, message);
+        this.#onJoinAck(peer, message, nowMs);
         break;
       case "active":
         if (peer.ackedSession === undefined || message.session < peer.ackedSession) return;
         if (peer.status === "joining") peer.status = "active";
         break;
       case "activeAsk":
-        if (peer.activeSent && this.joined)
+        if (!this.#unacked.has(peer) && !this.#unannounced.has(peer) && this.joined)
           this.#context.send(from, { kind: "active", scope, session: message.session });
         break;
       case "leaving":
-        if (peer.status !== "leaving") {
-          peer.status = "leaving";
-          this.#view += 1;
-          peer.view = this.#view;
-        }
-        peer.leaveAckDue = true;
+        this.#onLeaving(peer);
         break;
       case "leaveAck":
-        peer.leaveAckPosition = message.position;
-        this.#sendLeaveSync(nowMs);
+        this.#handover?.acknowledged(peer, message.position, message.wantsList === true, nowMs);
         break;
       case "leaveSync":
-        peer.leaveSyncPositions = message.positions;
+        this.#onLeaveSync(peer, message);
         break;
       case "leaveSynced":
-        peer.leaveSynced = true;
+        this.#handover?.confirmed(from);
         break;
     }
+    if (peer.status !== "joining" && !this.#unacked.has(peer)) this.#retried.delete(peer);
     this.review();
   }
 
   /** Sends the acknowledgements that open claims and log positions now allow. Called whenever either may have changed. */
   review(): void {
-    if (!this.#needsReview) return;
-    this.#sendDueAcks();
+    if (this.#owed.size > 0) this.#sendDueAcks();
+    if (this.#unannounced.size === 0 || !this.#isAcknowledged) return;
+    this.#nodeSets.askAgain();
     if (this.joined) this.#announceActive();
-    this.#needsReview = false;
-    for (const peer of this.#peers.values()) {
-      if (
-        peer.joinAckDue !== undefined ||
-        peer.leaveAckDue ||
-        peer.leaveSyncPositions !== undefined ||
-        !peer.activeSent
-      )
-        this.#needsReview = true;
+  }
+
+  tick(nowMs: number): void {
+    for (const peer of this.#retried) {
+      // A joining peer may be waiting to meet the lost node. It should not have to wait for its next retry to learn better.
+      if (this.#hasLostNode && peer.joinAsk !== undefined && this.#isListed(peer)) {
+        peer.joinAckDue = true;
+        this.#owed.add(peer);
+      }
+      this.#retryJoin(peer, nowMs);
     }
+    this.#hasLostNode = false;
+    if (this.#isAcknowledged) this.#nodeSets.tick(nowMs);
+    this.#handover?.tick(nowMs);
+    this.review();
+  }
+
+  get #isAcknowledged(): boolean {
+    for (const peer of this.#unacked) if (!this.#context.node.isSuspect(peer.id)) return false;
+    return true;
+  }
+
+  #hasApplied({ id, joinAckPosition }: Peer): boolean {
+    const { log } = this.#context;
+    return joinAckPosition !== undefined && log.isSynced(id) && log.positionOf(id) >= joinAckPosition;
+  }
+
+  /** True if a joining node must meet this peer. */
+  #isListed(peer: Peer): boolean {
+    return peer.status !== "leaving" && !this.#context.node.isSuspect(peer.id);
+  }
+
+  /** The sum of the hashes of the nodes that a joining node must meet. It includes this node, so it is the same on all nodes. */
+  get #digest(): number {
+    if (this.#knownDigest !== undefined) return this.#knownDigest;
+    let digest = this.leaving ? 0 : this.#selfHash;
+    for (const peer of this.#peers.values()) if (this.#isListed(peer)) digest = (digest + peer.hash) >>> 0;
+    this.#knownDigest = digest;
+    return digest;
+  }
+
+  #nodeSetChanged(): void {
+    this.#knownDigest = undefined;
+    this.#hasLostNode = true;
+  }
+
+  #forget(node: NodeId): void {
+    const peer = this.#peers.get(node);
+    if (peer === undefined) return;
+    this.#peers.delete(node);
+    for (const set of [this.#unacked, this.#unapplied, this.#unannounced, this.#retried, this.#owed])
+      set.delete(peer);
+    this.#nodeSets.forget(node);
+    this.#handover?.remove(node);
+    this.#nodeSetChanged();
   }
 
   #sendDueAcks(): void {
     const oldest = this.#oldestOpenView();
-    const { scope } = this.#context.log;
-    const { self } = this.#context.node;
-    for (const peer of this.#peers.values()) {
+    const { log, node } = this.#context;
+    const { scope } = log;
+    for (const peer of this.#owed) {
       if (oldest >= peer.view) {
-        const position = this.#context.log.positionOf(self);
-        if (peer.joinAckDue !== undefined) {
-          const others = [...this.#peers.values()].filter(
-            (other) => other !== peer && !this.#context.node.isSuspect(other.id),
-          );
-          const peers = others.filter((other) => other.status !== "leaving").map((other) => other.id);
-          this.#context.send(peer.id, { kind: "joinAck", scope, session: peer.joinAckDue, position, peers });
-          peer.ackedSession = peer.joinAckDue;
-          peer.joinAckDue = undefined;
-        }
-        if (peer.leaveAckDue) {
-          this.#context.send(peer.id, { kind: "leaveAck", scope, position });
-          peer.leaveAckDue = false;
-        }
+        const position = log.positionOf(node.self);
+        if (peer.joinAckDue && peer.joinAsk !== undefined) this.#sendJoinAck(peer, peer.joinAsk, position);
+        if (peer.leaveAckDue)
+          this.#context.send(peer.id, { kind: "leaveAck", scope, position, wantsList: undefined });
+        peer.joinAckDue = false;
+        peer.leaveAckDue = false;
       }
       const wants = peer.leaveSyncPositions;
-      if (
-        wants?.every(
-          ({ node, position }) => !this.has(node) || this.#context.log.positionOf(node) >= position,
-        )
-      ) {
+      if (wants?.every((want) => !this.has(want.node) || log.positionOf(want.node) >= want.position)) {
         this.#context.send(peer.id, { kind: "leaveSynced", scope });
         peer.leaveSyncPositions = undefined;
       }
+      if (!peer.joinAckDue && !peer.leaveAckDue && peer.leaveSyncPositions === undefined)
+        this.#owed.delete(peer);
     }
+  }
+
+  #sendJoinAck(peer: Peer, ask: MessageOfKind<"joinAsk">, position: number): void {
+    const digest = this.#digest;
+    const hasList = ask.digest === undefined || (ask.wantsList === true && ask.digest !== digest);
+    const others = hasList
+      ? [...this.#peers.values()].filter((other) => other !== peer && this.#isListed(other))
+      : [];
+    peer.ackedSession = ask.session;
+    this.#context.send(peer.id, {
+      kind: "joinAck",
+      scope: this.#context.log.scope,
+      session: ask.session,
+      position,
+      peers: others.map((other) => other.id),
+      digest,
+      omitsPeers: !hasList,
+    });
   }
 
   #announceActive(): void {
-    for (const peer of this.#peers.values()) {
-      if (peer.activeSent || peer.joinAckPosition === undefined) continue;
-      peer.activeSent = true;
-      this.#context.send(peer.id, { kind: "active", scope: this.#context.log.scope, session: this.#session });
-    }
+    for (const { id } of this.#unannounced)
+      this.#context.send(id, { kind: "active", scope: this.#context.log.scope, session: this.#session });
+    this.#unannounced.clear();
   }
 
-  tick(nowMs: number): void {
-    for (const peer of this.#peers.values()) {
-      if (nowMs - peer.askedAtMs < RETRY_MS) continue;
-      peer.askedAtMs = nowMs;
-      if (peer.joinAckPosition === undefined || this.#reportedUnknownNode(peer.id))
-        this.#sendJoinAsk(peer, nowMs);
-      if (peer.status === "joining") {
-        this.#context.send(peer.id, {
-          kind: "activeAsk",
-          scope: this.#context.log.scope,
-          // The reply echoes this number, and is compared with the peer's sessions, not with this node's.
-          session: peer.ackedSession ?? 0,
-        });
-      }
-      if (this.#leaving && peer.leaveAckPosition === undefined) {
-        this.#context.send(peer.id, { kind: "leaving", scope: this.#context.log.scope });
-      }
-    }
-    if (this.#leaving) this.#sendLeaveSync(nowMs);
-    this.review();
-  }
-
-  #reportedUnknownNode(node: NodeId): boolean {
-    for (const namedBy of this.#unknown.values()) {
-      if (namedBy === node) return true;
-    }
-    return false;
-  }
-
-  #sendJoinAsk(peer: Peer, nowMs: number): void {
-    this.#session += 1;
+  #retryJoin(peer: Peer, nowMs: number): void {
+    if (nowMs - peer.askedAtMs < retryDelayMs(this.#context.node.roundTripMs(peer.id), peer.retries)) return;
     peer.askedAtMs = nowMs;
-    this.#context.send(peer.id, { kind: "joinAsk", scope: this.#context.log.scope, session: this.#session });
+    peer.retries += 1;
+    if (this.#unacked.has(peer)) this.#sendJoinAsk(peer, false);
+    if (peer.status !== "joining") return;
+    // The reply echoes this number, and is compared with the peer's sessions, not with this node's.
+    const session = peer.ackedSession ?? 0;
+    this.#context.send(peer.id, { kind: "activeAsk", scope: this.#context.log.scope, session });
   }
 
-  #onJoinAck(peer: Peer, message: Extract<ArbiterMembershipMessage, { kind: "joinAck" }>): void {
+  #sendJoinAsk(peer: Peer, wantsList: boolean): void {
+    const { scope } = this.#context.log;
+    const digest = this.#digest;
+    this.#session += 1;
+    peer.askedDigest = digest;
+    this.#context.send(peer.id, { kind: "joinAsk", scope, session: this.#session, digest, wantsList });
+  }
+
+  #onJoinAck(peer: Peer, message: MessageOfKind<"joinAck">, nowMs: number): void {
     if (message.session < peer.firstSession) return;
-    peer.joinAckPosition ??= message.position;
-    for (const [unknown, namedBy] of this.#unknown) {
-      if (namedBy === peer.id) this.#unknown.delete(unknown);
+    if (this.#unacked.delete(peer)) {
+      peer.joinAckPosition = message.position;
+      this.#unapplied.add(peer);
+      this.#unannounced.add(peer);
+    } else if (!this.#nodeSets.isPending(peer.id)) {
+      return;
     }
-    for (const node of message.peers) {
-      if (node !== this.#context.node.self && !this.#peers.has(node) && !this.#context.node.isGone(node))
-        this.#unknown.set(node, peer.id);
+    const { peers, omitsPeers } = message;
+    const digest =
+      message.digest ?? peers.reduce((sum, node) => sum + hashText(node), peer.hash + this.#selfHash) >>> 0;
+    if (digest === peer.askedDigest) this.#nodeSets.forget(peer.id);
+    else this.#nodeSets.report(peer.id, digest, omitsPeers === true ? undefined : peers, nowMs);
+  }
+
+  #onLeaving(peer: Peer): void {
+    if (peer.status !== "leaving") {
+      peer.status = "leaving";
+      this.#view += 1;
+      peer.view = this.#view;
+      this.#nodeSetChanged();
+    }
+    peer.leaveAckDue = true;
+    this.#owed.add(peer);
+  }
+
+  #onLeaveSync(peer: Peer, { digest, positions }: MessageOfKind<"leaveSync">): void {
+    const { log, node } = this.#context;
+    if (digest === undefined || digest === this.#digestOfLogs()) {
+      peer.leaveSyncPositions = positions;
+      this.#owed.add(peer);
+    } else {
+      const position = log.positionOf(node.self);
+      this.#context.send(peer.id, { kind: "leaveAck", scope: log.scope, position, wantsList: true });
     }
   }
 
-  /** Sends `leaveSync` once all peers have acknowledged the leave, and resends it every `RETRY_MS` until each has caught up. */
-  #sendLeaveSync(nowMs: number): void {
-    if (nowMs - this.#syncSentAtMs < RETRY_MS) return;
-    const acked: { node: NodeId; position: number }[] = [];
-    for (const peer of this.#peers.values()) {
-      if (peer.leaveAckPosition !== undefined) acked.push({ node: peer.id, position: peer.leaveAckPosition });
-      else if (!this.#context.node.isSuspect(peer.id)) return;
-    }
-    this.#syncSentAtMs = nowMs;
-    for (const peer of this.#peers.values()) {
-      if (peer.leaveSynced) continue;
-      peer.askedAtMs = nowMs;
-      this.#context.send(peer.id, { kind: "leaveSync", scope: this.#context.log.scope, positions: acked });
-    }
+  #digestOfLogs(): number {
+    const staying = [...this.#peers.values()].filter((peer) => peer.status !== "leaving").map(({ id }) => id);
+    if (!this.leaving) staying.push(this.#context.node.self);
+    return digestOfPositions(staying.map((node) => ({ node, position: this.#context.log.positionOf(node) })));
   }
 }
 

@@ -4,6 +4,9 @@ export const MAX_WAITING_CLAIMS = 100_000;
 /** How long a node waits for a peer's reply before it resends the request. */
 export const RETRY_MS = 300;
 
+/** A leaving node sends up to this many log positions as they are. A digest would save little, and may cost a round trip. */
+export const MAX_POSITIONS_WITHOUT_DIGEST = 4;
+
 /** Maximum bytes of unanswered commands that are resent in one tick. The longest-waiting commands go first. */
 export const MAX_RESEND_BYTES = 128 * 1024;
 

@@ -22,18 +22,45 @@ const losers = oneOf({ exit: [0, {}], notify: [1, {}] });
 
 /** Messages that change the set of arbiters when nodes join or leave. See "Nodes that join and leave" in docs/internals/architecture.md. */
 export const arbiterMembershipMessages = {
-  /** Asks a peer to acknowledge once it has no open claims that bypassed the sender. */
-  joinAsk: [30, { scope: text, session: nat }],
-  /** The sender has no such claims, and their results are in its log up to `position`. `peers` lists the other nodes it knows. */
-  joinAck: [31, { scope: text, session: nat, position: nat, peers: list(nodeId, MAX_NODES) }],
+  /**
+   * Asks a peer to acknowledge once it has no open claims that bypassed the sender. `digest` stands for the nodes that the sender
+   * knows. The reply lists the peer's nodes if there is no digest, or if the digests differ and `wantsList` is set.
+   */
+  joinAsk: [30, { scope: text, session: nat, digest: optional(nat), wantsList: optional(flag) }],
+  /**
+   * The sender has no such claims, and their results are in its log up to `position`. `peers` lists the other nodes it knows,
+   * unless `omitsPeers` is set. `digest` stands for all nodes it knows.
+   */
+  joinAck: [
+    31,
+    {
+      scope: text,
+      session: nat,
+      position: nat,
+      peers: list(nodeId, MAX_NODES),
+      digest: optional(nat),
+      omitsPeers: optional(flag),
+    },
+  ],
   /** The sender knows every name that was granted without it, and may now be the sole arbiter of a claim. */
   active: [32, { scope: text, session: nat }],
   /** Asks a joining peer to resend `active` if it has finished joining. */
   activeAsk: [33, { scope: text, session: nat }],
   leaving: [34, { scope: text }],
-  leaveAck: [35, { scope: text, position: nat }],
-  /** Asks a peer to apply these logs, which contain the names that the leaving sender granted alone. */
-  leaveSync: [36, { scope: text, positions: list(tuple({ node: nodeId, position: nat }), MAX_NODES) }],
+  /** With `wantsList`, a reply to a `leaveSync` whose digest differs from the sender's. */
+  leaveAck: [35, { scope: text, position: nat, wantsList: optional(flag) }],
+  /**
+   * Asks a peer to apply these logs, which contain the names that the leaving sender granted alone. With `digest`, the list has
+   * only leaving nodes, and the digest stands for the positions of all others.
+   */
+  leaveSync: [
+    36,
+    {
+      scope: text,
+      positions: list(tuple({ node: nodeId, position: nat }), MAX_NODES),
+      digest: optional(nat),
+    },
+  ],
   leaveSynced: [37, { scope: text }],
 } as const satisfies Variants;
 

@@ -339,6 +339,7 @@ export class NameMachine {
         return;
       case "claim": {
         const { claim, name, takeover, expect, seen } = message;
+        this.membership.claimedBy(from);
         this.#arbiter.handleClaim({ from, claim, name, takeover, expect, seen }, nowMs);
         return;
       }

@@ -143,8 +143,8 @@ export class NodeMachine implements NodeMachinePort {
     return this.#scopes.hasEntriesOf(pid);
   }
 
-  lagging(request: number): readonly NodeId[] {
-    return this.#scopes.lagging(request);
+  lagging(request: number | "start"): readonly NodeId[] {
+    return request === "start" ? this.#scopes.joinWaitsFor(DEFAULT_SCOPE) : this.#scopes.lagging(request);
   }
 
   counters(): Readonly<Record<string, number>> {

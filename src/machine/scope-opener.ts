@@ -8,6 +8,7 @@ interface ScopeOpenerPort {
   send(to: NodeId, message: TableMessage): void;
   /** True if this node has joined the other nodes that have the scope open. */
   joined(scope: string): boolean;
+  joinWaitsFor(scope: string): readonly NodeId[];
   opened(requests: readonly number[]): void;
 }
 
@@ -63,8 +64,8 @@ export class ScopeOpener {
   }
 
   lagging(request: number): readonly NodeId[] {
-    for (const opening of this.#openings.values()) {
-      if (opening.requests.includes(request)) return [...opening.waiting];
+    for (const [scope, { requests, waiting }] of this.#openings) {
+      if (requests.includes(request)) return [...new Set([...waiting, ...this.#port.joinWaitsFor(scope)])];
     }
     return [];
   }

@@ -44,6 +44,7 @@ export class ScopeSet {
     this.#openings = new ScopeOpener({
       send,
       joined: (scope) => port.discovered() && this.isJoined(scope),
+      joinWaitsFor: (scope) => this.joinWaitsFor(scope),
       opened: (requests) => requests.forEach(done),
     });
     this.#settleTracker = new SettleTracker({
@@ -83,6 +84,11 @@ export class ScopeSet {
       return [...new Set([...this.#scopes.values()].flatMap((scope) => scope.names.membership.waitingFor()))];
     }
     return [...this.#settleTracker.lagging(request), ...this.#openings.lagging(request)];
+  }
+
+  /** Returns the nodes that this node's join of the scope is waiting for. */
+  joinWaitsFor(scope: string): readonly NodeId[] {
+    return this.#scopes.get(scope)?.names.membership.waitingFor() ?? [];
   }
 
   counters(): Record<string, number> {

@@ -142,7 +142,7 @@ export interface NodeMachinePort {
   /** True if the process holds a name or is in a group, in any open scope. */
   hasEntriesOf(pid: Pid): boolean;
   /** Returns the nodes that a `settle` or `retire` request is still waiting for. */
-  lagging(request: RequestId): readonly NodeId[];
+  lagging(request: RequestId | "start"): readonly NodeId[];
   /** Returns cumulative counters and current gauges, by dotted name. */
   counters(): Readonly<Record<string, number>>;
   readGauges(gauges: Gauges): void;

@@ -8,7 +8,7 @@ import {
 } from "../kernel/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import { announce, exposeGauges } from "../kernel/gauges.ts";
-import { isNodeId, nameOfNode, type Pid } from "../kernel/ids.ts";
+import { isNodeId, type NodeId, nameOfNode, type Pid } from "../kernel/ids.ts";
 import { clusterMessages } from "../machine/protocol.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
 import { Deadline } from "../runtime/deadlines.ts";
@@ -106,7 +106,7 @@ export class Shell {
    */
   async start(wait: WaitOptions): Promise<void> {
     try {
-      const started = new Wait<void>(this.parts.core.waits, wait);
+      const started = new StartWait(this.parts.core, wait);
       this.#join(wait).then(
         () => started.resolve(),
         (error: unknown) => started.reject(error),
@@ -392,6 +392,20 @@ export class Shell {
     }
     announce({ kind: "stopped", owner: core });
     this.#closed.resolve(error === undefined ? { kind } : { kind, error });
+  }
+}
+
+/** The wait for the start. Its `TimeoutError` names the nodes that the join is waiting for. */
+class StartWait extends Wait<void> {
+  readonly #core: NodeParts["core"];
+
+  constructor(core: NodeParts["core"], options: WaitOptions) {
+    super(core.waits, options);
+    this.#core = core;
+  }
+
+  protected override lagging(): readonly NodeId[] {
+    return this.#core.machine.lagging("start");
   }
 }
 

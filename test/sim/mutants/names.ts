@@ -158,9 +158,9 @@ export const NAMES: readonly Mutant[] = [
     name: "a leaver waits for nobody",
     edits: [
       {
-        file: "src/global/arbiter-membership.ts",
-        find: "if (!peer.leaveSynced && !this.#context.node.isSuspect(peer.id)) return false;",
-        replace: "if (peer.leaveSynced) return true;",
+        file: "src/global/arbiter-handover.ts",
+        find: "return this.#areSuspected(this.#unconfirmed.keys());",
+        replace: "return this.#unconfirmed.size < this.#acked.size;",
       },
     ],
     by: TWO_HOLD,

@@ -8,6 +8,8 @@ import { nodeNamed } from "./entries.ts";
 const [self, a, b] = [nodeNamed("s"), nodeNamed("a"), nodeNamed("b")];
 const NONE: ReadonlySet<NodeId> = new Set();
 const scope = "default";
+/** The fields that released versions do not send. */
+const RELEASED = { digest: undefined, wantsList: undefined, omitsPeers: undefined };
 
 describe("the hand-over of arbitration", () => {
   let sent: [NodeId, NameMessage][];
@@ -37,8 +39,12 @@ describe("the hand-over of arbitration", () => {
   /** The peer is up, has taken note of this node, and this node of it. */
   function meet(node: NodeId, position = 0): void {
     membership.peerUp(node, 0);
-    membership.message(node, { kind: "joinAck", scope, session: lastAsk(node), position, peers: [] }, 0);
-    membership.message(node, { kind: "joinAsk", scope, session: 1 }, 0);
+    membership.message(
+      node,
+      { ...RELEASED, kind: "joinAck", scope, session: lastAsk(node), position, peers: [] },
+      0,
+    );
+    membership.message(node, { ...RELEASED, kind: "joinAsk", scope, session: 1 }, 0);
     membership.message(node, { kind: "active", scope, session: 1 }, 0);
   }
 
@@ -80,9 +86,17 @@ describe("the hand-over of arbitration", () => {
   test("the hand-over of arbitration is not joined before every peer has acknowledged it and their logs are applied that far", () => {
     membership.peerUp(a, 0);
     membership.peerUp(b, 0);
-    membership.message(a, { kind: "joinAck", scope, session: lastAsk(a), position: 7, peers: [b] }, 0);
+    membership.message(
+      a,
+      { ...RELEASED, kind: "joinAck", scope, session: lastAsk(a), position: 7, peers: [b] },
+      0,
+    );
     expect(membership.joined).toBe(false);
-    membership.message(b, { kind: "joinAck", scope, session: lastAsk(b), position: 0, peers: [a] }, 0);
+    membership.message(
+      b,
+      { ...RELEASED, kind: "joinAck", scope, session: lastAsk(b), position: 0, peers: [a] },
+      0,
+    );
     expect(membership.joined).toBe(false);
     expect(saidTo(a, "active")).toEqual([]);
     positions.set(a, 7);
@@ -93,7 +107,11 @@ describe("the hand-over of arbitration", () => {
 
   test("the hand-over of arbitration waits for a node that a peer knows and it does not", () => {
     membership.peerUp(a, 0);
-    membership.message(a, { kind: "joinAck", scope, session: lastAsk(a), position: 0, peers: [b] }, 0);
+    membership.message(
+      a,
+      { ...RELEASED, kind: "joinAck", scope, session: lastAsk(a), position: 0, peers: [b] },
+      0,
+    );
     expect(membership.joined).toBe(false);
     gone.add(b);
     expect(membership.joined).toBe(true);
@@ -109,7 +127,7 @@ describe("the hand-over of arbitration", () => {
   test("the hand-over of arbitration acknowledges a newcomer only when no claim made without it is open", () => {
     oldestOpenView = membership.view;
     membership.peerUp(a, 0);
-    membership.message(a, { kind: "joinAsk", scope, session: 4 }, 0);
+    membership.message(a, { ...RELEASED, kind: "joinAsk", scope, session: 4 }, 0);
     expect(saidTo(a, "joinAck")).toEqual([]);
     oldestOpenView = membership.view;
     positions.set(self, 12);
@@ -121,7 +139,11 @@ describe("the hand-over of arbitration", () => {
     membership.peerUp(a, 0);
     const early = lastAsk(a);
     membership.peerUp(a, 10);
-    membership.message(a, { kind: "joinAck", scope, session: early, position: 0, peers: [] }, 11);
+    membership.message(
+      a,
+      { ...RELEASED, kind: "joinAck", scope, session: early, position: 0, peers: [] },
+      11,
+    );
     expect(membership.joined).toBe(false);
     membership.message(a, { kind: "active", scope, session: 99 }, 12);
     expect(membership.arbitersOf("x", NONE).at(-1)).toBe(self);
@@ -131,17 +153,21 @@ describe("the hand-over of arbitration", () => {
     membership.peerUp(a, 0);
     membership.tick(400);
     membership.tick(800);
+    expect(saidTo(a, "joinAsk").length).toBe(2);
+    membership.tick(1_000);
     expect(saidTo(a, "joinAsk").length).toBe(3);
   });
 
   test("the hand-over of arbitration leaves only when everyone can do without it", () => {
     meet(a);
     meet(b);
+    membership.claimedBy(a);
+    membership.claimedBy(b);
     membership.leave(0);
     expect(membership.left).toBe(false);
-    membership.message(a, { kind: "leaveAck", scope, position: 5 }, 1);
+    membership.message(a, { ...RELEASED, kind: "leaveAck", scope, position: 5 }, 1);
     expect(saidTo(a, "leaveSync")).toEqual([]);
-    membership.message(b, { kind: "leaveAck", scope, position: 6 }, 2);
+    membership.message(b, { ...RELEASED, kind: "leaveAck", scope, position: 6 }, 2);
     const wants = [
       { node: a, position: 5 },
       { node: b, position: 6 },
@@ -164,7 +190,11 @@ describe("the hand-over of arbitration", () => {
     oldestOpenView = Number.POSITIVE_INFINITY;
     membership.review();
     expect(saidTo(a, "leaveAck").length).toBe(1);
-    membership.message(a, { kind: "leaveSync", scope, positions: [{ node: b, position: 3 }] }, 1);
+    membership.message(
+      a,
+      { ...RELEASED, kind: "leaveSync", scope, positions: [{ node: b, position: 3 }] },
+      1,
+    );
     expect(saidTo(a, "leaveSynced")).toEqual([]);
     positions.set(b, 3);
     membership.review();

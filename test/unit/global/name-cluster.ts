@@ -11,6 +11,7 @@ export const TICK_MS = 100;
 const SKIPPED = [
   "Replication",
   "ArbiterMembership.#peers",
+  "ArbiterMembership.#unapplied",
   "RecentEnds",
   "SeenClashes",
   "RemoteCommands.#incoming[].answered",

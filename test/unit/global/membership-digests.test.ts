@@ -1,0 +1,166 @@
+import { expect, test } from "vitest";
+import { ArbiterMembership } from "../../../src/global/arbiter-membership.ts";
+import type { ArbiterMembershipMessage } from "../../../src/global/messages.ts";
+import type { NodeId } from "../../../src/kernel/ids.ts";
+import { Alone } from "./alone.ts";
+import { nodeNamed } from "./entries.ts";
+
+class Member {
+  readonly context: Alone;
+  readonly membership: ArbiterMembership;
+
+  constructor(readonly id: NodeId) {
+    this.context = new Alone(id);
+    this.membership = new ArbiterMembership(this.context, () => Number.POSITIVE_INFINITY);
+  }
+}
+
+/** Nodes that exchange only membership messages. */
+class Mesh {
+  readonly members: Member[] = [];
+  /** The length of each non-empty list of nodes or positions that was sent. */
+  lists: number[] = [];
+  /** Nodes whose messages lose their digests, in both directions, as in a released version. */
+  readonly released = new Set<Member>();
+  #nowMs = 0;
+
+  /** Adds a node, which meets all nodes but the given ones. Messages flow after each meeting. */
+  add(unreachable: readonly Member[] = [], isReleased = false): Member {
+    const member = new Member(nodeNamed(`n${this.members.length}`));
+    const peers = this.members.filter((peer) => !unreachable.includes(peer));
+    this.members.push(member);
+    if (isReleased) this.released.add(member);
+    for (const peer of peers) this.meet(member, peer);
+    return member;
+  }
+
+  addMany(count: number): Member[] {
+    return Array.from({ length: count }, () => this.add());
+  }
+
+  meet(left: Member, right: Member): void {
+    left.membership.peerUp(right.id, this.#nowMs);
+    right.membership.peerUp(left.id, this.#nowMs);
+    this.flow();
+  }
+
+  run(ms: number): void {
+    for (const endMs = this.#nowMs + ms; this.#nowMs < endMs; ) {
+      this.#nowMs += 100;
+      for (const { membership } of this.members) membership.tick(this.#nowMs);
+      this.flow();
+    }
+  }
+
+  flow(): void {
+    while (this.members.some(({ context }) => context.sent.length > 0)) {
+      for (const from of this.members)
+        for (const [to, message] of from.context.sent.splice(0))
+          this.#deliver(from, to, message as ArbiterMembershipMessage);
+    }
+  }
+
+  #deliver(from: Member, to: NodeId, message: ArbiterMembershipMessage): void {
+    const receiver = this.members.find(({ id }) => id === to);
+    if (receiver === undefined) return;
+    const list = "peers" in message ? message.peers : "positions" in message ? message.positions : [];
+    if (list.length > 0) this.lists.push(list.length);
+    const isStripped = "digest" in message && (this.released.has(from) || this.released.has(receiver));
+    receiver.membership.message(
+      from.id,
+      isStripped ? { ...message, digest: undefined } : message,
+      this.#nowMs,
+    );
+  }
+}
+
+test("nodes that start together join without any list of nodes", () => {
+  const mesh = new Mesh();
+  const members = mesh.addMany(12);
+  mesh.run(400);
+  expect(members.map(({ membership }) => membership.joined)).toEqual(members.map(() => true));
+  expect(mesh.lists).toEqual([]);
+});
+
+/** Twelve nodes, and a new one that cannot reach the first. */
+function withUnreachableNode(isReleased = false) {
+  const mesh = new Mesh();
+  const hidden = mesh.add();
+  const others = mesh.addMany(11);
+  mesh.run(400);
+  const joiner = mesh.add([hidden], isReleased);
+  mesh.run(10_000);
+  return { mesh, hidden, others, joiner };
+}
+
+test.each([false, true])(
+  "a join waits for a node that only its peers have met (released: %s)",
+  (isReleased) => {
+    const { mesh, hidden, joiner } = withUnreachableNode(isReleased);
+    expect(joiner.membership.joined).toBe(false);
+    expect(joiner.membership.waitingFor()).toEqual([hidden.id]);
+    mesh.meet(joiner, hidden);
+    expect(joiner.membership.joined).toBe(true);
+  },
+);
+
+test("a joining node fetches one list for all peers with the same digest", () => {
+  const { mesh, others } = withUnreachableNode();
+  // The peers fetch the joiner's shorter list.
+  expect(mesh.lists.filter((length) => length === others.length)).toHaveLength(1);
+});
+
+test("a join continues within a tick once all peers suspect the missing node", () => {
+  const { mesh, hidden, others, joiner } = withUnreachableNode();
+  for (const { context, membership } of others) {
+    expect(joiner.membership.joined).toBe(false);
+    context.suspects.add(hidden.id);
+    membership.suspicionChanged();
+    mesh.run(100);
+  }
+  expect(joiner.membership.joined).toBe(true);
+});
+
+/** Ten nodes with logs of length 5, of which `claimers` have asked the leaving node for a name. */
+function beforeLeave(claimers: number) {
+  const mesh = new Mesh();
+  const [leaver, behind, writer] = [mesh.add(), mesh.add(), mesh.add()];
+  mesh.addMany(7);
+  mesh.run(400);
+  for (const { context } of mesh.members)
+    for (const { id } of mesh.members) context.recorded.positions.set(id, 5);
+  for (const { id } of mesh.members.slice(2, 2 + claimers)) leaver.membership.claimedBy(id);
+  return { mesh, leaver, behind, writer };
+}
+
+test.each([
+  { claimers: 0, lists: [] },
+  { claimers: 1, lists: Array.from({ length: 9 }, () => 1) },
+  { claimers: 8, lists: [] },
+])("a leave lists only a few claimers, or none ($claimers claimers)", ({ claimers, lists }) => {
+  const { mesh, leaver } = beforeLeave(claimers);
+  leaver.membership.leave(400);
+  mesh.flow();
+  expect(leaver.membership.left).toBe(true);
+  expect(mesh.lists).toEqual(lists);
+});
+
+test.each([false, true])(
+  "a leave waits for a peer that lacks a claimer's entry (released: %s)",
+  (isReleased) => {
+    const { mesh, leaver, behind, writer } = beforeLeave(8);
+    if (isReleased) {
+      mesh.released.add(behind);
+      mesh.meet(leaver, behind);
+      mesh.lists = [];
+    }
+    behind.context.recorded.positions.set(writer.id, 4);
+    leaver.membership.leave(400);
+    mesh.flow();
+    expect(leaver.membership.waitingFor()).toEqual([behind.id]);
+    expect(mesh.lists).toEqual([8]);
+    behind.context.recorded.positions.set(writer.id, 5);
+    mesh.run(100);
+    expect(leaver.membership.left).toBe(true);
+  },
+);

@@ -74,9 +74,37 @@ const BROKEN = ROUNDS.flatMap(({ name, define }) => [
   ),
 ]);
 
+/** Stalls, and clock jumps that a server notices. It renews live sessions during the guard period, which may end early. */
+const JUMPS = [
+  holds("jumps: two jumps", "ACQUISITIONS=2", "JUMPS=2"),
+  holds("jumps: a jump and a crash", "ACQUISITIONS=2", "JUMPS=1", "CRASHES=1"),
+  breaks(
+    "isOnlyHolder",
+    "jumps, broken: renewal after a restart",
+    "RENEW_AFTER_RESTART",
+    "ACQUISITIONS=2",
+    "CRASHES=1",
+  ),
+  breaks(
+    "isOnlyHolder",
+    "jumps, broken: renewal of an expired session",
+    "RENEW_EXPIRED",
+    "ACQUISITIONS=2",
+    "JUMPS=1",
+  ),
+  breaks(
+    "isOnlyHolder",
+    "jumps, broken: one renewal ends the guard",
+    "ONE_RENEWAL_ENDS_GUARD",
+    "ACQUISITIONS=2",
+    "JUMPS=1",
+  ),
+];
+
 export const MODEL_RUNS: readonly ModelRun[] = [
   ...SOUND,
   ...BROKEN_CLOCKS,
   ...BROKEN,
+  ...JUMPS,
   breaks("tokensRise", "broken: no confirm", "NO_CONFIRM", "ACQUISITIONS=2"),
 ];

@@ -22,6 +22,9 @@ export const MAX_COMMANDS = 100_000;
 /** Maximum number of in-flight requests per server. Beyond it, a command treats the server as unreachable and retries shortly. */
 export const MAX_IN_FLIGHT = 10_000;
 
+/** Room beyond `MAX_IN_FLIGHT` for the renewals of one `ttlMs`, so that other requests cannot crowd them out during a stall. */
+export const EXTRA_RENEWALS = 6;
+
 /**
  * Maximum number of overdue, unacknowledged vote releases per server. Beyond it, the node closes its session on that server,
  * which releases all of the session's votes, and opens a new one. If held names depend on the session, the node instead stops

@@ -29,6 +29,10 @@ import type { LeaseSettings } from "./settings.ts";
  *    on its own clock, from when it notices. It notices from two values stored with the data: the id of its run (which reveals a
  *    restart, failover or wipe; it then also needs a floor) and the time of the last request (which reveals a clock that went
  *    back, or ahead by more than half a `ttlMs`; it then needs no floor). A replicated store that cannot forget needs no guard.
+ *    A stall on the way to the server looks like a clock that went ahead, and must not cost a lease. So a server that needs no
+ *    floor still executes `renew`, `release` and `close` for a live session, which has all its votes. And a guard that silence
+ *    alone began ends with the renewal after which every session from before the silence has been renewed or closed: no node
+ *    then relies on a promise that a jump could have shortened.
  * 7. **Queue.** An `acquire` with a ticket that is not granted stays in the name's queue while its session lives. Ticket 0 gives
  *    a new waiter the highest number in the queue + 1. A higher ticket is used as given, or raises the waiter's current one.
  *    While there are waiters, a free name is reserved for the first (lowest ticket, then session, then claim) for

@@ -84,8 +84,11 @@ export type LeaseReply =
   | { readonly kind: "ready"; readonly maxToken: number }
   /** Possible reply to any request. */
   | Guarded
-  /** Reply to `open` and `renew`. `serverMs` is the current time on the clock that expires sessions. */
-  | { readonly kind: "kept"; readonly serverMs: number; readonly maxToken: number }
+  /**
+   * Reply to `open` and `renew`. `serverMs` is the current time on the clock that expires sessions. `waitMs` is set during a guard
+   * period, as in `Guarded`.
+   */
+  | { readonly kind: "kept"; readonly serverMs: number; readonly maxToken: number; readonly waitMs?: number }
   /** Reply to any session request if the session has expired, was closed, or never existed. */
   | { readonly kind: "noSession" }
   /** Reply to any session request if the session has been used on a later connection. */
@@ -102,14 +105,14 @@ export type LeaseReply =
   | { readonly kind: "failed"; readonly message: string };
 
 /**
- * The server is in a guard period: it refuses everything but `status` and `recover`, even renewals, because it may have forgotten
- * sessions that nodes still rely on. This follows a restart, a replacement, a data wipe, a clock jump or a stall.
+ * The server is in a guard period, because it may have forgotten sessions that nodes still rely on. This follows a restart, a
+ * replacement, a data wipe, a clock jump or a stall. Rule 6 of `LeaseStore` says which requests it still executes.
  */
 export interface Guarded {
   readonly kind: "guarded";
   /** Unique id of this guard period. */
   readonly guard: string;
-  /** Minimum remaining length of the guard period, on the server's clock. */
+  /** Remaining length of the guard period, on the server's clock. Renewals can end one that silence began sooner. */
   readonly waitMs: number;
   /** True if the server may have forgotten tokens and needs a token floor. False only if a clock jump or stall caused the guard. */
   readonly needsFloor: boolean;

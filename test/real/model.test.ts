@@ -16,6 +16,7 @@ const BROKEN: ModelRun = {
   expected: "isOnlyHolder",
   isSmall: true,
 };
+const EARLY_END: ModelRun = { ...BROKEN, define: ["ACQUISITIONS=2", "JUMPS=1", "ONE_RENEWAL_ENDS_GUARD"] };
 
 // `npm test` provides both programs. Only a direct run of vitest can lack them.
 describeUnless(reason, "the model of strict names", () => {
@@ -23,6 +24,10 @@ describeUnless(reason, "the model of strict names", () => {
     const found = search(MODEL, SOUND);
     expect(found.output).toContain("errors: 0");
     expect(complaintOf(SOUND, found)).toBeUndefined();
+  });
+
+  test("spin finds two holders if one renewal ends a guard period", () => {
+    expect(complaintOf(EARLY_END, search(MODEL, EARLY_END))).toBeUndefined();
   });
 
   test("spin finds two holders where votes and renewals may be of different majorities", () => {

@@ -6,11 +6,13 @@
  * step. Nothing ever has to happen: what is lost is what is late for ever, and a node that is slow is one that takes no step.
  *
  * README.md tells what stands for what, what was left out, and what was found. To be set with -D:
- * - bounds: RIVALS (0: one node), ACQUISITIONS that are begun by both nodes together, CRASHES that empty a server;
+ * - bounds: RIVALS (0: one node), ACQUISITIONS that are begun by both nodes together, CRASHES that empty a server,
+ *   JUMPS of a server's clock that it notices (it cannot tell them from a stall);
  * - ALWAYS_CONFIRM: nobody holds a name by one round of requests; CONFIRM_LOWER: late votes with no higher token help to confirm;
  *   ORDER: of which two holders one must have the higher token;
  * - clocks that break their bound: BROKEN_CLOCKS, BROKEN_GUARDS, and MAY_OVERLAP, for two holders are not an error then;
- * - broken on purpose: NAIVE_SESSION, NO_INCARNATION, NO_GUARD, NO_CONFIRM, CONFIRM_LATE, NO_FLOOR, EARLY_FLOOR;
+ * - broken on purpose: NAIVE_SESSION, NO_INCARNATION, NO_GUARD, NO_CONFIRM, CONFIRM_LATE, NO_FLOOR, EARLY_FLOOR,
+ *   RENEW_AFTER_RESTART, RENEW_EXPIRED, ONE_RENEWAL_ENDS_GUARD;
  * - SYMMETRY 0, to be able to follow who does what.
  */
 #ifndef RIVALS
@@ -21,6 +23,9 @@
 #endif
 #ifndef CRASHES
 #define CRASHES 0
+#endif
+#ifndef JUMPS
+#define JUMPS 0
 #endif
 #ifndef SYMMETRY
 #define SYMMETRY 1
@@ -60,6 +65,7 @@ typedef Link {
   unsigned vote : 2;
   unsigned token : 4;      /* of a vote that is GIVEN */
   unsigned session : 2;
+  unsigned unsure : 1;     /* the server may end the session before the node's deadline, or has */
   unsigned late : 2;
   unsigned lateToken : 4;
   unsigned asked : 1;      /* its request for the vote has not come yet */
@@ -69,6 +75,7 @@ typedef Link {
 #define TAKES_PART 0
 #define WAITS 1        /* after a restart */
 #define NEEDS_FLOOR 2  /* it has waited */
+#define JUMPED 3       /* it has its data, and does not trust its clock */
 typedef Server {
   unsigned guard : 2;
   unsigned bound : 4;  /* the next token is higher; with one name this is also the highest that it ever stored */
@@ -92,6 +99,7 @@ Node node[2];
 
 unsigned begun : 4;
 unsigned crashed : 2;
+unsigned jumped : 2;
 unsigned latest : 4;  /* the highest token that anybody has held the name by */
 unsigned given : 16;  /* all of those, one bit each */
 
@@ -105,6 +113,7 @@ bit isOnlyHolder, tokensRise, isNewToken;
 #define OTHER(c) (1 - (c))
 #define LINK(c, s) server[s].link[c]
 #define IS_UP(s) (server[s].guard == TAKES_PART)
+#define HAS_DATA(s) (IS_UP(s) || server[s].guard == JUMPED)
 #define MAX(a, b) ((a) > (b) -> (a) : (b))
 #define IS_RIVALS(c, s) (LINK(OTHER(c), s).session == KEPT && LINK(OTHER(c), s).vote != NONE)
 
@@ -119,7 +128,7 @@ bit isOnlyHolder, tokensRise, isNewToken;
 #define IS_HELD(c) (VALID(c, 0, COUNTS) + VALID(c, 1, COUNTS) + VALID(c, 2, COUNTS) >= 2 && IS_KEPT_BY_MAJORITY(c))
 
 inline clear(c, s) {
-  LINK(c, s).vote = NONE; LINK(c, s).token = 0; LINK(c, s).session = KEPT;
+  LINK(c, s).vote = NONE; LINK(c, s).token = 0; LINK(c, s).session = KEPT; LINK(c, s).unsure = 0;
   LINK(c, s).late = NOTHING; LINK(c, s).lateToken = 0; LINK(c, s).asked = 0; LINK(c, s).confirming = 0
 }
 
@@ -188,7 +197,7 @@ inline begin(c, ahead) {
 #if ORDER == BY_START
   node[c].after = latest;
 #endif
-  LINK(c, 0).asked = IS_UP(0); LINK(c, 1).asked = IS_UP(1); LINK(c, 2).asked = IS_UP(2)
+  LINK(c, 0).asked = HAS_DATA(0); LINK(c, 1).asked = HAS_DATA(1); LINK(c, 2).asked = HAS_DATA(2)
 }
 #define MAY_BEGIN(c) node[c].phase == IDLE && begun < ACQUISITIONS
 #define BEGINS_BEHIND(c) MAY_BEGIN(c) -> begin(c, 0)
@@ -252,7 +261,7 @@ inline attach(c, s) {
 
 /* It lets the name go, or gives up getting it: at any time. */
 #define GIVES_UP(c) node[c].phase != IDLE -> giveUp(c)
-#define RELEASES(c, s) IS_UP(s) && LINK(c, s).vote == ORPHAN -> \
+#define RELEASES(c, s) HAS_DATA(s) && LINK(c, s).vote == ORPHAN -> \
   LINK(c, s).vote = NONE; LINK(c, s).late = NOTHING; LINK(c, s).lateToken = 0
 
 inline serveLate(c, s) {
@@ -294,7 +303,7 @@ inline end(c, s) {
 inline forget(c, s) {
   if
   :: LINK(c, s).vote >= GIVEN && LINK(c, s).session != EXPIRED ->
-     LINK(c, s).session = FORGOTTEN; LINK(c, s).asked = 0; LINK(c, s).confirming = 0
+     LINK(c, s).session = FORGOTTEN; LINK(c, s).unsure = 1; LINK(c, s).asked = 0; LINK(c, s).confirming = 0
   :: else -> clear(c, s)
   fi
 }
@@ -313,10 +322,10 @@ inline crash(s) {
   server[s].guard = WAITS;
 #endif
 }
-#define CRASHES_EMPTY(s) crashed < CRASHES && IS_UP(s) -> crash(s)
+#define CRASHES_EMPTY(s) crashed < CRASHES && HAS_DATA(s) -> crash(s)
 
 inline outlast(c, s) {
-  if :: LINK(c, s).session == FORGOTTEN -> clear(c, s); lapse(c) :: else fi
+  if :: LINK(c, s).unsure -> clear(c, s); lapse(c) :: else fi
 }
 inline recover(s) {
   if
@@ -338,8 +347,39 @@ inline finishWait(s) {
 }
 #define HAS_WAITED(s) server[s].guard == WAITS -> finishWait(s)
 
+/* A stall, or a jump of the clock. Each session may now expire at any time, even after the guard, until it is renewed. */
+inline jump(s) {
+  jumped++;
+  server[s].guard = JUMPED;
+  LINK(0, s).unsure = (LINK(0, s).vote != NONE); LINK(1, s).unsure = (LINK(1, s).vote != NONE)
+}
+#define JUMPS_CLOCK(s) jumped < JUMPS && HAS_DATA(s) -> jump(s)
+#define EXPIRES_EARLY(c, s) LINK(c, s).unsure && LINK(c, s).session == KEPT -> forget(c, s)
+#define OUTWAITS_JUMP(s) server[s].guard == JUMPED -> outlast(0, s); outlast(1, s); server[s].guard = TAKES_PART
+
+/* The node takes a new deadline, which the end of the guard no longer outlasts. */
+inline renew(c, s) {
+  LINK(c, s).unsure = 0;
+  if
+#ifdef ONE_RENEWAL_ENDS_GUARD
+  :: server[s].guard == JUMPED -> server[s].guard = TAKES_PART
+#else
+  :: server[s].guard == JUMPED && !LINK(OTHER(c), s).unsure -> server[s].guard = TAKES_PART
+#endif
+  :: else
+  fi
+}
+#ifdef RENEW_AFTER_RESTART  /* from old data, which has the session and lacks the vote */
+#define MAY_RENEW(c, s) (server[s].guard == WAITS)
+#elif defined(RENEW_EXPIRED)  /* the clock has gone back, and the session looks alive again */
+#define MAY_RENEW(c, s) (server[s].guard == JUMPED)
+#else
+#define MAY_RENEW(c, s) (server[s].guard == JUMPED && LINK(c, s).session == KEPT)
+#endif
+#define RENEWS(c, s) MAY_RENEW(c, s) -> renew(c, s)
+
 #ifdef EARLY_FLOOR
-#define MAY_READ(s) (server[s].guard != TAKES_PART)
+#define MAY_READ(s) (!HAS_DATA(s))
 #else
 #define MAY_READ(s) (server[s].guard == NEEDS_FLOOR)
 #endif
@@ -409,7 +449,9 @@ inline settle() {
   EACH_LINK(SERVES_LATE, c) \
   EACH_LINK(ENDS, c) \
   EACH_LINK(REOPENS, c) \
-  EACH_LINK(ENDS_EARLY, c)
+  EACH_LINK(ENDS_EARLY, c) \
+  EACH_LINK(EXPIRES_EARLY, c) \
+  EACH_LINK(RENEWS, c)
 
 active proctype world() {
   do
@@ -419,6 +461,8 @@ active proctype world() {
 #endif
   EACH_SERVER(CRASHES_EMPTY)
   EACH_SERVER(HAS_WAITED)
+  EACH_SERVER(JUMPS_CLOCK)
+  EACH_SERVER(OUTWAITS_JUMP)
   STEP(READS(0, 1)) STEP(READS(0, 2)) STEP(READS(1, 0)) STEP(READS(1, 2)) STEP(READS(2, 0)) STEP(READS(2, 1))
   od
 }

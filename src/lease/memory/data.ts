@@ -33,6 +33,8 @@ export class ServerData {
   run = "";
   guard = "";
   guardUntilMs = 0;
+  /** During a guard that silence alone began: the sessions from before it that have not been renewed or closed since. */
+  unrenewed: Set<SessionId> | undefined;
   needsFloor = true;
   seenMs = 0;
   floor = 0;
@@ -105,6 +107,13 @@ export class ServerData {
 
   closeSession(id: SessionId): void {
     this.#sessions.delete(id);
+    this.unrenewed?.delete(id);
+  }
+
+  /** Deletes the expired sessions, and returns the others. */
+  dropExpiredSessions(): Iterable<SessionId> {
+    for (const id of this.#sessions.keys()) if (this.session(id) === undefined) this.#sessions.delete(id);
+    return this.#sessions.keys();
   }
 
   /** Returns how long the session lasts if it is not renewed. */
@@ -169,7 +178,7 @@ export class ServerData {
    */
   #sweep(): void {
     if (this.#entryCount < this.#sweepAt) return;
-    for (const id of this.#sessions.keys()) if (this.session(id) === undefined) this.#sessions.delete(id);
+    this.dropExpiredSessions();
     for (const name of this.#votes.keys()) if (this.liveVote(name) === undefined) this.deleteVote(name);
     for (const [name, queue] of this.#queues) {
       queue.dropDead();

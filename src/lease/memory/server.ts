@@ -89,7 +89,7 @@ export class MemoryLeaseServer {
     }
     if (request.kind === "recover") return this.#recover(data, request, configuration);
     const guarded = this.#guardedReply(data);
-    if (guarded !== undefined) return guarded;
+    if (guarded !== undefined && !isAllowedInGuard(data, request)) return guarded;
     switch (request.kind) {
       case "status":
         return { kind: "ready", maxToken: data.maxToken };
@@ -110,6 +110,10 @@ export class MemoryLeaseServer {
       !this.#sharesClock && (nowMs < data.seenMs || nowMs - data.seenMs > this.#settings.ttlMs / 2);
     if (data.run !== run || jumpedOrStalled) {
       if (data.run !== run) data.needsFloor = true;
+      // Otherwise a clock that went back would revive sessions whose votes other nodes have been given.
+      const live = data.dropExpiredSessions();
+      const isSilence = !data.needsFloor && nowMs > data.seenMs && data.seenMs >= data.guardUntilMs;
+      data.unrenewed = isSilence ? new Set(live) : undefined;
       data.run = run;
       this.#guardCount += 1;
       data.guard = `${run}.${this.#guardCount}`;
@@ -156,6 +160,8 @@ export class MemoryLeaseServer {
     session.connection = connection;
     switch (request.kind) {
       case "renew":
+        data.unrenewed?.delete(id);
+        if (data.unrenewed?.size === 0) data.guardUntilMs = Math.min(data.guardUntilMs, data.seenMs);
         return this.#extendSession(data, id, connection);
       case "acquire":
         this.#extendSession(data, id, connection);
@@ -175,6 +181,14 @@ export class MemoryLeaseServer {
 
   #extendSession(data: ServerData, session: SessionId, connection: number): LeaseReply {
     data.setSession(session, { connection, expiresMs: data.seenMs + this.#settings.ttlMs });
-    return { kind: "kept", serverMs: data.seenMs, maxToken: data.maxToken };
+    const kept = { kind: "kept", serverMs: data.seenMs, maxToken: data.maxToken } as const;
+    const waitMs = data.guardUntilMs - data.seenMs;
+    return waitMs > 0 ? { ...kept, waitMs } : kept;
   }
+}
+
+/** True for requests that grant nothing, in a session that cannot have lost a vote. */
+function isAllowedInGuard(data: ServerData, request: LeaseRequest): boolean {
+  const grantsNothing = request.kind === "renew" || request.kind === "release" || request.kind === "close";
+  return grantsNothing && !data.needsFloor && data.session(request.session) !== undefined;
 }

@@ -1,5 +1,5 @@
 import { HashTable } from "../../kernel/hash-table.ts";
-import { ITEMS_PER_REQUEST, MAX_IN_FLIGHT, MAX_PENDING_RELEASES } from "../limits.ts";
+import { EXTRA_RENEWALS, ITEMS_PER_REQUEST, MAX_IN_FLIGHT, MAX_PENDING_RELEASES } from "../limits.ts";
 import {
   type AcquireItem,
   type AcquireResult,
@@ -85,11 +85,12 @@ export class ServerLink {
   #failure: string | undefined;
   #lastRenewMs = Number.NEGATIVE_INFINITY;
   #cancelRenewal: (() => void) | undefined;
+  #nextRenewalMs = Number.POSITIVE_INFINITY;
   #lastRenewal: { readonly serverMs: number; readonly elapsedMs: number } | undefined;
   #misconfigured = false;
   /** True if the server is in a guard period. Its earlier promises still count, but it makes no new ones. */
   #isGuarded = false;
-  /** The monotonic time at which the server's guard period ends. Stays set until a session is opened or renewed. */
+  /** The monotonic time at which the server's guard period ends. Stays set until a session is kept outside a guard period. */
   #guardedUntilMs: number | undefined;
 
   constructor(core: QuorumCore, index: number, hooks: LinkHooks) {
@@ -165,9 +166,9 @@ export class ServerLink {
     this.#lastReplyMs = this.#core.now.monotonicMs;
     this.#failRequestsBefore(id);
     this.#failure = failureIn(reply);
-    this.#isGuarded = reply.kind === "guarded";
+    this.#isGuarded = isGuardedAfter(reply, this.#isGuarded);
     if (reply.kind === "guarded") this.#hooks.onGuarded(this, reply);
-    if (reply.kind === "misconfigured") this.#warnOfConfiguration(reply.theirs);
+    if (reply.kind === "misconfigured") this.#onMisconfigured(reply.theirs);
     const isGone = reply.kind === "noSession" || reply.kind === "stale";
     if (isGone && request.session !== undefined && request.session === this.#session) this.#sessionLost();
     request.done(reply);
@@ -176,7 +177,8 @@ export class ServerLink {
   /** Sends a request as it is, without adding the session. */
   send(request: LeaseRequest, done: (reply: LeaseReply | undefined) => void): void {
     this.sendAcquires();
-    if (!this.#isConnected || this.#inFlight.size >= MAX_IN_FLIGHT) {
+    const limit = MAX_IN_FLIGHT + (request.kind === "renew" ? EXTRA_RENEWALS : 0);
+    if (!this.#isConnected || this.#inFlight.size >= limit) {
       done(undefined);
       return;
     }
@@ -252,9 +254,9 @@ export class ServerLink {
     if (this.#session !== undefined) this.#sendInSession("close", {}, () => {});
   }
 
-  /** Schedules the next attempt to open or renew the session. */
+  /** Opens or renews the session within `inMs`. Never postpones that, or a stream of refused requests would let it expire. */
   retrySessionIn(inMs: number): void {
-    this.#renewAt(this.#core.now.monotonicMs + inMs);
+    this.#renewAt(Math.min(this.#nextRenewalMs, this.#core.now.monotonicMs + inMs));
   }
 
   get #isResponsive(): boolean {
@@ -355,16 +357,18 @@ export class ServerLink {
     });
   }
 
-  #onRenewed(sent: SendTime, { maxToken, serverMs }: Extract<LeaseReply, { kind: "kept" }>): void {
-    const { lifeMs, renewEveryMs } = this.#core.times;
+  #onRenewed(sent: SendTime, { maxToken, serverMs, waitMs }: Extract<LeaseReply, { kind: "kept" }>): void {
+    const { lifeMs, renewEveryMs, requestMs } = this.#core.times;
     this.#core.sawToken(maxToken);
-    this.#guardedUntilMs = undefined;
+    if (waitMs === undefined) this.#guardedUntilMs = undefined;
+    else this.setGuardedFor(waitMs);
     if (this.#hasClockJumped(sent, serverMs)) {
       this.#abandonSession();
       return;
     }
     this.#deadlineMs = Math.max(this.#deadlineMs ?? 0, sent.elapsedMs + lifeMs);
     if (sent.atMs >= this.#lastRenewMs) this.#renewAt(sent.atMs + renewEveryMs);
+    if (waitMs !== undefined) this.retrySessionIn(Math.min(waitMs + 1, requestMs));
     this.#sendReleases();
     this.#hooks.onRenewed(this);
   }
@@ -424,15 +428,24 @@ export class ServerLink {
 
   #renewAt(atMs: number): void {
     this.#cancelRenewal?.();
+    this.#nextRenewalMs = atMs;
     this.#cancelRenewal = this.#core.schedule.at(atMs, () => this.#openOrRenew());
   }
 
-  #warnOfConfiguration(theirs: string): void {
+  #onMisconfigured(theirs: string): void {
+    // Nodes with other settings were first to use a new server. The end of its guard period will not help this node.
+    this.#guardedUntilMs = undefined;
     if (this.#misconfigured) return;
     this.#misconfigured = true;
     const message = `Other nodes use this lease server with different settings. Give all nodes the same settings. Theirs are ${theirs}`;
     this.#core.emit({ kind: "warning", server: this.index, message });
   }
+}
+
+function isGuardedAfter(reply: LeaseReply, wasGuarded: boolean): boolean {
+  // A server executes these both during and outside a guard period.
+  if (reply.kind === "released" || reply.kind === "closed") return wasGuarded;
+  return reply.kind === "guarded" || (reply.kind === "kept" && reply.waitMs !== undefined);
 }
 
 function failureIn(reply: LeaseReply): string | undefined {

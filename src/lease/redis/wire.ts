@@ -91,8 +91,11 @@ export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
         upMs: readInteger(rest[4]),
         ageMs: readInteger(rest[5]),
       };
-    case "kept":
-      return { kind: "kept", serverMs: readInteger(first), maxToken: readInteger(second) };
+    case "kept": {
+      const kept = { kind: "kept", serverMs: readInteger(first), maxToken: readInteger(second) } as const;
+      const waitMs = readInteger(rest[2] ?? 0);
+      return waitMs === 0 ? kept : { ...kept, waitMs };
+    }
     case "noSession":
       return { kind: "noSession" };
     case "stale":

@@ -21,7 +21,7 @@ export function describeGuard(get: Get): void {
     const a = await get().member("a");
     const token = await a.take("x");
     await harness.pass(0.7 * ttlMs);
-    expect(await a.renew()).toMatchObject({ kind: "guarded", needsFloor: false, empty: false });
+    expect(await guarded()).toMatchObject({ needsFloor: false, empty: false });
     const { waitMs } = await guarded();
     expect(waitMs).toBeLessThanOrEqual(leaseTimes(harness.store.settings).guardMs);
     expect(waitMs).toBeGreaterThan(0.9 * ttlMs);
@@ -29,6 +29,37 @@ export function describeGuard(get: Get): void {
     expect(await get().status()).toMatchObject({ kind: "ready" });
     expect(await a.renew()).toEqual({ kind: "noSession" });
     expect(await (await get().member("b")).take("x")).toBeGreaterThan(token);
+  });
+
+  test.concurrent("sessions that are all renewed after a silence keep their votes, and requests go on", async () => {
+    const { ttlMs, harness } = get();
+    const [a, b] = [await get().member("a"), await get().member("b")];
+    const token = await a.take("x");
+    await harness.pass(0.55 * ttlMs);
+    expect(await a.renew()).toMatchObject({ kind: "kept" });
+    expect(await b.renew()).toMatchObject({ kind: "kept" });
+    expect(await b.acquire("x")).toMatchObject({ kind: "held", vote: { token } });
+    expect(await b.acquire("y")).toMatchObject({ kind: "granted" });
+  });
+
+  test.concurrent("a session that is not renewed after a silence blocks grants, but not renewals and releases", async () => {
+    const { ttlMs, harness } = get();
+    if (harness.losing === undefined) return;
+    const [a, silent, leaving] = [await get().member("a"), await get().member("b"), await get().member("c")];
+    const token = await a.take("kept");
+    await Promise.all([a.take("released"), silent.take("expired"), leaving.take("closed")]);
+    await harness.pass(0.55 * ttlMs);
+    expect(await a.renew()).toMatchObject({ kind: "kept", waitMs: expect.any(Number) });
+    await a.release("released");
+    expect(await leaving.ask("close", {})).toEqual({ kind: "closed" });
+    await get().pass(0.5 * ttlMs, [a]);
+    expect(await silent.renew()).toMatchObject({ kind: "guarded" });
+    for (const kind of ["acquire", "attach"] as const)
+      expect(await a.ask(kind, { items: [] })).toMatchObject({ kind: "guarded" });
+    await get().pass((await guarded()).waitMs + 1, [a]);
+    expect(await a.read("kept")).toMatchObject({ kind: "vote", vote: { token } });
+    for (const name of ["released", "expired", "closed"])
+      expect(await a.read(name)).toEqual({ kind: "none" });
   });
 
   const losses = [

@@ -127,7 +127,9 @@ describe("clocks", () => {
       world.servers[0]?.clock.stepWall(byMs);
       const asked = world.acquire(b, "x", { wait: true, timeoutMs: 100_000 });
       world.run(100_000, () => asked.outcome !== undefined || !world.holds(a, grant));
-      if (asked.outcome !== undefined) expect(world.holds(a, grant)).toBe(false);
+      expect(asked.outcome?.kind).not.toBe("granted");
+      // A step back expires no session, so the holder goes on renewing it.
+      expect(world.holds(a, grant)).toBe(byMs < 0);
       world.heal(a, 2);
       world.run(3 * TTL_MS);
       const later = world.take(b, `y ${byMs}`);

@@ -38,6 +38,26 @@ test("a guard after a clock jump ends by itself, without a floor", () => {
   expect([400, 199, 1].map((ms) => statusAfter(ms).kind)).toEqual(["guarded", "guarded", "ready"]);
 });
 
+test("a clock that goes back does not revive an expired session", () => {
+  const { ask, statusAfter } = setUp();
+  const inSession = { session: makeSessionId("a", 1), connection: 1 };
+  ask({ kind: "open", ...inSession });
+  for (const ms of [400, 400, 400, -400]) statusAfter(ms);
+  expect(ask({ kind: "renew", ...inSession }).kind).toBe("guarded");
+});
+
+test("renewals do not end a guard that began during another guard", () => {
+  const { ask, statusAfter } = setUp();
+  const inSession = { session: makeSessionId("a", 1), connection: 1 };
+  ask({ kind: "open", ...inSession, session: makeSessionId("expires early", 1) });
+  statusAfter(450);
+  ask({ kind: "open", ...inSession });
+  statusAfter(600);
+  ask({ kind: "renew", ...inSession });
+  statusAfter(600);
+  expect(ask({ kind: "renew", ...inSession })).toMatchObject({ kind: "kept", waitMs: GUARD_MS });
+});
+
 test("a restarted server with data is never taken for unused, and a lower floor does not lower its tokens", () => {
   const { server, statusAfter, recover } = setUp();
   server.restart(server.snapshot());

@@ -98,14 +98,25 @@ local function each(session, format, carryOut, usual)
   return isUsual and #results or results
 end
 
+local function renew(session, connection)
+  keep(session, connection)
+  -- Sessions that were alive before the silence and have not been renewed since. No session is cleaned up during a guard.
+  if guardLeftMs() > 0 and silentGuard == guard and
+    not redis.call('ZRANGEBYSCORE', prefix .. 'sessions', silentSince, '(' .. whole(from + ttl), 'LIMIT', '0', '1')[1] then
+    from = 0
+    redis.call('HSET', stateKey, 'from', '0')
+  end
+  return { 'kept', now, whole(max), guardLeftMs() }
+end
+
 local function inSession()
   local session, connection = ARGV[6], ARGV[7]
-  if kind == 'open' then return keep(session, connection) end
+  if kind == 'open' then return renew(session, connection) end
   local key = prefix .. 'session:' .. session
   local last = redis.call('GET', key)
   if not last then return { 'noSession' } end
   if tonumber(connection) < tonumber(last) then return { 'stale' } end
-  if kind == 'renew' then return keep(session, connection) end
+  if kind == 'renew' then return renew(session, connection) end
   if kind == 'acquire' or kind == 'attach' then
     keep(session, connection)
   elseif connection ~= last then
@@ -130,7 +141,11 @@ end
 
 if kind == 'recover' then return recover() end
 local out = guarded()
-if out then return out end
+if out then
+  local grantsNothing = kind == 'renew' or kind == 'release' or kind == 'close'
+  if grantsNothing and not needsFloor and isAlive(ARGV[6]) then return inSession() end
+  return out
+end
 local reply
 if kind == 'status' then
   reply = { 'ready', whole(max) }

@@ -22,7 +22,8 @@ end
 local time = redis.call('TIME')
 local now = tonumber(time[1]) * 1000 + math.floor(tonumber(time[2]) / 1000)
 local stored = redis.call('HMGET', stateKey, 'digest', 'run', 'guard', 'from', 'needsFloor', 'seen', 'floor', 'max',
-  'replication', 'switches')
+  'replication', 'switches', 'silentGuard', 'silentSince')
+local silentGuard, silentSince = stored[11], stored[12]
 local guard, from, needsFloor = stored[3], tonumber(stored[4]) or 0, stored[5] ~= '0'
 local seen, floor, max = tonumber(stored[6]) or 0, tonumber(stored[7]) or 0, tonumber(stored[8]) or 0
 local empty = not stored[1]
@@ -62,14 +63,18 @@ local isAsStored = run == stored[2] and replicationId == stored[9] and switches 
 if isOther or now < seen or now - seen > ttl / 2 then
   isAsStored = false
   needsFloor = needsFloor or isOther
+  local isSilence = not needsFloor and now > seen and seen >= from + guardMs
   guard, from = run .. '/' .. nonce, now
+  -- With the guard's id, because the script of an earlier release begins guards without knowing of these fields.
+  if isSilence then silentGuard, silentSince = guard, whole(seen) end
 end
 seen = now
 
 local function remember(call)
   if isAsStored then return call('HSET', stateKey, 'seen', whole(seen)) end
   return call('HSET', stateKey, 'seen', whole(seen), 'replication', replicationId, 'switches', switches, 'run', run,
-    'guard', guard, 'from', whole(from), 'needsFloor', needsFloor and '1' or '0')
+    'guard', guard, 'from', whole(from), 'needsFloor', needsFloor and '1' or '0',
+    'silentGuard', silentGuard or '', 'silentSince', silentSince or '0')
 end
 
 -- The first write. When its memory is used up Redis refuses that, unless it is one that can take none; and lets pass what comes
@@ -82,10 +87,14 @@ if type(first) == 'table' and first.err then
   remember(redis.call)
 end
 
+-- From its beginning, not to an end that was stored: as long as there is no configuration, whoever asks may have another one,
+-- and whoever waits longest is right.
+local function guardLeftMs()
+  return math.max(0, from + guardMs - now)
+end
+
 local function guarded()
-  -- From its beginning, not to an end that was stored: as long as there is no configuration, whoever asks may have another one,
-  -- and whoever waits longest is right.
-  local wait = math.max(0, from + guardMs - now)
+  local wait = guardLeftMs()
   if wait == 0 and not needsFloor then return nil end
   -- Both ends of the uptime are cut to seconds, so it may be a second less.
   local uptime = string.match(redis.call('INFO', 'server'), 'uptime_in_seconds:(%d+)')

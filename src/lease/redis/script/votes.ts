@@ -32,7 +32,6 @@ local function keep(session, connection)
   redis.call('SET', prefix .. 'session:' .. session, connection, 'PX', whole(ttl))
   redis.call('ZADD', prefix .. 'sessions', whole(now + ttl), session)
   leftOf[session] = nil
-  return { 'kept', now, whole(max) }
 end
 
 -- The vote of a name, live or not, without its value.

@@ -1,0 +1,80 @@
+import { expect, test } from "vitest";
+import { MAX_IN_FLIGHT } from "../../../src/lease/limits.ts";
+import { Cast } from "./cast.ts";
+import { Script } from "./script.ts";
+
+const TTL_MS = 10_000;
+
+/** Holds back all requests for this long, as TCP does while packets are lost. */
+function stall(world: Cast, ms: number): void {
+  const resumes = world.nodes.flatMap((node) =>
+    world.servers.map((_, server) => world.keepRequests(node, server)),
+  );
+  world.run(ms);
+  for (const resume of resumes) resume();
+}
+
+test.each([
+  { servers: 1, nodes: 1 },
+  { servers: 1, nodes: 3 },
+  { servers: 3, nodes: 1 },
+  { servers: 3, nodes: 3 },
+])("a stall that ends within the lease loses no name: $servers servers, $nodes nodes", (size) => {
+  for (const phaseMs of [0, 1_100, 2_200, 3_100]) {
+    for (const share of [0.3, 0.6, 0.99]) {
+      const world = new Cast(size);
+      const held = world.nodes.map((node) => ({ node, ...world.take(node, node.owner) }));
+      world.run(phaseMs);
+      const leftMs = held.map(({ node, name, claim }) => node.machine.remainingMs(name, claim, node.now()));
+      stall(world, share * Math.min(...leftMs));
+      world.take(world.node(0), "new", { timeoutMs: TTL_MS / 4 });
+      world.run(2 * TTL_MS);
+      expect(world.nodes.flatMap((node) => world.lost(node))).toEqual([]);
+    }
+  }
+});
+
+test("a stream of refused lookups does not delay renewals during a guard period", () => {
+  const world = new Cast();
+  const a = world.node(0);
+  const grant = world.take(a, "x");
+  world.node(1).crash();
+  stall(world, 0.6 * TTL_MS);
+  for (let ms = 0; ms < 1.2 * TTL_MS; ms += 200) {
+    world.lookup(a, "y");
+    world.run(200);
+  }
+  expect(world.holds(a, grant)).toBe(true);
+});
+
+test("a server that renews during its guard period does not count as available", () => {
+  const world = new Cast();
+  const a = world.node(0);
+  const grant = world.take(a, "x");
+  world.node(1).crash();
+  stall(world, 0.6 * TTL_MS);
+  world.run(100);
+  expect(world.outcome(world.release(a, grant))).toMatchObject({ confirmed: true });
+  expect(a.machine.quorum(a.now())).toMatchObject({ reached: 0, keptOut: 3 });
+});
+
+test("a renewal is sent when lookups have filled a stalled connection", () => {
+  const script = new Script(1);
+  for (let command = 1; command <= MAX_IN_FLIGHT; command += 1)
+    script.step({ kind: "lookup", command, name: `x${command}`, timeoutMs: TTL_MS });
+  expect(script.open(0)).toHaveLength(MAX_IN_FLIGHT);
+  script.advance(TTL_MS / 2);
+  expect(script.open(0, "renew")).toHaveLength(1);
+});
+
+test("a new server that nodes with other settings took first is reported as refusing", () => {
+  const script = new Script(1, false);
+  const guard = { guard: "g", waitMs: 5_000, needsFloor: true, empty: true, upMs: 0, ageMs: 0 };
+  script.reply(0, "open", { kind: "guarded", ...guard });
+  script.advance(2_000);
+  script.reply(0, "open", { kind: "misconfigured", theirs: "another address" });
+  expect(script.machine.quorum({ monotonicMs: script.nowMs, wallMs: script.nowMs })).toMatchObject({
+    keptOut: 0,
+    refusing: { servers: 1, reason: "other nodes use this server with different settings" },
+  });
+});

@@ -29,6 +29,7 @@ export class ReconnectBackoff {
   readonly #random: Random;
   readonly #delayMs: BackoffRange;
   #attempts = 0;
+  #dialedMs = Number.NEGATIVE_INFINITY;
   #cancel: Cancel = () => undefined;
 
   /** @param delayMs the first and the last cap on the random delay between attempts */
@@ -39,10 +40,13 @@ export class ReconnectBackoff {
   }
 
   schedule(dial: () => void): void {
-    this.#cancel = this.#clock.after(
-      exponentialBackoff(this.#delayMs, this.#attempts) * fraction(this.#random),
-      dial,
-    );
+    // An attempt that timed out has waited already. A further pause could outlast a lease after the stall is over.
+    const waitedMs = this.#clock.now().monotonicMs - this.#dialedMs;
+    const capMs = Math.max(this.#delayMs.first, exponentialBackoff(this.#delayMs, this.#attempts) - waitedMs);
+    this.#cancel = this.#clock.after(capMs * fraction(this.#random), () => {
+      this.#dialedMs = this.#clock.now().monotonicMs;
+      dial();
+    });
     this.#attempts += 1;
   }
 

@@ -142,7 +142,7 @@ describe("a server that may have forgotten keeps out", () => {
     const member = await stage.member(redisLeases(server.url, { ttlMs }));
     await member.take("x");
     server.signal("SIGSTOP");
-    const late = [member.renew(), member.ask("acquire", acquiring("y"))];
+    const late = [member.ask("acquire", acquiring("y")), member.ask("attach", { items: [] })];
     await pause(0.7 * ttlMs);
     server.signal("SIGCONT");
     const replies = await Promise.all(late);
@@ -150,6 +150,20 @@ describe("a server that may have forgotten keeps out", () => {
       { kind: "guarded", needsFloor: false },
       { kind: "guarded", needsFloor: false },
     ]);
+  });
+
+  const STATE_KEY = "rollcall:{default}:state";
+  test.each([
+    ["its clock went back", ["HINCRBY", STATE_KEY, "seen", "60000"]],
+    ["another silence followed", ["HSET", STATE_KEY, "seen", "1"]],
+    ["an earlier release began another guard", ["HSET", STATE_KEY, "guard", "theirs"]],
+  ])("renewals do not end a guard after silence if %s", async (_, command) => {
+    const server = await stage.server();
+    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    await server.ask("HINCRBY", STATE_KEY, "seen", `${-0.6 * TTL_MS}`);
+    await guardOf(member.peer);
+    await server.ask(...command);
+    expect(await member.renew()).toMatchObject({ kind: "kept", waitMs: expect.any(Number) });
   });
 
   test("a server whose clock has gone back keeps out", async () => {

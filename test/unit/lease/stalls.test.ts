@@ -1,5 +1,8 @@
 import { expect, test } from "vitest";
+import { SeededRandom } from "../../../src/kernel/random.ts";
 import { MAX_IN_FLIGHT } from "../../../src/lease/limits.ts";
+import { ReconnectBackoff } from "../../../src/lease/link.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { Cast } from "./cast.ts";
 import { Script } from "./script.ts";
 
@@ -65,6 +68,20 @@ test("a renewal is sent when lookups have filled a stalled connection", () => {
   expect(script.open(0)).toHaveLength(MAX_IN_FLIGHT);
   script.advance(TTL_MS / 2);
   expect(script.open(0, "renew")).toHaveLength(1);
+});
+
+test("connection attempts that time out are repeated without a long pause", () => {
+  const clock = new VirtualClock();
+  const dependencies = { clientName: "a", clock, random: new SeededRandom("redial") };
+  const backoff = new ReconnectBackoff(dependencies, { first: 100, last: 2_000 });
+  let attempts = 0;
+  const dial = (): void => {
+    attempts += 1;
+    clock.after(3_000, () => backoff.schedule(dial));
+  };
+  dial();
+  clock.runUntil(20 * 3_100);
+  expect(attempts).toBe(21);
 });
 
 test("a new server that nodes with other settings took first is reported as refusing", () => {

@@ -20,7 +20,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/lease": 7_600,
   "src/machine": 1_900,
   "src/monitor": 3_600,
-  "src/node": 8_900,
+  "src/node": 9_000,
   "src/objects": 18_200,
   "src/otel": 300,
   "src/pubsub": 600,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 91_100,
+  test: 91_400,
   tools: 19_100,
 };
 

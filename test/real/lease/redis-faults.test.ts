@@ -157,12 +157,12 @@ describe("a server that may have forgotten keeps out", () => {
     ["its clock went back", ["HINCRBY", STATE_KEY, "seen", "60000"]],
     ["another silence followed", ["HSET", STATE_KEY, "seen", "1"]],
     ["an earlier release began another guard", ["HSET", STATE_KEY, "guard", "theirs"]],
-  ])("renewals do not end a guard after silence if %s", async (_, command) => {
+  ] as const)("renewals do not end a guard after silence if %s", async (_, [command, ...args]) => {
     const server = await stage.server();
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await server.ask("HINCRBY", STATE_KEY, "seen", `${-0.6 * TTL_MS}`);
     await guardOf(member.peer);
-    await server.ask(...command);
+    await server.ask(command, ...args);
     expect(await member.renew()).toMatchObject({ kind: "kept", waitMs: expect.any(Number) });
   });
 

@@ -8,6 +8,7 @@ import type { GroupEvent } from "../groups/types.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { NodeContext } from "../monitor/node-context.ts";
+import type { Fetcher } from "../replication/fetcher.ts";
 import type { LogSizes } from "../replication/limits.ts";
 import type { ReplicationMessage, SequencedOp } from "../replication/messages.ts";
 import { Replication } from "../replication/replication.ts";
@@ -27,6 +28,7 @@ export interface ScopePort {
   readonly node: NodeContext;
   readonly limits: NameLimits;
   readonly budgets: ScopeBudgets;
+  readonly fetcher: Fetcher;
   readonly logSizes?: LogSizes | undefined;
   emit(effect: ScopeEffect): void;
   /** Signals that a log write needs a `flush`. `mayFreeName` is true if the write may free a name. */
@@ -71,6 +73,7 @@ export class ScopeMachine {
         },
         unsent: (operation) => port.wrote(mayFreeName(operation)),
       },
+      port.fetcher,
       port.logSizes,
       budgets.logs,
     );
@@ -110,6 +113,7 @@ export class ScopeMachine {
 
   peerRejoined(node: NodeId, nowMs: number): void {
     if (!this.log.follows(node)) return;
+    this.log.forgetReplies(node);
     this.names.peerRejoined(node, nowMs);
     this.processPending(nowMs);
   }

@@ -4,6 +4,7 @@ import { invariant } from "../kernel/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { Gauges } from "../kernel/gauges.ts";
 import { type NodeId, type Pid, serialOfPid } from "../kernel/ids.ts";
+import { Fetcher } from "../replication/fetcher.ts";
 import type { ReplicationMessage } from "../replication/messages.ts";
 import type { Operation } from "./operations.ts";
 import type { ClusterMessage, TableMessage } from "./protocol.ts";
@@ -15,7 +16,7 @@ import type { NodeEffect, NodeInput, ScopeCommand } from "./types.ts";
 /** The scope that every node has open. */
 export const DEFAULT_SCOPE = "default";
 
-interface ScopeSetPort extends Omit<ScopePort, "namesHere" | "emit"> {
+interface ScopeSetPort extends Omit<ScopePort, "namesHere" | "emit" | "fetcher"> {
   emit(effect: NodeEffect): void;
   /** True once this node has discovered the nodes that were running when it started. */
   discovered(): boolean;
@@ -56,7 +57,8 @@ export class ScopeSet {
       peers: () => port.peers().map((peer) => peer.id),
       settled: done,
     });
-    this.#scopePort = { ...port, namesHere: this.#countOwnNames };
+    const fetcher = new Fetcher((node) => port.node.roundTripMs(node));
+    this.#scopePort = { ...port, fetcher, namesHere: this.#countOwnNames };
     this.#scopes.set(DEFAULT_SCOPE, new ScopeMachine(DEFAULT_SCOPE, this.#scopePort));
   }
 
@@ -187,6 +189,7 @@ export class ScopeSet {
   }
 
   tick(now: Now): void {
+    this.#scopePort.fetcher.tick(now.monotonicMs);
     for (const scope of this.#scopes.values()) scope.tick(now.monotonicMs);
     this.#openings.tick(now.monotonicMs);
     this.#settleTracker.tick();

@@ -1,6 +1,8 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import type { Gauges } from "../kernel/gauges.ts";
-import { MAX_BUFFERED_OPERATIONS, RETRY_MS } from "./limits.ts";
+import type { NodeId } from "../kernel/ids.ts";
+import type { Fetchable, Fetcher } from "./fetcher.ts";
+import { MAX_BUFFERED_OPERATIONS, MESSAGES_PER_REPLY, SMALL_GAP_OPERATIONS } from "./limits.ts";
 import type { SequencedOp, SnapshotChunk } from "./messages.ts";
 
 /** The actions that a feed can take. They are called synchronously, within the step. */
@@ -14,6 +16,7 @@ export interface FeedPort<Op> {
   requestRepair(position: number, snapshot: boolean): void;
   requestMoreChunks(snapshot: number, next: number): void;
   digest(): number;
+  sizeOf(operation: Op): number;
   memoryOf(operation: Op): number;
   /** Returns the table's existing copy of a snapshot entry if there is one, and otherwise the entry itself. */
   deduplicate(entry: SequencedOp<Op>): SequencedOp<Op>;
@@ -25,7 +28,20 @@ interface IncomingSnapshot<Op> {
   readonly upTo: number;
   /** The entries received so far. Undefined if the tables had nothing from the owner, so each part is applied on arrival. */
   readonly entries: SequencedOp<Op>[] | undefined;
+  /** The first chunk is applied with the second. The owner may start again in between, and the tables are then still empty. */
+  firstEntries: readonly SequencedOp<Op>[];
   next: number;
+  /** True if the snapshot has replaced an unfinished one, until its first pause. */
+  isRestart: boolean;
+}
+
+/** An attempt to catch up with the owner's log. */
+interface Fetch {
+  readonly wantsSnapshot: boolean;
+  /** The position that the owner's log is known to have reached. */
+  readonly target: number;
+  /** Messages with operations received in reply. */
+  answers: number;
 }
 
 /** A batch of operations that arrived out of order. */
@@ -39,13 +55,14 @@ interface BufferedBatch<Op> {
  * Follows another node's log in one scope, and applies its operations in order and exactly once. The bus loses messages silently,
  * so the feed asks the owner for repairs on a gap, a heartbeat with a later position, or a digest mismatch.
  */
-export class Feed<Op> {
+export class Feed<Op> implements Fetchable {
+  readonly owner: NodeId;
+  readonly #fetcher: Fetcher;
   readonly #port: FeedPort<Op>;
   readonly #budget: ByteBudget;
   #position = 0;
   #synced = false;
-  #askedAtMs: number | undefined;
-  #askedForSnapshot = false;
+  #fetch: Fetch | undefined;
   #incomingSnapshot: IncomingSnapshot<Op> | undefined;
   /** True if the tables may contain entries from the owner. */
   #hasEntries = false;
@@ -53,7 +70,9 @@ export class Feed<Op> {
   #bufferedCount = 0;
 
   /** @param budget limits the memory of operations buffered behind a gap */
-  constructor(port: FeedPort<Op>, budget: ByteBudget) {
+  constructor(owner: NodeId, port: FeedPort<Op>, fetcher: Fetcher, budget: ByteBudget) {
+    this.owner = owner;
+    this.#fetcher = fetcher;
     this.#budget = budget;
     this.#port = port;
   }
@@ -70,70 +89,65 @@ export class Feed<Op> {
 
   /** Requests the existing entries of an owner that has come up or returned. */
   begin(nowMs: number): void {
-    this.#ask(false, nowMs);
+    this.#fetch = { wantsSnapshot: false, target: 0, answers: 0 };
+    // A released node, whose round trip is unknown, replies with a full batch instead of a small first chunk.
+    this.#fetcher.request(this, this.#fetcher.roundTripMs(this.owner) === 0, nowMs);
+  }
+
+  sendRequest(): void {
+    const arriving = this.#incomingSnapshot;
+    if (arriving !== undefined) this.#port.requestMoreChunks(arriving.id, arriving.next);
+    else this.#port.requestRepair(this.#position, this.#fetch?.wantsSnapshot === true);
   }
 
   /** @param answer true if the operations are a reply to a request, rather than a broadcast */
   operations(first: number, operations: readonly Op[], answer: boolean, nowMs: number): void {
-    const next = first + operations.length;
+    if (answer) this.#fetcher.dataArrived(nowMs);
     if (first > this.#position + 1 || this.#incomingSnapshot !== undefined) {
       this.#buffer(first, operations);
-      if (this.#askedAtMs === undefined && this.#incomingSnapshot === undefined) {
+      if (this.#fetch === undefined) {
         this.#port.count("gaps");
-        this.#ask(false, nowMs);
+        this.#ask(false, first - 1, nowMs);
       }
       return;
     }
     this.#applyFrom(first, operations);
-    if (answer && !this.#askedForSnapshot) {
-      // A reply has a limited size. Anything still missing shows up as a gap or in a heartbeat.
-      this.#synced = true;
-      this.#askedAtMs = undefined;
-      if (operations.length > 0 && next > first) this.#port.count("repairs");
-    }
-    this.#applyBuffered(nowMs);
+    this.#applyBuffered();
+    if (answer && this.#fetch?.wantsSnapshot === false) this.#answered(this.#fetch, operations, nowMs);
   }
 
   chunk(chunk: SnapshotChunk<Op>, nowMs: number): void {
-    if (chunk.upTo < this.#position) return;
-    if (this.#incomingSnapshot?.id !== chunk.id) {
-      if (chunk.index !== 0) return;
-      const entries = this.#hasEntries ? [] : undefined;
-      this.#incomingSnapshot = { id: chunk.id, upTo: chunk.upTo, entries, next: 0 };
-    }
-    const arriving = this.#incomingSnapshot;
+    this.#fetcher.dataArrived(nowMs);
+    if (this.#fetch === undefined || chunk.upTo < this.#position) return;
+    const previous = this.#incomingSnapshot;
+    const arriving = previous?.id === chunk.id ? previous : this.#beginSnapshot(chunk);
+    if (arriving === undefined) return;
     if (chunk.index !== arriving.next) return;
     arriving.next += 1;
-    this.#askedAtMs = nowMs;
+    const bytes = chunk.entries.reduce((sum, { operation }) => sum + this.#port.sizeOf(operation), 0);
+    this.#fetcher.progressed(this, bytes, nowMs);
     // Apply in parts where possible. A large table takes seconds to apply, and a node that blocks that long is declared down.
     if (arriving.entries === undefined) this.#applySnapshotPart(arriving, chunk);
     else for (const entry of chunk.entries) arriving.entries.push(this.#port.deduplicate(entry));
     if (chunk.last) this.#finishSnapshot(arriving, nowMs);
-    else if (chunk.pause) this.#port.requestMoreChunks(arriving.id, arriving.next);
+    else if (chunk.pause) this.#continueSnapshot(arriving, nowMs);
   }
 
   /** Compares the log position and table digest in the owner's heartbeat with this node's, and requests a repair if needed. */
   beat(position: number, digest: number, nowMs: number): void {
-    if (this.#askedAtMs !== undefined || this.#incomingSnapshot !== undefined) return;
+    if (this.#fetch !== undefined) return;
     if (position > this.#position) {
       this.#port.count("gaps");
-      this.#ask(false, nowMs);
+      this.#ask(false, position, nowMs);
     } else if (position === this.#position && digest !== this.#port.digest()) {
       this.#port.count("digestMismatches");
-      this.#ask(true, nowMs);
+      this.#ask(true, position, nowMs);
     }
   }
 
-  tick(nowMs: number): void {
-    if (this.#askedAtMs === undefined || nowMs < this.#askedAtMs + RETRY_MS) return;
-    this.#askedAtMs = nowMs;
-    if (this.#incomingSnapshot === undefined)
-      this.#port.requestRepair(this.#position, this.#askedForSnapshot);
-    else this.#port.requestMoreChunks(this.#incomingSnapshot.id, this.#incomingSnapshot.next);
-  }
-
-  /** Releases the buffered operations when the owner goes down. */
+  /** Ends the fetch and releases the buffered operations when the owner goes down. */
   close(): void {
+    this.#fetcher.cancel(this);
     for (const { bytes } of this.#buffered.splice(0)) this.#budget.release(bytes);
   }
 
@@ -143,10 +157,28 @@ export class Feed<Op> {
       gauges.holds({ gapBytes: bytes, gapOperations: operations.length });
   }
 
-  #ask(snapshot: boolean, nowMs: number): void {
-    this.#askedAtMs = nowMs;
-    this.#askedForSnapshot = snapshot;
-    this.#port.requestRepair(this.#position, snapshot);
+  #ask(wantsSnapshot: boolean, target: number, nowMs: number): void {
+    this.#fetch = { wantsSnapshot, target, answers: 0 };
+    this.#fetcher.request(this, wantsSnapshot || target - this.#position > SMALL_GAP_OPERATIONS, nowMs);
+  }
+
+  #answered(fetch: Fetch, operations: readonly Op[], nowMs: number): void {
+    this.#synced = true;
+    if (operations.length > 0) this.#port.count("repairs");
+    const bytes = operations.reduce((sum, operation) => sum + this.#port.sizeOf(operation), 0);
+    this.#fetcher.progressed(this, bytes, nowMs);
+    fetch.answers += 1;
+    // A reply ends with the owner's log or with a full batch. Asking before that would fetch the rest of it twice.
+    if (this.#position >= fetch.target || operations.length === 0) this.#finishFetch(nowMs);
+    else if (fetch.answers >= MESSAGES_PER_REPLY) this.#ask(false, fetch.target, nowMs);
+  }
+
+  /** Ends the fetch, or goes on to the next gap. Operations missing at the end of the log show up in a heartbeat. */
+  #finishFetch(nowMs: number): void {
+    const [waiting] = this.#buffered;
+    this.#fetch = undefined;
+    this.#fetcher.finish(this, nowMs);
+    if (waiting !== undefined) this.#ask(false, waiting.first - 1, nowMs);
   }
 
   #applyFrom(first: number, operations: readonly Op[]): void {
@@ -169,8 +201,8 @@ export class Feed<Op> {
     this.#bufferedCount += operations.length;
   }
 
-  /** Applies the buffered operations that are now in sequence, and requests any that are still missing. */
-  #applyBuffered(nowMs: number): void {
+  /** Applies the buffered operations that are now in sequence. */
+  #applyBuffered(): void {
     if (this.#buffered.length === 0) return;
     this.#buffered.sort((left, right) => left.first - right.first);
     let used = 0;
@@ -182,23 +214,50 @@ export class Feed<Op> {
       used += 1;
     }
     this.#buffered = this.#buffered.slice(used);
-    if (this.#buffered.length > 0 && this.#askedAtMs === undefined) this.#ask(false, nowMs);
   }
 
-  #applySnapshotPart({ upTo }: IncomingSnapshot<Op>, { entries, last }: SnapshotChunk<Op>): void {
+  /** Returns undefined unless the chunk starts a snapshot that is newer than the one being received. */
+  #beginSnapshot({ id, index, upTo }: SnapshotChunk<Op>): IncomingSnapshot<Op> | undefined {
+    if (index !== 0 || id < (this.#incomingSnapshot?.id ?? 0)) return undefined;
+    const entries = this.#hasEntries ? [] : undefined;
+    this.#incomingSnapshot = {
+      id,
+      upTo,
+      entries,
+      firstEntries: [],
+      next: 0,
+      isRestart: this.#incomingSnapshot !== undefined,
+    };
+    return this.#incomingSnapshot;
+  }
+
+  #applySnapshotPart(arriving: IncomingSnapshot<Op>, chunk: SnapshotChunk<Op>): void {
+    const { firstEntries, upTo } = arriving;
+    const { index, last } = chunk;
+    if (index === 0 && !last) {
+      arriving.firstEntries = chunk.entries;
+      return;
+    }
+    const entries = index === 1 ? firstEntries.concat(chunk.entries) : chunk.entries;
     this.#hasEntries = true;
     if (last) this.#position = upTo;
     this.#port.applySnapshotPart(entries, last);
   }
 
+  #continueSnapshot(arriving: IncomingSnapshot<Op>, nowMs: number): void {
+    // After a first chunk that came alone, the owner is not a released node and ignores requests for the older snapshot.
+    if (arriving.isRestart && arriving.next > 1) this.#fetcher.restarted(this, nowMs);
+    else this.#fetcher.request(this, true, nowMs);
+    arriving.isRestart = false;
+  }
+
   #finishSnapshot(arriving: IncomingSnapshot<Op>, nowMs: number): void {
     this.#incomingSnapshot = undefined;
-    this.#askedAtMs = undefined;
-    this.#askedForSnapshot = false;
     this.#synced = true;
     this.#position = arriving.upTo;
     this.#port.count("snapshots");
     if (arriving.entries !== undefined) this.#port.reset(arriving.entries);
-    this.#applyBuffered(nowMs);
+    this.#applyBuffered();
+    this.#finishFetch(nowMs);
   }
 }

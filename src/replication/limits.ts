@@ -31,17 +31,44 @@ export const LOG_SIZES: LogSizes = {
 /** Maximum operations buffered per owner behind a gap or during a snapshot. Later ones are dropped and requested again. */
 export const MAX_BUFFERED_OPERATIONS = 65_536;
 
-/** Maximum snapshots that a node serves at once. Further requests are ignored, and their senders retry. */
+/** Maximum snapshots larger than one batch that a node serves at once. Further requests are ignored, and their senders retry. */
 export const MAX_CONCURRENT_SNAPSHOTS = 16;
 
-/** Maximum messages in reply to one request. This bounds the outbound queue and the time to build a reply. */
+/** Maximum messages in one batch, the reply to one request. This bounds the outbound queue and the time to build a reply. */
 export const MESSAGES_PER_REPLY = 6;
 
-/** How long to wait for a reply before resending a request. */
-export const RETRY_MS = 300;
+/**
+ * Maximum estimated bytes in the first chunk of a snapshot, which is sent alone. A new node can thus ask all peers at once, and
+ * has the small tables after one round trip.
+ */
+export const FIRST_CHUNK_BYTES = 4 * 1024;
 
-/** Maximum replies to one peer within `RETRY_MS`. A healthy peer needs a few while it fills a long gap. */
+/** A gap of at most this many operations is repaired without waiting for a slot. */
+export const SMALL_GAP_OPERATIONS = 32;
+
+/** Number of feeds that may fetch full batches at once. Two batches fill a link of 512 kbit/s for 9 s. */
+export const FETCH_SLOTS = { first: 2, most: 1_024 } as const;
+
+/** Slots added for a reply of less than one message, so that 1,000 such replies take four round trips. Others add one. */
+export const SLOTS_PER_SHORT_REPLY = 8;
+
+/** The round trip by which the replies of a released node are judged prompt, since it cannot be measured. */
+export const ASSUMED_ROUND_TRIP_MS = 500;
+
+/** Waits allow for a link of 512 kbit/s from the start. Backoff covers slower and shared links. */
+export const SLOW_LINK_BYTES_PER_MS = 64;
+
+/** Time for a full message on such a link, with a margin. */
+export const MESSAGE_TRANSFER_MS = 1_000;
+
+/** How often the time allowed for a reply's transfer doubles with its repeats. A full batch then gets 37 s. */
+export const MAX_TRANSFER_DOUBLINGS = 3;
+
+/** Maximum replies to one peer within `MIN_RETRY_MS`. A healthy peer needs a few while it fills a long gap. */
 export const REPLIES_PER_RETRY = 8;
 
-/** A snapshot being served is dropped after this long without a request for it. */
+/** After this long without a request, a snapshot makes room for another. */
 export const SNAPSHOT_IDLE_MS = 10_000;
+
+/** After this long without a request, a snapshot is forgotten. Until then its receiver may be waiting for a slot. */
+export const SNAPSHOT_KEPT_MS = 60_000;

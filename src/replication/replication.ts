@@ -1,12 +1,14 @@
 import type { Gauges } from "../kernel/gauges.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import { Feed, type FeedPort } from "./feed.ts";
+import type { Fetcher } from "./fetcher.ts";
 import { BYTES_PER_MESSAGE, LOG_SIZES, type LogSizes, MESSAGES_PER_REPLY } from "./limits.ts";
 import { LogBudgets } from "./log-budgets.ts";
 import type { ReplicationMessage, SequencedOp } from "./messages.ts";
 import { OwnLog } from "./own-log.ts";
 import { ReplyRateLimiter } from "./reply-rate-limiter.ts";
 import type { ScopeLog } from "./scope-log.ts";
+import { SentReply } from "./sent-reply.ts";
 import { SnapshotServer } from "./snapshot-server.ts";
 
 /** Connects replication to the scope's tables and to the network. All methods are called synchronously, within the step. */
@@ -38,8 +40,15 @@ interface ReplicationCounts {
   snapshots: number;
   digestMismatches: number;
   heldDropped: number;
-  /** Requests ignored because their sender had reached its rate limit. */
+  /** Requests ignored because their sender had reached its rate limit, or the reply was still on its way. */
   questionsIgnored: number;
+}
+
+/** The latest operations sent to a peer to fill a gap. */
+interface SentRepair {
+  readonly reply: SentReply;
+  readonly upTo: number;
+  readonly bytes: number;
 }
 
 /**
@@ -63,6 +72,8 @@ export class Replication<Op> implements ScopeLog<Op> {
   readonly #operationsPerMessage: number;
   readonly #feeds = new Map<NodeId, Feed<Op>>();
   readonly #snapshots: SnapshotServer<Op>;
+  readonly #fetcher: Fetcher;
+  readonly #repairs = new Map<NodeId, SentRepair>();
   readonly #replyLimiter = new ReplyRateLimiter();
   /** Operations written but not yet broadcast. */
   #unsent: Op[] = [];
@@ -72,6 +83,7 @@ export class Replication<Op> implements ScopeLog<Op> {
     scope: string,
     self: NodeId,
     port: ReplicationPort<Op>,
+    fetcher: Fetcher,
     sizes: LogSizes = LOG_SIZES,
     budgets = new LogBudgets(),
   ) {
@@ -79,7 +91,8 @@ export class Replication<Op> implements ScopeLog<Op> {
     this.scope = scope;
     this.#self = self;
     this.#port = port;
-    this.#snapshots = new SnapshotServer(scope, port, sizes.operationsPerMessage);
+    this.#fetcher = fetcher;
+    this.#snapshots = new SnapshotServer(scope, port, sizes.operationsPerMessage, fetcher.roundTripMs);
     this.#log = new OwnLog(sizes.tailOperations, budgets.tails);
     this.#operationsPerMessage = sizes.operationsPerMessage;
   }
@@ -126,8 +139,14 @@ export class Replication<Op> implements ScopeLog<Op> {
   peerDown(owner: NodeId): void {
     this.#feeds.get(owner)?.close();
     this.#feeds.delete(owner);
-    this.#snapshots.drop(owner);
     this.#replyLimiter.drop(owner);
+    this.forgetReplies(owner);
+  }
+
+  /** Forgets what was sent to a peer that has discarded it, so that its next request is not taken for a duplicate. */
+  forgetReplies(peer: NodeId): void {
+    this.#snapshots.drop(peer);
+    this.#repairs.delete(peer);
   }
 
   beat(owner: NodeId, position: number, digest: number, nowMs: number): void {
@@ -146,7 +165,7 @@ export class Replication<Op> implements ScopeLog<Op> {
         feed.chunk(message, nowMs);
         break;
       case "need":
-        if (this.#mayAnswer(from, nowMs)) this.#answer(from, message.after, message.snapshot, nowMs);
+        this.#answerWithinLimit(from, message.after, message.snapshot, nowMs);
         return;
       case "snapshotMore":
         this.#continueSnapshot(from, message.id, message.next, nowMs);
@@ -158,7 +177,6 @@ export class Replication<Op> implements ScopeLog<Op> {
   }
 
   tick(nowMs: number): void {
-    for (const feed of this.#feeds.values()) feed.tick(nowMs);
     this.#snapshots.tick(nowMs);
   }
 
@@ -176,13 +194,14 @@ export class Replication<Op> implements ScopeLog<Op> {
       requestMoreChunks: (id, next) =>
         this.#port.send(owner, { kind: "snapshotMore", scope: this.scope, id, next }),
       digest: () => this.#port.digestOf(owner),
+      sizeOf: (operation) => this.#port.sizeOf(operation),
       memoryOf: (operation) => this.#port.memoryOf(operation),
       deduplicate: (entry) => this.#port.deduplicate(owner, entry),
       count: (what) => {
         this.counts[what] += 1;
       },
     };
-    return new Feed(port, this.#budgets.held);
+    return new Feed(owner, port, this.#fetcher, this.#budgets.held);
   }
 
   #broadcastUnsent(upTo: number): void {
@@ -199,31 +218,44 @@ export class Replication<Op> implements ScopeLog<Op> {
     this.#unsentBytes = 0;
   }
 
-  #mayAnswer(requester: NodeId, nowMs: number): boolean {
-    if (this.#replyLimiter.take(requester, nowMs)) return true;
-    this.counts.questionsIgnored += 1;
-    return false;
+  #answerWithinLimit(to: NodeId, after: number, snapshot: boolean, nowMs: number): void {
+    if (this.#replyLimiter.allows(to, nowMs) && this.#answer(to, after, snapshot, nowMs))
+      this.#replyLimiter.count(to, nowMs);
+    else this.counts.questionsIgnored += 1;
   }
 
-  /** Continues a snapshot. Only retries are rate-limited, because requests for new chunks end when the snapshot does. */
+  /** Continues a snapshot. This needs no rate limit, because requests for new chunks end when the snapshot does. */
   #continueSnapshot(to: NodeId, id: number, next: number, nowMs: number): void {
-    if (!this.#snapshots.isNext(to, id, next) && !this.#mayAnswer(to, nowMs)) return;
-    if (!this.#snapshots.sendMore(to, id, next, nowMs)) this.#answer(to, 0, true, nowMs);
+    if (!this.#snapshots.has(to)) this.#answerWithinLimit(to, 0, true, nowMs);
+    else if (!this.#snapshots.sendMore(to, id, next, nowMs)) this.counts.questionsIgnored += 1;
   }
 
   /**
    * Replies with the missing operations or a snapshot. A peer that has nothing yet always gets a snapshot, even if the whole log
-   * is retained: it is never larger, and it does not replay long-ended entries as new events.
+   * is retained: it is never larger, and it does not replay long-ended entries as new events. Returns false if nothing was sent.
    */
-  #answer(to: NodeId, after: number, snapshot: boolean, nowMs: number): void {
+  #answer(to: NodeId, after: number, snapshot: boolean, nowMs: number): boolean {
     this.flush();
+    if (!snapshot) this.#snapshots.reached(to, after);
     const knowsNothing = after === 0 && this.#log.position > 0;
     const missing = snapshot || knowsNothing ? undefined : this.#log.after(after, this.#operationsPerMessage);
-    if (missing === undefined) {
-      this.#snapshots.begin(to, this.#log.position, nowMs);
-      return;
+    if (missing === undefined) return this.#snapshots.begin(to, this.#log.position, nowMs);
+    const previous = this.#repairs.get(to);
+    if (previous === undefined || after >= previous.upTo) {
+      this.#repairs.set(to, { reply: new SentReply(after, nowMs), ...this.#sendRepair(to, after, missing) });
+      return true;
     }
-    const operations = this.#fitIntoMessage(missing);
+    const { reply, bytes } = previous;
+    if (reply.confirm(after, nowMs) || !reply.takeRepeat(bytes, this.#fetcher.roundTripMs(to), nowMs))
+      return false;
+    this.#repairs.set(to, { reply, ...this.#sendRepair(to, after, missing) });
+    return true;
+  }
+
+  /** Sends one batch of the operations after `after`, starting with `missing`. */
+  #sendRepair(to: NodeId, after: number, missing: readonly Op[]): Omit<SentRepair, "reply"> {
+    const { operations, bytes: firstBytes } = this.#fitIntoMessage(missing);
+    let bytes = firstBytes;
     this.#port.send(to, {
       kind: "operations",
       scope: this.scope,
@@ -234,24 +266,28 @@ export class Replication<Op> implements ScopeLog<Op> {
     let sent = after + operations.length;
     for (let round = 1; round < MESSAGES_PER_REPLY && sent < this.#log.position; round += 1) {
       const more = this.#fitIntoMessage(this.#log.after(sent, this.#operationsPerMessage) ?? []);
-      if (more.length === 0) return;
+      if (more.operations.length === 0) break;
       this.#port.send(to, {
         kind: "operations",
         scope: this.scope,
         first: sent + 1,
         answer: true,
-        operations: more,
+        operations: more.operations,
       });
-      sent += more.length;
+      sent += more.operations.length;
+      bytes += more.bytes;
     }
+    return { upTo: sent, bytes };
   }
 
-  #fitIntoMessage(operations: readonly Op[]): readonly Op[] {
-    let size = 0;
-    for (let index = 0; index < operations.length; index += 1) {
-      size += this.#port.sizeOf(operations[index] as Op);
-      if (size > BYTES_PER_MESSAGE && index > 0) return operations.slice(0, index);
+  #fitIntoMessage(operations: readonly Op[]): { readonly operations: readonly Op[]; readonly bytes: number } {
+    let bytes = 0;
+    for (const [index, operation] of operations.entries()) {
+      const size = this.#port.sizeOf(operation);
+      if (bytes + size > BYTES_PER_MESSAGE && index > 0)
+        return { operations: operations.slice(0, index), bytes };
+      bytes += size;
     }
-    return operations;
+    return { operations, bytes };
   }
 }

@@ -1,5 +1,6 @@
 import type { NodeId } from "../kernel/ids.ts";
-import { REPLIES_PER_RETRY, RETRY_MS } from "./limits.ts";
+import { MIN_RETRY_MS } from "../kernel/retry-delay.ts";
+import { REPLIES_PER_RETRY } from "./limits.ts";
 
 interface Window {
   readonly startMs: number;
@@ -16,19 +17,24 @@ interface Window {
 export class ReplyRateLimiter {
   readonly #windows = new Map<NodeId, Window>();
 
-  /** Counts a reply. Returns false if the peer has reached its limit for now; it will retry. */
-  take(peer: NodeId, nowMs: number): boolean {
-    const window = this.#windows.get(peer);
-    if (window === undefined || nowMs >= window.startMs + RETRY_MS) {
-      this.#windows.set(peer, { startMs: nowMs, answers: 1 });
-      return true;
-    }
-    if (window.answers >= REPLIES_PER_RETRY) return false;
-    window.answers += 1;
-    return true;
+  /** False if the peer has reached its limit for now; it will retry. */
+  allows(peer: NodeId, nowMs: number): boolean {
+    return (this.#currentWindow(peer, nowMs)?.answers ?? 0) < REPLIES_PER_RETRY;
+  }
+
+  count(peer: NodeId, nowMs: number): void {
+    const window = this.#currentWindow(peer, nowMs);
+    if (window === undefined) this.#windows.set(peer, { startMs: nowMs, answers: 1 });
+    else window.answers += 1;
   }
 
   drop(peer: NodeId): void {
     this.#windows.delete(peer);
+  }
+
+  #currentWindow(peer: NodeId, nowMs: number): Window | undefined {
+    const window = this.#windows.get(peer);
+    if (window === undefined || nowMs >= window.startMs + MIN_RETRY_MS) return undefined;
+    return window;
   }
 }

@@ -24,14 +24,14 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/objects": 18_200,
   "src/otel": 300,
   "src/pubsub": 600,
-  "src/replication": 900,
+  "src/replication": 1_300,
   "src/resolve": 200,
   "src/runtime": 5_100,
   "src/socket-io": 2_500,
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 91_400,
+  test: 91_700,
   tools: 19_100,
 };
 

@@ -73,8 +73,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: "src/replication/snapshot-server.ts",
-        find: "starts[index + 1] = end;",
-        replace: "starts[index + 1] = end + 1;",
+        find: "served.nextEntry = start + entries.length;",
+        replace: "served.nextEntry = Math.min(start + entries.length + 1, served.entries.length);",
       },
     ],
     by: ["all nodes agree on the names", "all nodes agree on the groups", "nothing is left half done"],

@@ -78,8 +78,8 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/replication/feed.ts",
-        find: "this.#port.reset(arriving.entries);\n    this.#applyBuffered(nowMs);",
-        replace: "this.#port.reset(arriving.entries);\n    void nowMs;",
+        find: "this.#port.reset(arriving.entries);\n    this.#applyBuffered();",
+        replace: "this.#port.reset(arriving.entries);",
       },
     ],
     by: ["nothing is mended that was not broken"],
@@ -90,8 +90,8 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/replication/reply-rate-limiter.ts",
-        find: "if (window === undefined || nowMs >= window.startMs + RETRY_MS) {",
-        replace: "if (window === undefined || nowMs < window.startMs) {",
+        find: "if (window === undefined || nowMs >= window.startMs + MIN_RETRY_MS) return undefined;",
+        replace: "if (window === undefined || nowMs < window.startMs) return undefined;",
       },
     ],
     by: [

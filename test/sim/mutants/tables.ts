@@ -153,9 +153,9 @@ export const TABLES: readonly Mutant[] = [
     name: "a question to a log is asked once only",
     edits: [
       {
-        file: "src/replication/feed.ts",
-        find: "if (this.#askedAtMs === undefined || nowMs < this.#askedAtMs + RETRY_MS) return;",
-        replace: "if (this.#askedAtMs === undefined || nowMs >= 0) return;",
+        file: "src/replication/fetcher.ts",
+        find: "if (!this.#isOverdue(feed, request, nowMs)) continue;",
+        replace: "if (!this.#isOverdue(feed, request, nowMs) || nowMs >= 0) continue;",
       },
     ],
     by: [...TABLES_DIFFER, "every request is answered", "every node joins"],

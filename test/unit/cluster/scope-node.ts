@@ -6,6 +6,7 @@ import { Value } from "../../../src/kernel/value.ts";
 import { ScopeBudgets } from "../../../src/machine/budgets.ts";
 import { type ClusterMessage, clusterMessages } from "../../../src/machine/protocol.ts";
 import { type ScopeEffect, ScopeMachine } from "../../../src/machine/scope-machine.ts";
+import { Fetcher } from "../../../src/replication/fetcher.ts";
 import type { Clash } from "../../../src/resolve/types.ts";
 
 /** What goes from one node to another here: the messages of a scope as bytes, and what is left of the handshake. */
@@ -30,6 +31,7 @@ const SCOPE = "default";
 /** One scope machine with a stand-in for membership and shell. It believes only those whose handshake was completed. */
 export class ScopeNode {
   readonly scope: ScopeMachine;
+  readonly fetcher = new Fetcher(() => 0);
   readonly unresolved: Unresolved[] = [];
   readonly pids: Pid[] = [];
   /** What this node's own processes have joined, by the rules a reader would expect: group, then pid, then how often. */
@@ -61,6 +63,7 @@ export class ScopeNode {
       },
       limits: { arbiterTimeoutMs: 3_000, resolverMs: 60_000, namesPerNode: 1_000 },
       budgets: new ScopeBudgets(),
+      fetcher: this.fetcher,
       namesHere: () => this.scope.names.table.sizeOf(id),
       emit: (effect) => this.#carryOut(effect),
       wrote: () => {},
@@ -123,6 +126,7 @@ export class ScopeNode {
   }
 
   tick(): void {
+    this.fetcher.tick(this.#port.nowMs());
     this.scope.tick(this.#port.nowMs());
     this.#endStep();
   }

@@ -132,7 +132,11 @@ export class NameCluster implements Disposable {
   run(ms: number, stepMs = TICK_MS): void {
     for (let leftMs = ms; leftMs > 0; leftMs -= stepMs) {
       this.nowMs += Math.min(leftMs, stepMs);
-      for (const node of this.nodes) node.act((nowMs) => node.scope.tick(nowMs));
+      for (const node of this.nodes)
+        node.act((nowMs) => {
+          node.fetcher.tick(nowMs);
+          node.scope.tick(nowMs);
+        });
       for (const from of this.nodes) {
         for (const to of this.nodes) {
           if (this.#isPaused(from, to) || !from.scope.log.follows(to.id)) continue;

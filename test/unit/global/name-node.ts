@@ -11,6 +11,7 @@ import { makePid, type NodeId, type Pid, serialOfPid } from "../../../src/kernel
 import { ScopeBudgets } from "../../../src/machine/budgets.ts";
 import type { ClusterMessage } from "../../../src/machine/protocol.ts";
 import { type ScopeEffect, ScopeMachine } from "../../../src/machine/scope-machine.ts";
+import { Fetcher } from "../../../src/replication/fetcher.ts";
 import type { Clash } from "../../../src/resolve/types.ts";
 import { metaOf } from "./entries.ts";
 
@@ -52,6 +53,7 @@ export class Request {
 /** One scope machine, with a record of its effects. Every action delivers the messages that it causes. */
 export class NameNode {
   readonly scope: ScopeMachine;
+  readonly fetcher = new Fetcher(() => 0);
   readonly budgets: ScopeBudgets;
   readonly alive = new Set<Pid>();
   readonly suspects = new Set<NodeId>();
@@ -99,6 +101,7 @@ export class NameNode {
         ...options,
       },
       budgets: this.budgets,
+      fetcher: this.fetcher,
       namesHere: () => this.table.sizeOf(id),
       emit: (effect) => this.#record(effect),
       wrote: () => {},

@@ -1,84 +1,16 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
+import { makeIncarnation, makeNodeId } from "../../../src/kernel/ids.ts";
 import {
-  LOG_BYTES,
   MAX_CONCURRENT_SNAPSHOTS,
   MESSAGES_PER_REPLY,
   OPERATIONS_PER_MESSAGE,
   REPLIES_PER_RETRY,
   RETAINED_OPERATIONS,
-  RETRY_MS,
   SNAPSHOT_IDLE_MS,
 } from "../../../src/replication/limits.ts";
 import { LogBudgets } from "../../../src/replication/log-budgets.ts";
-import type { ReplicationMessage } from "../../../src/replication/messages.ts";
 import { OwnLog } from "../../../src/replication/own-log.ts";
-import { Replication } from "../../../src/replication/replication.ts";
-
-/** An operation writes one number under one key: the table is what the log amounts to. */
-interface Write {
-  readonly key: string;
-  readonly value: number;
-}
-
-type Message = ReplicationMessage<Write>;
-
-/** Ten writes of such values fill `logBytes`. */
-const LARGE = 1_000_000;
-
-class Site {
-  readonly tables = new Map<NodeId, Map<string, { sequence: number; value: number }>>();
-  readonly sent: [to: NodeId | "all", message: Message][] = [];
-  readonly replication: Replication<Write>;
-
-  readonly budgets = new LogBudgets();
-
-  constructor(readonly id: NodeId) {
-    this.replication = new Replication<Write>(
-      "default",
-      id,
-      {
-        apply: (owner, sequence, { key, value }) => this.table(owner).set(key, { sequence, value }),
-        reset: (owner, entries) => {
-          const all = entries.map(
-            ({ sequence, operation }) => [operation.key, { sequence, value: operation.value }] as const,
-          );
-          this.tables.set(owner, new Map(all));
-        },
-        applySnapshotPart: (owner, entries) => {
-          for (const { sequence, operation } of entries)
-            this.table(owner).set(operation.key, { sequence, value: operation.value });
-        },
-        ownEntries: () =>
-          [...this.table(id)].map(([key, { sequence, value }]) => ({ sequence, operation: { key, value } })),
-        digestOf: (owner) => [...this.table(owner).values()].reduce((sum, { sequence }) => sum + sequence, 0),
-        sizeOf: () => 50,
-        memoryOf: ({ value }) => (value >= LARGE ? Math.floor(LOG_BYTES / 10) : 100),
-        deduplicate: (_owner, entry) => entry,
-        send: (to, message) => this.sent.push([to, message]),
-        broadcast: (message) => this.sent.push(["all", message]),
-        advanced: () => {},
-        unsent: () => {},
-      },
-      undefined,
-      this.budgets,
-    );
-  }
-
-  table(owner: NodeId) {
-    let table = this.tables.get(owner);
-    if (table === undefined) {
-      table = new Map();
-      this.tables.set(owner, table);
-    }
-    return table;
-  }
-
-  write(...values: number[]): void {
-    for (const value of values) this.replication.write({ key: `k${value % 10}`, value });
-    this.replication.flush();
-  }
-}
+import { LARGE, type Message, Site } from "./site.ts";
 
 describe("a replicated log", () => {
   let owner: Site;
@@ -115,8 +47,8 @@ describe("a replicated log", () => {
   }
 
   function same(): void {
-    expect(reader.table(owner.id)).toEqual(owner.table(owner.id));
     expect(reader.replication.positionOf(owner.id)).toBe(owner.replication.positionOf(owner.id));
+    expect(reader.table(owner.id)).toEqual(owner.table(owner.id));
   }
 
   test("a replicated log sends what was written in one step in one message", () => {
@@ -172,7 +104,8 @@ describe("a replicated log", () => {
     beat();
     exchange((message) => message.kind === "need");
     expect(reader.replication.positionOf(owner.id)).toBe(0);
-    reader.replication.tick(1_000);
+    nowMs = 2_000;
+    reader.tick(nowMs);
     exchange();
     same();
   });
@@ -203,19 +136,20 @@ describe("a replicated log", () => {
     owner.replication.flush();
     owner.sent.length = 0;
     beat();
-    let pieces = 0;
-    for (let round = 1; round < 60 && reader.replication.positionOf(owner.id) === 0; round += 1) {
+    const seen = new Set<number>();
+    for (let round = 1; round < 200 && reader.replication.positionOf(owner.id) === 0; round += 1) {
       owner.write(round);
       exchange((message) => {
-        pieces += message.kind === "snapshot" ? 1 : 0;
-        return message.kind === "snapshot" && pieces % 7 === 0;
+        if (message.kind !== "snapshot" || seen.has(message.index)) return false;
+        seen.add(message.index);
+        return message.index % 7 === 6;
       });
       nowMs = round * 1_000;
-      reader.replication.tick(nowMs);
+      reader.tick(nowMs);
     }
     exchange();
     same();
-    expect(pieces).toBeGreaterThan(40);
+    expect(seen.size).toBeGreaterThan(40);
   });
 
   test("a newcomer applies each part of a large snapshot as it comes, and is sent each part once", () => {
@@ -235,10 +169,10 @@ describe("a replicated log", () => {
       const [, told] = owner.sent.shift() ?? [];
       if (told?.kind !== "snapshot") continue;
       // What comes next is under way before the last answer is read.
-      if (!told.last) expect(owner.sent.length + newcomer.sent.length).toBeGreaterThan(0);
+      if (!told.last && told.index > 0) expect(owner.sent.length + newcomer.sent.length).toBeGreaterThan(0);
       expect(newcomer.replication.isSynced(owner.id)).toBe(false);
       newcomer.replication.message(owner.id, told, 0);
-      known.push(newcomer.table(owner.id).size);
+      if (told.index > 0) known.push(newcomer.table(owner.id).size);
     }
     expect(known.length).toBeGreaterThanOrEqual(parts);
     expect(new Set(known).size).toBe(known.length);
@@ -259,7 +193,7 @@ describe("a replicated log", () => {
   test.each([
     ["for what comes after", { kind: "need", scope: "default", after: 1, snapshot: false }],
     ["for a snapshot", { kind: "need", scope: "default", after: 0, snapshot: true }],
-    ["for the same piece of a snapshot", { kind: "snapshotMore", scope: "default", id: 1, next: 3 }],
+    ["for the same piece of a snapshot", { kind: "snapshotMore", scope: "default", id: 1, next: 1 }],
     ["for a snapshot that is not held", { kind: "snapshotMore", scope: "default", id: 99, next: 3 }],
   ] as const)(
     "an asker that asks again and again %s is answered a few times, and later again",
@@ -279,7 +213,7 @@ describe("a replicated log", () => {
       owner.replication.message(other, { kind: "need", scope: "default", after: 1, snapshot: false }, 0);
       expect(owner.sent.length).toBeGreaterThan(0);
       owner.sent.length = 0;
-      owner.replication.message(reader.id, question, RETRY_MS);
+      owner.replication.message(reader.id, question, SNAPSHOT_IDLE_MS);
       expect(owner.sent.length).toBeGreaterThan(0);
     },
   );
@@ -316,7 +250,8 @@ describe("a replicated log", () => {
     };
     for (let index = 0; index < MAX_CONCURRENT_SNAPSHOTS; index += 1) expect(isServed(index)).toBe(true);
     const served = [SNAPSHOT_IDLE_MS - 1, SNAPSHOT_IDLE_MS].map((atMs) => {
-      owner.replication.tick(atMs);
+      nowMs = atMs;
+      owner.tick(atMs);
       return isServed(MAX_CONCURRENT_SNAPSHOTS);
     });
     expect(served).toEqual([false, true]);

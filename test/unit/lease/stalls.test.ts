@@ -37,17 +37,14 @@ test.each([
   }
 });
 
-test("a stream of refused lookups does not delay renewals during a guard period", () => {
-  const world = new Cast();
-  const a = world.node(0);
-  const grant = world.take(a, "x");
-  world.node(1).crash();
-  stall(world, 0.6 * TTL_MS);
-  for (let ms = 0; ms < 1.2 * TTL_MS; ms += 200) {
-    world.lookup(a, "y");
-    world.run(200);
-  }
-  expect(world.holds(a, grant)).toBe(true);
+test("a refused request does not postpone the next renewal", () => {
+  const script = new Script(1);
+  script.advance(TTL_MS / 3 - 100);
+  script.step({ kind: "lookup", command: 1, name: "x", timeoutMs: TTL_MS });
+  const guard = { guard: "g", waitMs: TTL_MS, needsFloor: false, empty: false, upMs: 0, ageMs: 0 };
+  script.reply(0, "read", { kind: "guarded", ...guard });
+  script.advance(101);
+  expect(script.open(0, "renew")).toHaveLength(1);
 });
 
 test("a server that renews during its guard period does not count as available", () => {

@@ -268,7 +268,7 @@ export class FailureDetector {
       const isSuspect = nowMs >= suspectAtMs;
       if (isSuspect && peer.maybeReplaced) {
         dead.push(peer);
-      } else if (nowMs >= deadAtMs && !this.#mayBeQueued(peer, nowMs)) {
+      } else if (nowMs >= deadAtMs && !this.#mayBeDelayed(peer, nowMs)) {
         dead.push(peer);
       } else {
         if (deadAtMs > nowMs) nextMs = Math.min(nextMs, deadAtMs);
@@ -301,9 +301,13 @@ export class FailureDetector {
     return Math.max(atMs + this.#lagMs, this.#disconnects.busFaultEnd(peer));
   }
 
-  #mayBeQueued(peer: Peer, nowMs: number): boolean {
+  /** True if the peer's silence may come from a stalled or full link between servers. */
+  #mayBeDelayed(peer: Peer, nowMs: number): boolean {
     const sinceMs = peer.replyDeadline?.silentFromMs ?? this.#silentSince(peer);
-    return peer.evidence === undefined && this.#paths.mayBeQueued(peer, sinceMs, nowMs);
+    if (peer.evidence !== undefined) return false;
+    const { busGraceMs, heartbeatMs } = this.#times;
+    if (nowMs < sinceMs + heartbeatMs + busGraceMs && this.#paths.isServerSilent(peer)) return true;
+    return this.#paths.mayBeQueued(peer, sinceMs, nowMs);
   }
 
   /** @returns when to ask the peer again, in case the request is lost */
@@ -317,7 +321,7 @@ export class FailureDetector {
       return peer.askedAtMs + askEveryMs;
     }
     peer.askedAtMs = nowMs;
-    this.#port.pingSuspect(peer);
+    if (nowMs >= (peer.replyDeadline?.askFromMs ?? nowMs)) this.#port.pingSuspect(peer);
     if (this.#paths.isRemote(peer) && peer.evidence === undefined) this.#paths.testForQueue(peer, nowMs);
     return nowMs + askEveryMs;
   }

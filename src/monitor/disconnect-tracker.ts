@@ -64,6 +64,7 @@ export class DisconnectTracker {
 
   heard(peer: Peer): void {
     peer.failedProbes = 0;
+    peer.excusedUntilMs = Number.NEGATIVE_INFINITY;
     if (peer.evidence !== undefined || peer.maybeReplaced) this.#clear(peer);
   }
 
@@ -101,8 +102,7 @@ export class DisconnectTracker {
   answered(witness: Peer, pingedAtMs: number, nowMs: number): void {
     for (const peer of this.#tracked) {
       const { evidence } = peer;
-      if (evidence === undefined || evidence.sinceMs > pingedAtMs || peer.serverId !== witness.serverId)
-        continue;
+      if (evidence === undefined || evidence.sinceMs > pingedAtMs || peer.server !== witness.server) continue;
       if (this.#isPathInDoubt(peer)) evidence.witness = { peer: witness, repliedAtMs: nowMs };
     }
   }
@@ -136,10 +136,10 @@ export class DisconnectTracker {
 
   /** Returns the time until which the peer must not be declared down, because the bus seems to be at fault. */
   busFaultEnd(peer: Peer): number {
-    const { evidence } = peer;
-    return evidence !== undefined && this.#paths.isRemote(peer) && !evidence.hasAdvisory
-      ? this.#graceEnd(peer, evidence)
-      : Number.NEGATIVE_INFINITY;
+    const { evidence, excusedUntilMs, roundTripMs } = peer;
+    if (evidence === undefined || !this.#paths.isRemote(peer) || evidence.hasAdvisory) return excusedUntilMs;
+    // If the path returns at the last moment, the next heartbeat must still count.
+    return this.#graceEnd(peer, evidence) + 2 * this.#times.heartbeatMs + roundTripMs;
   }
 
   probeDue(nowMs: number): void {
@@ -150,6 +150,7 @@ export class DisconnectTracker {
       if (evidence !== undefined && nowMs > lastNewsMs(evidence) + PROBES_UNTIL_CLEARED * everyMs) {
         // Probes are being delivered again, so the peer has reconnected but not been heard yet. Only the silence timeout applies
         // now.
+        peer.excusedUntilMs = this.busFaultEnd(peer);
         this.#clear(peer);
         continue;
       }
@@ -166,6 +167,7 @@ export class DisconnectTracker {
     for (const peer of this.#tracked) {
       const { evidence } = peer;
       if (evidence === undefined || nowMs < this.#graceEnd(peer, evidence)) continue;
+      if (!evidence.graceExpired && this.#isPathInDoubt(peer)) this.#port.probe(peer);
       evidence.graceExpired = true;
       if (this.#isDownConfirmed(peer, evidence, nowMs)) gone.push(peer);
     }
@@ -174,7 +176,10 @@ export class DisconnectTracker {
   }
 
   #isDownConfirmed(peer: Peer, evidence: DisconnectEvidence, nowMs: number): boolean {
-    const oldestMs = nowMs - 2 * this.#probeEvery(peer) - PROBE_SLACK_MS;
+    // Probes are rare while the path is in doubt, so only one from after the grace period is fresh enough.
+    const oldestMs = this.#isPathInDoubt(peer)
+      ? this.#graceEnd(peer, evidence)
+      : nowMs - 2 * this.#probeEvery(peer) - PROBE_SLACK_MS;
     const freshFromMs = Math.max(oldestMs, this.#freshFromMs, evidence.witness?.repliedAtMs ?? oldestMs);
     return nowMs >= this.#graceEnd(peer, evidence) && evidence.probeFailedAtMs >= freshFromMs;
   }
@@ -205,7 +210,8 @@ export class DisconnectTracker {
   #recordDisconnect(peer: Peer, advised: boolean, isResponsible: boolean, nowMs: number): void {
     const evidence: DisconnectEvidence = {
       sinceMs: nowMs,
-      probeFailedAtMs: nowMs,
+      // An advisory may be about a connection that the peer has already replaced, so a probe must confirm it.
+      probeFailedAtMs: advised ? Number.NEGATIVE_INFINITY : nowMs,
       probeReplyMs: advised ? 0 : Math.min(nowMs - peer.probedAtMs, MAX_ROUND_TRIP_MS),
       witness: undefined,
       hasAdvisory: advised,
@@ -234,7 +240,7 @@ export class DisconnectTracker {
         this.#counts.busFaults += 1;
       // All disconnected peers of a server share a ping, if it was sent after their evidence.
       const sinceMs = Math.max(evidence.sinceMs, nowMs - this.#probeEvery(peer) / 2);
-      const witness = this.#paths.test(peer.serverId, sinceMs, nowMs);
+      const witness = this.#paths.test(peer.server, sinceMs, nowMs);
       if (witness !== undefined) this.#port.probe(witness);
     } else if (evidence?.witness !== undefined) {
       // If the path breaks again, the witness gets "no responders" first.
@@ -252,6 +258,6 @@ export class DisconnectTracker {
 }
 
 /** Returns from when the next "no responders" is overdue. The reply of a witness restarts the frequent probes. */
-function lastNewsMs({ probeFailedAtMs, probeReplyMs, witness }: DisconnectEvidence): number {
-  return Math.max(probeFailedAtMs, witness?.repliedAtMs ?? probeFailedAtMs) + probeReplyMs;
+function lastNewsMs({ probeFailedAtMs, probeReplyMs, sinceMs, witness }: DisconnectEvidence): number {
+  return Math.max(probeFailedAtMs, witness?.repliedAtMs ?? sinceMs) + probeReplyMs;
 }

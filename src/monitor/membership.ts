@@ -278,6 +278,10 @@ export class Membership {
       case "pulse":
         if (peer === undefined) break;
         peer.beatMs = message.beatMs;
+        peer.server = message.server ?? peer.server;
+        // The heartbeats of earlier releases do not name the server, and the peer may have reconnected before this node did.
+        if (message.server === undefined && peer.helloOnConnection !== this.#detector.connection)
+          this.#admission.requestHello(peer, nowMs);
         if (message.queued === true) this.#detector.queueReported(peer, nowMs);
         // A `scopesChanged` message was lost. Request a hello, which also lists the scopes.
         if (message.scopesRevision > peer.scopesRevision) this.#admission.requestHello(peer, nowMs);
@@ -340,7 +344,8 @@ export class Membership {
 
   #pulse(queued: true | undefined): void {
     const { beatMs } = this.#detector;
-    this.#effects.broadcast({ kind: "pulse", beatMs, scopesRevision: this.#scopesRevision, queued });
+    const server = hashText(this.#serverId);
+    this.#effects.broadcast({ kind: "pulse", beatMs, scopesRevision: this.#scopesRevision, queued, server });
   }
 
   /** Sends an early heartbeat, because a peer suspects this node. */
@@ -380,6 +385,8 @@ export class Membership {
 
   #refresh(peer: Peer, hello: Hello, nowMs: number): void {
     peer.serverId = hello.serverId;
+    peer.server = hashText(hello.serverId);
+    peer.helloOnConnection = this.#detector.connection;
     peer.beatMs = hello.beatMs;
     this.#setScopes(peer, hello.scopesRevision, hello.scopes);
     measureRoundTrip(peer, hello, nowMs);

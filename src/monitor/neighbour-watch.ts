@@ -61,12 +61,15 @@ export class NeighbourWatch {
 
   /** Handles another node's report that the peer has been silent for `silentMs`. */
   reported(peer: Peer, silentMs: number, nowMs: number): void {
-    const { heartbeatMs, suspectAfterMs } = this.#times;
+    const { deadAfterMs, heartbeatMs, suspectAfterMs } = this.#times;
     // The peer's refutation can overtake the report. A true report is repeated.
     if (peer.replyDeadline !== undefined || nowMs < peer.heardAtMs + heartbeatMs + peer.roundTripMs) return;
     const believedMs = Math.min(silentMs, suspectAfterMs + heartbeatMs);
+    const silentFromMs = Math.max(peer.heardAtMs, nowMs - believedMs);
     peer.replyDeadline = {
-      silentFromMs: Math.max(peer.heardAtMs, nowMs - believedMs),
+      silentFromMs,
+      // This leaves two attempts, in case only this node has missed the refutation.
+      askFromMs: silentFromMs + deadAfterMs - 2.5 * heartbeatMs - peer.roundTripMs,
       suspectFromMs: nowMs + REFUTE_WAIT_MS + peer.roundTripMs,
     };
   }
@@ -74,7 +77,7 @@ export class NeighbourWatch {
   #ping(peer: Peer, nowMs: number): void {
     // The reply stands for a heartbeat, so the silence counts from one interval before it is due.
     const silentFromMs = Math.max(peer.heardAtMs, nowMs + peer.roundTripMs - this.#times.heartbeatMs);
-    peer.replyDeadline ??= { silentFromMs, suspectFromMs: nowMs };
+    peer.replyDeadline ??= { silentFromMs, suspectFromMs: nowMs, askFromMs: nowMs };
     this.#port.ping(peer);
   }
 }

@@ -1,3 +1,4 @@
+import { hashText } from "../kernel/hash.ts";
 import { type NodeId, nameOfNode } from "../kernel/ids.ts";
 import type { Hello } from "./protocol.ts";
 
@@ -11,6 +12,10 @@ export interface Peer {
   scopesRevision: number;
   /** The peer's bus server at its last hello, or "" if unknown. */
   serverId: string;
+  /** The hash of the id of the peer's bus server, from its last hello or heartbeat. */
+  server: number;
+  /** Number of this node's bus connection on which the peer's last hello arrived. */
+  helloOnConnection: number;
   /** True if the peer checked before starting that no other node with its name was alive. */
   replaces: boolean;
   /** An earlier incarnation that this peer replaced and blocks, but that has been heard since and so is still alive. */
@@ -35,6 +40,8 @@ export interface Peer {
   failedProbes: number;
   /** When a probe of the peer last got "no responders". */
   refusedAtMs: number;
+  /** Silence does not count as down before this time, because the path to the peer's server was broken. */
+  excusedUntilMs: number;
   evidence: DisconnectEvidence | undefined;
   /** True if a new node with the same name claims to have replaced this peer, which has not been heard since. */
   maybeReplaced: boolean;
@@ -51,6 +58,8 @@ export function newPeer(id: NodeId, hello: Hello, version: number, connection: n
     scopes: hello.scopes,
     scopesRevision: hello.scopesRevision,
     serverId: hello.serverId,
+    server: hashText(hello.serverId),
+    helloOnConnection: connection,
     replaces: hello.replaces,
     blockedPredecessor: undefined,
     beatMs: hello.beatMs,
@@ -65,6 +74,7 @@ export function newPeer(id: NodeId, hello: Hello, version: number, connection: n
     askedAtMs: 0,
     failedProbes: 0,
     refusedAtMs: Number.NEGATIVE_INFINITY,
+    excusedUntilMs: Number.NEGATIVE_INFINITY,
     evidence: undefined,
     maybeReplaced: false,
     probedAtMs: 0,
@@ -76,6 +86,8 @@ export interface ReplyDeadline {
   readonly silentFromMs: number;
   /** The peer is not suspected before this time. */
   readonly suspectFromMs: number;
+  /** Until this time, only the node that reported the peer asks it to respond. */
+  readonly askFromMs: number;
 }
 
 /** Evidence that a peer is disconnected. Created by two "no responders" replies or an advisory, and cleared by any frame. */

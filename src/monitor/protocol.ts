@@ -58,8 +58,11 @@ export const membershipMessages = {
    * disconnected. With `silentMs`, a broadcast that the peer has not replied to pings for that long.
    */
   rumour: [3, { about: nodeId, silent: flag, silentMs: optional(nat) }],
-  /** Sent with each heartbeat. `queued` reports that frames are queued between two bus servers. */
-  pulse: [4, { beatMs: nat, scopesRevision: nat, queued: optional(flag) }],
+  /**
+   * Sent with each heartbeat. `queued` reports that frames are queued between two bus servers. `server` is the hash of the
+   * sender's `serverId`, in case the hello after its reconnect was lost.
+   */
+  pulse: [4, { beatMs: nat, scopesRevision: nat, queued: optional(flag), server: optional(nat) }],
   scopesChanged: [5, { revision: nat, scopes }],
   /** Tells a later node with the same name to close. Echoes its nonce, so that a stale message cannot close a node. */
   duplicate: [6, { echo: nat }],

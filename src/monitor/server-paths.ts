@@ -1,4 +1,5 @@
 import { evictOldest } from "../kernel/evict-oldest.ts";
+import { hashText } from "../kernel/hash.ts";
 import { MAX_QUEUED_SILENCE_MS, MAX_ROUND_TRIP_MS, MAX_SERVER_PATHS, QUEUE_REPORT_BEATS } from "./limits.ts";
 import type { Peer } from "./peer.ts";
 import type { Ring } from "./ring.ts";
@@ -31,8 +32,8 @@ export class ServerPaths {
   readonly #times: DetectionTimes;
   readonly #ring: Ring;
   readonly #port: ServerPathsPort;
-  readonly #paths = new Map<string, Path>();
-  #serverId = "";
+  readonly #paths = new Map<number, Path>();
+  #server = 0;
   /** When this node last found a queue between servers, or another node reported one. */
   #queuedAtMs = Number.NEGATIVE_INFINITY;
   #reportedAtMs = Number.NEGATIVE_INFINITY;
@@ -44,19 +45,19 @@ export class ServerPaths {
   }
 
   connected(serverId: string): void {
-    this.#serverId = serverId;
+    this.#server = hashText(serverId);
     this.#paths.clear();
   }
 
   isRemote(peer: Peer): boolean {
-    return peer.serverId !== this.#serverId;
+    return peer.server !== this.#server;
   }
 
   /** Pings a witness on the server, unless one was pinged after `sinceMs`. Returns that witness. */
-  test(serverId: string, sinceMs: number, nowMs: number): Peer | undefined {
-    const path = this.#pathTo(serverId);
+  test(server: number, sinceMs: number, nowMs: number): Peer | undefined {
+    const path = this.#pathTo(server);
     if (path.pingedAtMs > sinceMs) return undefined;
-    const witness = this.#lastHeard((peer) => peer.serverId === serverId && peer.failedProbes === 0);
+    const witness = this.#lastHeard((peer) => peer.server === server && peer.failedProbes === 0);
     if (witness === undefined) return undefined;
     const { deadAfterMs } = this.#times;
     path.roundTripMs = Math.min(path.roundTripMs, witness.roundTripMs);
@@ -73,10 +74,10 @@ export class ServerPaths {
   /** Tests whether the silence of a suspected peer is caused by a queue. Frames of another server may fill a shared link. */
   testForQueue(suspect: Peer, nowMs: number): void {
     const sinceMs = nowMs - this.#times.heartbeatMs;
-    if (this.#pathTo(suspect.serverId).pingedAtMs > sinceMs) return;
-    this.test(suspect.serverId, sinceMs, nowMs);
+    if (this.#pathTo(suspect.server).pingedAtMs > sinceMs) return;
+    this.test(suspect.server, sinceMs, nowMs);
     const busiest = this.#lastHeard((peer) => this.isRemote(peer));
-    if (busiest !== undefined) this.test(busiest.serverId, sinceMs, nowMs);
+    if (busiest !== undefined) this.test(busiest.server, sinceMs, nowMs);
   }
 
   /**
@@ -84,7 +85,7 @@ export class ServerPaths {
    * @param pingedAtMs undefined from earlier releases, which do not echo the time
    */
   answered(peer: Peer, pingedAtMs: number | undefined): number | undefined {
-    const path = this.#paths.get(peer.serverId);
+    const path = this.#paths.get(peer.server);
     const sentAtMs = pingedAtMs ?? path?.unansweredFromMs;
     if (path?.unansweredFromMs === undefined || sentAtMs === undefined) return sentAtMs;
     path.confirmedMs = Math.max(path.confirmedMs, sentAtMs);
@@ -106,8 +107,15 @@ export class ServerPaths {
     const { deadAfterMs, heartbeatMs, suspectAfterMs } = this.#times;
     if (!this.isRemote(peer) || nowMs >= this.#queuedAtMs + QUEUE_REPORT_BEATS * heartbeatMs) return false;
     if (nowMs >= sinceMs + deadAfterMs + MAX_QUEUED_SILENCE_MS) return false;
-    const provenMs = (this.#paths.get(peer.serverId)?.confirmedMs ?? Number.NEGATIVE_INFINITY) - sinceMs;
+    const provenMs = (this.#paths.get(peer.server)?.confirmedMs ?? Number.NEGATIVE_INFINITY) - sinceMs;
     return provenMs < Math.max(suspectAfterMs, deadAfterMs - 2 * heartbeatMs);
+  }
+
+  /** True if the peer's server has several peers, and all are suspected. The server or the link to it has then probably stalled. */
+  isServerSilent(peer: Peer): boolean {
+    if (!this.isRemote(peer)) return false;
+    const onServer = this.#ring.peers.filter(({ server }) => server === peer.server);
+    return onServer.length > 1 && onServer.every(({ suspect }) => suspect);
   }
 
   /** The threshold leaves time to find the queue, and to report it, between the suspicion of a peer and its timeout. */
@@ -129,8 +137,8 @@ export class ServerPaths {
     return last;
   }
 
-  #pathTo(serverId: string): Path {
-    const known = this.#paths.get(serverId);
+  #pathTo(server: number): Path {
+    const known = this.#paths.get(server);
     if (known !== undefined) return known;
     const never = Number.NEGATIVE_INFINITY;
     const path: Path = {
@@ -139,7 +147,7 @@ export class ServerPaths {
       unansweredFromMs: undefined,
       confirmedMs: never,
     };
-    this.#paths.set(serverId, path);
+    this.#paths.set(server, path);
     evictOldest(this.#paths, MAX_SERVER_PATHS);
     return path;
   }

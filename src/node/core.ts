@@ -24,6 +24,7 @@ import type { Tracer } from "../runtime/tracer.ts";
 import type { Waits } from "../runtime/waits.ts";
 import type { Outbox } from "../wire/outbox.ts";
 import type { Subjects } from "../wire/subjects.ts";
+import type { LostNodes } from "./lost-nodes.ts";
 import type { NodeMemory } from "./memory-limits.ts";
 import type { Limits } from "./options.ts";
 import type { SendFailures } from "./send-failures.ts";
@@ -60,6 +61,7 @@ export interface NodeCore {
   readonly limitErrors: LimitErrorCache;
   readonly failures: Failures;
   readonly resolvers: ResolverTable;
+  readonly lostNodes: LostNodes;
   readonly watchQuota: WatchQuota;
   readonly sendFailures: SendFailures;
   /** @throws BusClosedError if the node has stopped */

@@ -139,6 +139,7 @@ export class Effects {
       inbox.nodeDown(event.node.id);
       this.#options.onDown(event.node.id);
     }
+    core.lostNodes.record(event);
     nodes.emit(undefined, event);
   }
 }

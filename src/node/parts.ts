@@ -41,6 +41,7 @@ import { Subjects } from "../wire/subjects.ts";
 import type { NodeCore } from "./core.ts";
 import { Effects } from "./effects.ts";
 import { EarlyMessages, Inbox } from "./inbox.ts";
+import { LostNodes } from "./lost-nodes.ts";
 import { makeNodeMemory } from "./memory-limits.ts";
 import { Messaging } from "./messaging.ts";
 import { MonitorHandles } from "./monitor-handles.ts";
@@ -216,7 +217,7 @@ function makeCore(
     ...{ machine, pump, outbox, subjects, processes, callbacks, runQueue, waits, limitErrors },
     ...observers,
     memory,
-    failures: new Failures(clock, logger),
+    ...{ failures: new Failures(clock, logger), lostNodes: new LostNodes(clock) },
     drainDeadline: new DrainDeadline(clock, deadlines),
     calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
     requests: new MachineRequests({ clock, waits, machine, pump, queue, limitErrors, registerMs }),

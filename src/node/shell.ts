@@ -23,7 +23,7 @@ import { Subjects } from "../wire/subjects.ts";
 import { readNodeGauges } from "./gauges.ts";
 import { assembleNode, type NodeDependencies, type NodeParts } from "./parts.ts";
 import { ReadThrottle } from "./read-throttle.ts";
-import { SubscriberCheck } from "./subscriber-check.ts";
+import { SubscriberCheck, type Subscribers } from "./subscriber-check.ts";
 import type { NodeClosed } from "./types.ts";
 
 type Phase = "claiming" | "joining" | "running" | "draining" | "stopping" | "stopped";
@@ -230,20 +230,22 @@ export class Shell {
   async #join(wait: WaitOptions): Promise<void> {
     const { core, scopes } = this.parts;
     const { subjects } = core;
+    const endsAtMs = monotonicNow(core.clock) + wait.timeoutMs;
     this.connection.subscribe(Subjects.withAnySender(subjects.node(core.self)));
     await this.connection.confirm?.(
       subjects.all,
       subjects.node(core.self),
       subjects.name(nameOfNode(core.self)),
     );
-    const hasSubscribers = await this.#claimName();
+    const subscribers = await this.#claimName();
     this.checkOpen();
     this.parts.leases?.open();
     this.#phase = "joining";
     this.connection.subscribe(Subjects.withAnySender(subjects.name(nameOfNode(core.self))));
     await scopes.open(DEFAULT_SCOPE, undefined, wait);
     // Waiting for a subscriber that hangs must not make the start time out.
-    const maxWaitMs = wait.timeoutMs / 2;
+    const maxWaitMs = subscribers === "silent" ? 0 : (endsAtMs - monotonicNow(core.clock)) / 2;
+    const hasSubscribers = subscribers === "some";
     const { serverId } = this.connection;
     core.pump.feed({ kind: "start", serverId, replaces: true, hasSubscribers, maxWaitMs });
     if (!this.connection.connected) core.pump.feed({ kind: "busDisconnected" });
@@ -256,7 +258,7 @@ export class Shell {
   }
 
   /** Resolves when the node's name is free, to whether other nodes are subscribed to the cluster. */
-  async #claimName(): Promise<boolean> {
+  async #claimName(): Promise<Subscribers> {
     const { core, deadlines } = this.parts;
     const { clock, settings } = this.#deps;
     const name = nameOfNode(core.self);

@@ -1,37 +1,54 @@
-import { type Pid, serialOfPid } from "../kernel/ids.ts";
+import { nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
-import { keepOldest } from "../resolve/resolvers.ts";
-import type { Resolver } from "../resolve/types.ts";
+import { isKeepOldest } from "../resolve/resolvers.ts";
+import type { Contender, Resolver } from "../resolve/types.ts";
 import type { NodeCore } from "./core.ts";
+import { SAME_OUTAGE_MS } from "./lost-nodes.ts";
 import type { ClusterNode } from "./types.ts";
 
 /**
- * Returns the resolver for one run of a singleton. It is asked while this run is the oldest contender. With `keepOldest`, a node
+ * Resolves the clashes of one run of a singleton. It is asked while this run is the oldest contender. With `keepOldest`, a node
  * with a bad link would win the singleton back after each outage, and end the instance that took over. So that node yields,
  * unless the user has set another resolver.
  */
-export function singletonResolver(core: NodeCore): Resolver {
-  let before = outagesOf(core);
-  let hasWon = false;
-  return (clash) => {
-    const now = outagesOf(core);
-    const hasReconnected = now.reconnects > before.reconnects;
-    const hasLostMajority = 2 * (now.downs - before.downs) > core.machine.nodes().length;
-    // A rejoin shows that only this node was away. After a longer outage, all nodes may have been, so it must happen twice.
-    const wasCutOff =
-      (hasReconnected && now.rejoins > before.rejoins) || (hasWon && (hasReconnected || hasLostMajority));
-    before = now;
-    hasWon = true;
-    const resolver = core.resolvers.get(core.resolvers.defaultScopeRef);
-    if (resolver !== keepOldest || !wasCutOff) return resolver(clash);
-    return keepOldest({ ...clash, contenders: clash.contenders.slice(1) });
-  };
-}
+export class SingletonResolver {
+  readonly #core: NodeCore;
+  #reconnects = 0;
+  #rejoins = 0;
+  #firstIsolatedAtMs: number | undefined;
 
-function outagesOf({ counts, machine }: NodeCore) {
-  const counters = machine.counters();
-  const downs = (counters["membership.downDisconnected"] ?? 0) + (counters["membership.downSilent"] ?? 0);
-  return { downs, reconnects: counts.reconnects, rejoins: machine.rejoins };
+  constructor(core: NodeCore) {
+    this.#core = core;
+  }
+
+  /** Forgets earlier outages. Call it when the run has got the name. */
+  reset(): void {
+    this.#reconnects = this.#core.counts.reconnects;
+    this.#rejoins = this.#core.machine.rejoins;
+  }
+
+  readonly resolve: Resolver = (clash) => {
+    const { resolvers } = this.#core;
+    const resolver = resolvers.get(resolvers.defaultScopeRef);
+    const rivals = clash.contenders.slice(1);
+    const yields = this.#wasCutOff(rivals) && isKeepOldest(resolver);
+    this.reset();
+    return resolver(yields ? { ...clash, contenders: rivals } : clash);
+  };
+
+  #wasCutOff(rivals: readonly Contender[]): boolean {
+    const { counts, machine, lostNodes } = this.#core;
+    const hasReconnected = counts.reconnects > this.#reconnects;
+    const [outage] = rivals.flatMap(({ pid }) => lostNodes.outageOf(nodeOfPid(pid)) ?? []);
+    // The rivals declared this node down, but it did not declare them down. So only this node was away.
+    if (outage === undefined) return hasReconnected && machine.rejoins > this.#rejoins;
+    const peers = machine.nodes().length - 1;
+    // Of two nodes, neither is the majority.
+    if (2 * outage.nodes <= peers + 1 && !(hasReconnected && outage.nodes >= peers)) return false;
+    // Every node loses the majority when the whole bus is down, so this must happen twice.
+    this.#firstIsolatedAtMs ??= outage.atMs;
+    return outage.atMs > this.#firstIsolatedAtMs + SAME_OUTAGE_MS;
+  }
 }
 
 interface Run {

@@ -23,7 +23,7 @@ import type { Process } from "../runtime/types.ts";
 import { type Deferred, deferred } from "../runtime/waits.ts";
 import { checkSpawnOptions } from "./arguments.ts";
 import { type NodeCore, spawnProcess } from "./core.ts";
-import { singletonResolver, watchName } from "./singleton-name.ts";
+import { SingletonResolver, watchName } from "./singleton-name.ts";
 import { SingletonRun } from "./singleton-run.ts";
 import type { Lease } from "./strict/types.ts";
 import type { ClusterNode, Role, Singleton, SingletonOptions, Started } from "./types.ts";
@@ -368,7 +368,9 @@ class Candidate<T> implements Singleton {
       return { lease, lost: lease.signal, release: () => lease.release() };
     }
     checkSameStrictness(this.#node, this.#name, false);
-    await this.#node.names.register(this.#name, process, { ...wait, resolve: singletonResolver(this.#core) });
+    const resolver = new SingletonResolver(this.#core);
+    await this.#node.names.register(this.#name, process, { ...wait, resolve: resolver.resolve });
+    resolver.reset();
     const lost = new AbortController();
     watchName(this.#node, this.#core, { name: this.#name, pid: process.pid, stopping }, lost);
     this.#watchOthers(stopping).catch((error: unknown) => lost.abort(error));

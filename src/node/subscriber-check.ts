@@ -2,6 +2,8 @@ import type { BusConnection } from "../bus/port.ts";
 import { Deadline, type Deadlines } from "../runtime/deadlines.ts";
 import { Subjects } from "../wire/subjects.ts";
 
+export type Subscribers = "none" | "some" | "silent";
+
 /**
  * Finds out whether another node is subscribed to the cluster's broadcasts, while a starting node checks its name. The bus replies
  * to probes in order. So if the later probe of the name gets "no responders" and this one does not, there is a subscriber.
@@ -34,10 +36,11 @@ export class SubscriberCheck {
     this.#isConclusive = true;
   }
 
-  /** Ends the check, and returns whether there is a subscriber. */
-  end(): boolean {
+  /** Ends the check. `silent` means that a subscriber, if there is one, has not sent a frame during the whole check. */
+  end(): Subscribers {
     this.#listenTimer.cancel();
     this.#connection.unsubscribe(this.#pattern);
-    return this.#isConclusive && !this.#foundNone;
+    if (this.#foundNone) return "none";
+    return this.#isConclusive ? "some" : "silent";
   }
 }

@@ -12,6 +12,13 @@ export type ImmediateResolver = (clash: Clash) => Verdict;
  */
 export const keepOldest: ImmediateResolver = keepBy(() => 0);
 
+/** The key under which a wrapper that only observes a resolver keeps that resolver. */
+export const WRAPPED: unique symbol = Symbol("wrapped resolver");
+
+export function isKeepOldest(resolver: object): boolean {
+  return (WRAPPED in resolver ? resolver[WRAPPED] : resolver) === keepOldest;
+}
+
 /**
  * The process that registered last keeps the name; the others exit with reason `nameClash`. This is the default of Erlang's syn
  * library, except that syn orders by wall clock and this resolver by hybrid logical clock.

@@ -2,7 +2,7 @@ import { fraction, type Random, SeededRandom } from "../kernel/random.ts";
 import { launch } from "../node/launch.ts";
 import { type NodeOptions, parseOptions } from "../node/options.ts";
 import type { ClusterNode } from "../node/types.ts";
-import { keepOldest } from "../resolve/resolvers.ts";
+import { keepOldest, WRAPPED } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { flushMicrotasks } from "./guard.ts";
@@ -91,7 +91,8 @@ export class SimulatedCluster {
     this.#incarnations += 1;
     const random = this.random.fork(`incarnation:${name}:${this.#incarnations}`);
     const clock = new ProcessClock(this.clock, this.#turnDurations(random.fork("turns")));
-    const resolve = this.#loggingResolver(name, options.resolve ?? keepOldest);
+    const resolver = options.resolve ?? keepOldest;
+    const resolve = Object.assign(this.#loggingResolver(name, resolver), { [WRAPPED]: resolver });
     const settings = parseOptions({
       logger: this.loggerOf(name),
       cluster: "simulated",

@@ -79,6 +79,7 @@ export class Cluster {
   /** Whether the bus knows of what does not get through, and answers probes of it: else they are lost as well. */
   tellsOfCuts = true;
   loses: (from: SimulatedNode, message: MembershipMessage) => boolean = () => false;
+  rewrites: (message: MembershipMessage) => MembershipMessage = (message) => message;
   /** Added to the delay of a frame. */
   extraDelayMs: (from: SimulatedNode, to: SimulatedNode) => number = () => 0;
   readonly #random: Random;
@@ -262,7 +263,8 @@ export class Cluster {
 
   #receive(from: NodeId, to: SimulatedNode, frame: Frame): void {
     this.feed(to, { kind: "heard", from });
-    if (frame.message !== undefined) this.feed(to, { kind: "message", from, message: frame.message });
+    if (frame.message !== undefined)
+      this.feed(to, { kind: "message", from, message: this.rewrites(frame.message) });
     if (!to.membership.isUp(from)) return;
     if (frame.layer === "taken") to.acknowledgedBy.add(from);
     if (frame.layer !== "handOver") return;

@@ -106,7 +106,13 @@ describe("coming up", () => {
   test("nobody comes up by anything but an echo of a nonce that this node gave out", () => {
     const lone = new Lone();
     lone.hear(peer, hello({ nonce: 5, wantReply: true }));
-    lone.hear(peer, { kind: "pulse", beatMs: 1_000, scopesRevision: 0, queued: undefined });
+    lone.hear(peer, {
+      kind: "pulse",
+      beatMs: 1_000,
+      scopesRevision: 0,
+      queued: undefined,
+      server: undefined,
+    });
     lone.hear(peer, { kind: "scopesChanged", revision: 4, scopes: ["x"] });
     for (const echo of [0, 3, 99, 2 ** 50]) lone.hear(peer, hello({ echo }));
     expect(lone.machine.isUp(peer)).toBe(false);

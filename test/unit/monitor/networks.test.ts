@@ -146,6 +146,39 @@ describe("paths between servers", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
+  test.each([8_300, 8_900, 9_500, 9_900])("a link that breaks or stalls for %i ms downs no node", (ms) => {
+    for (const tellsOfCuts of [true, false]) {
+      const { cluster } = onServers({ hub: 2, leaf: tellsOfCuts ? 1 : 2 });
+      cluster.tellsOfCuts = tellsOfCuts;
+      const endMs = cluster.nowMs + ms;
+      if (tellsOfCuts) cluster.reaches = (from, to) => from.server === to.server || cluster.nowMs >= endMs;
+      else
+        cluster.extraDelayMs = (from, to) =>
+          from.server === to.server ? 0 : Math.max(0, endMs - cluster.nowMs);
+      cluster.run(20_000);
+      expect(cluster.of("down")).toEqual([]);
+    }
+  });
+
+  test.each([true, false])(
+    "a kill is noticed quickly after a restart of the server (new release: %s)",
+    (isNew) => {
+      const { cluster, nodes, node } = onServers({ s1: 2 });
+      const first = node("s1");
+      if (!isNew)
+        cluster.rewrites = (message) =>
+          message.kind === "pulse" ? { ...message, server: undefined } : message;
+      for (const each of nodes) cluster.disconnect(each);
+      for (const each of nodes) {
+        cluster.run(300);
+        cluster.reconnect(each, "restarted");
+      }
+      cluster.run(1_500);
+      cluster.kill(first);
+      expect(timesToDown(cluster, first, 900)).toHaveLength(1);
+    },
+  );
+
   test("a link that breaks in one direction downs no node, although heartbeats arrive", () => {
     const { cluster } = onServers({ a: 3, b: 3 }, 75);
     cluster.reaches = (from, to) => from.server === to.server || from.server === "b";
@@ -176,6 +209,16 @@ describe("paths between servers", () => {
     for (const index of [1, 2, 3]) cluster.kill(node("b", index));
     cluster.run(1_100);
     expect(cluster.disagreements()).toEqual([]);
+  });
+
+  test("an advisory about a replaced connection downs no node, even without a grace period", () => {
+    const cluster = new Cluster();
+    const times = { disconnectGraceMs: 0 };
+    const [observer, moved] = [cluster.start("a", { times }), cluster.start("b", { times })];
+    cluster.run(1_000);
+    cluster.feed(observer, { kind: "advisory", node: moved.id });
+    cluster.run(2_000);
+    expect(cluster.of("down")).toEqual([]);
   });
 
   test("a witness that hangs is replaced by another", () => {
@@ -270,6 +313,14 @@ describe("hangs in a cluster with rare heartbeats", () => {
     cluster.run(1_500);
     expect(nodes[3]?.membership.counts.rumoursSent).toBeGreaterThan(0);
     expect(cluster.of("suspect").map(({ on }) => on)).toEqual([nodes[3]?.id]);
+  });
+
+  test("only the neighbour asks a node that stalls briefly", () => {
+    const { cluster, nodes } = large();
+    for (const node of nodes.slice(3, 4)) cluster.freeze(node);
+    cluster.run(1_200);
+    const asks = cluster.of("send").filter(({ effect }) => effect.message.kind === "rumour");
+    expect(new Set(asks.map(({ on }) => on))).toEqual(new Set([nodes[2]?.id]));
   });
 
   test("a node that hears nobody reports nobody", () => {

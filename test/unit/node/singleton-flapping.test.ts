@@ -43,7 +43,11 @@ test("a node that is cut off from the majority wins its singleton back only once
 
 test("a singleton stays on its node while another node keeps losing its connection", async () => {
   const { disconnect, ended, repeat } = await setUp();
-  await repeat(3, 15_000, disconnect("c"));
+  await repeat(1, 15_000, disconnect("c"));
+  await repeat(1, 2_000, disconnect("c"));
+  await repeat(1, 15_000, disconnect("c"));
+  await repeat(1, 300, disconnect("a", "b", "c"));
+  await repeat(1, 15_000, disconnect("c"));
   expect(ended).toEqual(["c", "c", "c"]);
 });
 

@@ -1,0 +1,30 @@
+import { expect, test } from "vitest";
+import { Shells } from "../../support/shells.ts";
+
+test("a node waits for its only peer, which is stalled, and knows its names", async () => {
+  const shells = new Shells("stalled peer");
+  const first = await shells.start("first");
+  await shells.until(first.names.register("billing", first.spawn()));
+  shells.network.pause("first");
+  const starting = shells.begin("second");
+  await shells.run(2_500);
+  shells.network.resume("first");
+  expect((await shells.until(starting)).names.whereis("billing")).toBeDefined();
+});
+
+test("waiting for a subscriber that never replies does not make the start time out", async () => {
+  const shells = new Shells("hung peer");
+  await shells.start("first");
+  shells.network.partition([["first"]], { blackHole: true });
+  const second = await shells.start("second", { limits: { startMs: 2_000 } });
+  expect(second.nodes()).toHaveLength(1);
+});
+
+test("a node that replaces an unreachable node of its name does not wait for it twice", async () => {
+  const shells = new Shells("half-open");
+  await shells.start("web");
+  shells.network.partition([["web"]], { blackHole: true });
+  const beganMs = shells.clock.now().monotonicMs;
+  await shells.start("web", { bus: shells.network.bus("successor") });
+  expect(Math.round((shells.clock.now().monotonicMs - beganMs) / 100)).toBe(83);
+});

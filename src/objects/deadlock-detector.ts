@@ -89,7 +89,8 @@ export async function findCycle(
   for (const [by, [type, key]] of outgoingCalls ?? []) {
     if (nameOf(by) === nameOf(goal)) return [];
     const rest = await probe(type, key, { by, goal, steps: steps + 1 }).catch(() => undefined);
-    if (rest !== undefined) return rest;
+    // A call that has ended meanwhile shows that the cycle is already broken.
+    if (rest !== undefined && outgoingCalls?.has(by) === true) return rest;
   }
   return undefined;
 }
@@ -100,12 +101,16 @@ export async function continueCycleSearch(
   { by, goal, steps }: CycleSearch,
   probe: CycleProbe,
 ): Promise<readonly CallLink[] | undefined> {
+  const isQueued = (): boolean =>
+    waiting.turns.some(({ chain }) => {
+      const last = chain.at(-1);
+      return last !== undefined && nameOf(last) === nameOf(by);
+    });
+  const wasQueued = isQueued();
   const rest = await findCycle(waiting, goal, steps, probe);
-  const waits = waiting.turns.some(({ chain }) => {
-    const last = chain.at(-1);
-    return last !== undefined && nameOf(last) === nameOf(by);
-  });
-  return rest !== undefined && waits ? [by, ...rest] : rest;
+  if (rest !== undefined && isQueued()) return [by, ...rest];
+  // The call was refused or has started. Without it in the list, a second call of the cycle would be refused.
+  return wasQueued ? undefined : rest;
 }
 
 function nameOf([, , pid, call]: CallLink): string {

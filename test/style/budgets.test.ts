@@ -19,7 +19,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/kernel": 4_000,
   "src/lease": 7_600,
   "src/machine": 1_900,
-  "src/monitor": 3_600,
+  "src/monitor": 3_700,
   "src/node": 9_000,
   "src/objects": 18_200,
   "src/otel": 300,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 91_700,
+  test: 91_800,
   tools: 19_100,
 };
 

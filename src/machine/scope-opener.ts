@@ -1,14 +1,13 @@
 import type { NodeId } from "../kernel/ids.ts";
+import { retryDelayMs } from "../kernel/retry-delay.ts";
 import type { TableMessage } from "./protocol.ts";
-
-/** How long to wait for a reply before resending `scopeAsk`, in milliseconds. */
-const RETRY_MS = 300;
 
 interface ScopeOpenerPort {
   send(to: NodeId, message: TableMessage): void;
   /** True if this node has joined the other nodes that have the scope open. */
   joined(scope: string): boolean;
   joinWaitsFor(scope: string): readonly NodeId[];
+  roundTripMs(node: NodeId): number;
   opened(requests: readonly number[]): void;
 }
 
@@ -16,6 +15,7 @@ interface PendingOpen {
   readonly requests: number[];
   readonly waiting: Set<NodeId>;
   askedAtMs: number;
+  retries: number;
 }
 
 /**
@@ -31,7 +31,12 @@ export class ScopeOpener {
   }
 
   begin(scope: string, request: number, peers: Iterable<NodeId>, nowMs: number): void {
-    const opening: PendingOpen = { requests: [request], waiting: new Set(peers), askedAtMs: nowMs };
+    const opening: PendingOpen = {
+      requests: [request],
+      waiting: new Set(peers),
+      askedAtMs: nowMs,
+      retries: 0,
+    };
     this.#openings.set(scope, opening);
     this.#ask(scope, opening);
   }
@@ -80,7 +85,9 @@ export class ScopeOpener {
 
   tick(nowMs: number): void {
     for (const [scope, opening] of this.#openings) {
-      if (nowMs - opening.askedAtMs < RETRY_MS) continue;
+      const roundTripMs = Math.max(0, ...[...opening.waiting].map((peer) => this.#port.roundTripMs(peer)));
+      if (nowMs - opening.askedAtMs < retryDelayMs(roundTripMs, opening.retries)) continue;
+      opening.retries += 1;
       opening.askedAtMs = nowMs;
       this.#ask(scope, opening);
     }

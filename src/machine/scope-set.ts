@@ -46,6 +46,7 @@ export class ScopeSet {
       send,
       joined: (scope) => port.discovered() && this.isJoined(scope),
       joinWaitsFor: (scope) => this.joinWaitsFor(scope),
+      roundTripMs: (node) => port.node.roundTripMs(node),
       opened: (requests) => requests.forEach(done),
     });
     this.#settleTracker = new SettleTracker({

@@ -31,8 +31,8 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_300,
-  test: 91_800,
-  tools: 19_100,
+  test: 91_900,
+  tools: 19_500,
 };
 
 const root = fileURLToPath(new URL("../../", import.meta.url));

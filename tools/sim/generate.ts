@@ -17,7 +17,7 @@ import {
 } from "./workloads.ts";
 
 /** The others are drawn where plans are about them. */
-type FaultKind = Exclude<Fault["kind"], "narrow" | "successor">;
+type FaultKind = Exclude<Fault["kind"], "narrow" | "successor" | "stall" | "break">;
 
 /** Without these, nothing is lost and nobody is given up: names never clash. */
 export const CALM: readonly FaultKind[] = ["depart", "restart", "clog", "drift", "step"];

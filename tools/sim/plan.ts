@@ -331,8 +331,22 @@ const fault = z.discriminatedUnion("kind", [
   z.object({ kind: z.literal("step"), ...at, node: place, byMs: z.number() }),
   /** The servers are told to carry no more than this in one frame, for good. Felt on the shell tier: machines know no frames. */
   z.object({ kind: z.literal("narrow"), ...at, bytes: z.number().int().min(1_024) }),
+  /** A link between bus servers holds all frames, and loses none. `link` is an index into `network.links`. For shells. */
+  z.object({ kind: z.literal("stall"), ...at, forMs: ms, link: place }),
+  /** A link between bus servers loses all frames, and probes across it get "no responders". For shells. */
+  z.object({ kind: z.literal("break"), ...at, forMs: ms, link: place }),
 ]);
 export type Fault = z.infer<typeof fault>;
+
+const bandwidth = z.number().int().min(1).optional();
+
+/** Bus servers, to which nodes connect in turn, and the links between them. Without a bandwidth there is no limit. */
+const network = z.object({
+  servers: z.number().int().min(1).max(16),
+  links: z.array(z.object({ between: z.tuple([place, place]), delayMs: ms, bytesPerSecond: bandwidth })),
+  /** The bandwidth between each node and its server. */
+  nodeBytesPerSecond: bandwidth,
+});
 
 export const planSchema = z.object({
   format: z.literal(1),
@@ -353,6 +367,8 @@ export const planSchema = z.object({
     .optional(),
   /** How many servers the bus has: nodes are connected to them in turn. By default one. For machines. */
   busServers: z.number().int().min(1).max(16).optional(),
+  /** By default one server, without limits. For shells. */
+  network: network.optional(),
   /** How many messages leave in one frame; by default all that are said to somebody in one turn. For machines. */
   frameMessages: z.number().int().min(1).optional(),
   /** How long every third caller waits for the answer about a name; the others, and by default all, as in production. For machines. */

@@ -10,6 +10,10 @@ const CHANGES: readonly Change<Plan>[] = [
   (plan) => (plan.processes > 1 ? { ...plan, processes: 1 } : undefined),
   (plan) => (plan.processes > 1 ? { ...plan, processes: plan.processes - 1 } : undefined),
   ({ busServers, ...plan }) => (busServers === undefined ? undefined : plan),
+  ({ network, ...plan }) =>
+    network?.nodeBytesPerSecond === undefined
+      ? undefined
+      : { ...plan, network: { servers: network.servers, links: network.links } },
   (plan) => (plan.turnMs[1] > 0 ? { ...plan, turnMs: [0, 0] } : undefined),
   (plan) => (plan.resolverMs[1] > 0 ? { ...plan, resolverMs: [0, 0] } : undefined),
   (plan) => (plan.resolver === "oldest" ? undefined : { ...plan, resolver: "oldest" }),

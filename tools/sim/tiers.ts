@@ -20,6 +20,7 @@ import { SIMPLER_OBJECTS } from "./objects/simpler.ts";
 import { type Fault, type Plan, parsePlan } from "./plan.ts";
 import { type RunResult, runSeed } from "./run.ts";
 import { generateForShells } from "./shell/generate.ts";
+import { generateForNetworks } from "./shell/generate-network.ts";
 import { EXPECTED_SHELL_MARKS } from "./shell/marks.ts";
 import { runShellSeed } from "./shell/run.ts";
 import { SIMPLER } from "./simpler.ts";
@@ -27,7 +28,7 @@ import { generateForMachines } from "./stories.ts";
 import type { Tier } from "./tier.ts";
 
 /** How deep into the product a plan for the cluster goes. */
-export const DEPTHS = ["machine", "shell"] as const;
+export const DEPTHS = ["machine", "shell", "network"] as const;
 export type TierName = (typeof DEPTHS)[number] | "leases" | "objects" | "channels";
 
 interface Tiers extends Readonly<Record<TierName, unknown>> {
@@ -35,6 +36,8 @@ interface Tiers extends Readonly<Record<TierName, unknown>> {
   readonly machine: Tier<Plan>;
   /** Whole nodes, by their public interface. */
   readonly shell: Tier<Plan>;
+  /** Whole nodes on several bus servers, with long or narrow links. */
+  readonly network: Tier<Plan>;
   /** What strict names stand on. */
   readonly leases: Tier<LeasePlan>;
   /** Objects with one owner per key, on whole nodes. */
@@ -63,6 +66,15 @@ export const TIERS: Tiers = {
     generate: generateForShells,
     expectedMarks: EXPECTED_SHELL_MARKS,
     seedsForAllMarks: 1_000,
+  },
+  network: {
+    ...OF_CLUSTER,
+    name: "network",
+    options: ["--tier", "network"],
+    run: runShells,
+    generate: generateForNetworks,
+    expectedMarks: ["a large table is fetched", "a node starts while a peer is reachable"],
+    seedsForAllMarks: 100,
   },
   leases: {
     name: "leases",
@@ -109,6 +121,7 @@ export function onTier<T>(name: TierName, use: <P extends AnyPlan>(tier: Tier<P>
 /** By which of the network's counts a fault is known to have been felt. The others cannot but be felt, where they find anybody. */
 const FELT_AS: Partial<Record<Fault["kind"], string>> = {
   cut: "lostToCut",
+  break: "lostToCut",
   deaf: "lostOneWay",
   clog: "clogged",
   repeat: "repeated",

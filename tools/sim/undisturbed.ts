@@ -4,6 +4,8 @@ import { HICCUP_MS } from "./workloads.ts";
 
 /** Whether nothing in the plan parts nodes, stops them or loses what they say: then names never clash. */
 export function isCalm(plan: Plan): boolean {
+  // The rules for calm plans also expect quick answers.
+  if (plan.network !== undefined) return false;
   const hasNewcomers = plan.faults.some(({ kind }) => kind === "restart");
   return plan.faults.every((fault, index) => {
     // No copy passes the gate.
@@ -24,6 +26,12 @@ export function isCalm(plan: Plan): boolean {
  */
 export function isWhole(plan: Plan): boolean {
   if (isCalm(plan)) return true;
+  // Nodes that start together on distant servers may find only their neighbours at first.
+  if (plan.network !== undefined)
+    return (
+      plan.nodes === 1 &&
+      plan.faults.every((fault, index) => fault.kind === "restart" && isFree(fault.node, index, plan))
+    );
   const others = plan.faults.filter(({ kind }) => kind !== "deaf");
   if (others.some(({ kind }) => kind === "restart" || kind === "depart")) return false;
   const lostMs = plan.faults.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);

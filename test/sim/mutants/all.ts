@@ -8,6 +8,7 @@ import { LEASES } from "./leases.ts";
 import { MONITORS } from "./monitors.ts";
 import type { Mutant } from "./mutant.ts";
 import { NAMES } from "./names.ts";
+import { NETWORKS } from "./networks.ts";
 import { OBJECTS } from "./objects.ts";
 import { REPLICATION } from "./replication.ts";
 import { SHELL } from "./shell.ts";
@@ -42,6 +43,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SHELL,
   ...INTERFACE,
   ...WIRE,
+  ...NETWORKS,
   ...SLIPS,
   ...LEASES,
   ...OBJECTS,

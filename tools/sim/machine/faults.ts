@@ -38,6 +38,8 @@ export class Faults {
         return;
       case "repeat":
       case "narrow":
+      case "stall":
+      case "break":
         return;
       default:
         this.#injectInto(fault);
@@ -47,7 +49,7 @@ export class Faults {
   #injectInto(
     fault: Exclude<
       Fault,
-      { kind: "cut" | "deaf" | "clog" | "busRestart" | "successor" | "repeat" | "narrow" }
+      { kind: "cut" | "deaf" | "clog" | "busRestart" | "successor" | "repeat" | "narrow" | "stall" | "break" }
     >,
   ): void {
     const node = this.#world.at(fault.node);

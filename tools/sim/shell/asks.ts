@@ -53,6 +53,7 @@ const HEALING_MS = 8_000;
 /** Faults by which messages are lost, and how long after them what waited is under way. */
 const LOSING: ReadonlySet<Fault["kind"]> = new Set([
   "cut",
+  "break",
   "deaf",
   "disconnect",
   "busRestart",
@@ -267,16 +268,16 @@ export class Asks {
 
   /** That a call is over before its time is up has to be told, and is told once. */
   #isNewsLost({ asking, atMs }: Ask, overAtMs: number): boolean {
-    const { faults } = this.#record.plan;
+    const { plan, networkMs } = this.#record;
+    const isLostBetween = (fromMs: number, untilMs: number): boolean =>
+      plan.faults.some(
+        (fault) =>
+          LOSING.has(fault.kind) && fault.atMs <= untilMs + networkMs && endOf(fault) >= fromMs - networkMs,
+      );
     // Those who have just met again know nothing of each other's clocks before a heartbeat has come.
     if (asking.by === "time" && overAtMs >= atMs + asking.withinMs)
-      return faults.some(
-        (fault) => LOSING.has(fault.kind) && fault.atMs <= overAtMs && endOf(fault) >= atMs - HEARTBEAT_MS,
-      );
-    return faults.some(
-      (fault) =>
-        LOSING.has(fault.kind) && fault.atMs <= overAtMs + NEWS_MS && endOf(fault) >= overAtMs - NEWS_MS,
-    );
+      return isLostBetween(atMs - HEARTBEAT_MS, overAtMs);
+    return isLostBetween(overAtMs - NEWS_MS, overAtMs + NEWS_MS);
   }
 
   /** How late it may seem to its callee that a call was given up. */

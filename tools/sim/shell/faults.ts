@@ -1,6 +1,7 @@
 import { fraction } from "../../../src/kernel/random.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { wordsOfFault } from "../machine/trace-lines.ts";
+import { isSurvivable } from "../network.ts";
 import type { Fault } from "../plan.ts";
 import type { Programs } from "./programs.ts";
 import { nameOfPlace, type RunRecord } from "./record.ts";
@@ -45,11 +46,21 @@ export class Faults {
       case "busRestart":
         this.#restartBus(fault);
         return;
+      case "stall":
+      case "break": {
+        const link = record.links[fault.link];
+        if (link === undefined) return;
+        record.disturbLink(fault.forMs, isSurvivable(fault, record.plan));
+        this.#endAfter(fault.forMs, link[fault.kind]());
+        return;
+      }
       case "narrow":
         network.maxPayload = Math.min(network.maxPayload, fault.bytes);
         return;
       case "restart":
-        record.disturb([nameOfPlace(fault.node)], record.world.at(nameOfPlace(fault.node)) ? 15_000 : 0);
+        if (record.world.at(nameOfPlace(fault.node)) === undefined)
+          record.disturbByStart(nameOfPlace(fault.node));
+        else record.disturb([nameOfPlace(fault.node)], 15_000);
         this.#programs.start(fault.node);
         return;
       default:

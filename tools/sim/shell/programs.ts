@@ -18,6 +18,7 @@ import { failsAt, type Program } from "./program.ts";
 import { Promises } from "./promises.ts";
 import { nameOfPlace, placeOf, type RunRecord } from "./record.ts";
 import { askAfterStop, FEW } from "./refusals.ts";
+import { checkNotAlone } from "./starts.ts";
 import { isSpoken, Topics } from "./topics.ts";
 import { Views } from "./views.ts";
 
@@ -209,6 +210,7 @@ export class Programs {
     const record = this.#record;
     record.members.set(node.id, member);
     record.observe(member.name, "has joined");
+    checkNotAlone(record, member, node);
     const topics = createPubSub(node);
     const presence = createPresence(topics);
     const views = new Views(
@@ -313,11 +315,13 @@ export class Programs {
       return;
     }
     const { nowMs } = record.world;
-    if (record.wasDisturbed(nowMs - FELT_MS, nowMs, [member.name, peer.name]))
-      record.mark("a living node is given up");
+    const worst = record.worstFault(nowMs - FELT_MS, [member.name, peer.name]);
+    if (worst === "fault") record.mark("a living node is given up");
     else
       record.fail(
-        "nobody who is well is given up",
+        worst === "survivable"
+          ? "a short fault of a link between servers downs no node"
+          : "nobody who is well is given up",
         `${event.node.id} by ${member.name}: ${JSON.stringify(event.reason)}`,
       );
   }

@@ -10,6 +10,8 @@ import { checkNothingLeft, checkRest } from "./rest.ts";
 
 /** How long after the last fault everything has come to rest: a bus grace, a death, and repairs. */
 export const SHELL_REST_MS = 25_000;
+/** How many frames in a row those repairs take, on a slow network. */
+const REST_WAYS = 8;
 /** Until everybody has heard what was said last; and how often it is looked meanwhile what waits for the bus. */
 const LAST_WORDS_MS = 500;
 const LOOKS = 20;
@@ -67,7 +69,8 @@ async function carryOut(record: RunRecord, programs: Programs): Promise<void> {
   for (const fault of plan.faults) world.clock.after(fault.atMs, () => faults.inject(fault));
   await world.runFor(plan.restAtMs);
   faults.endAll();
-  await world.runFor(SHELL_REST_MS);
+  await world.runFor(SHELL_REST_MS + REST_WAYS * record.networkMs);
+  await record.traffic?.checkIdle();
   for (const program of programs.all) programs.topics.tellMissed(program);
   await checkOutbound(record, programs);
   checkRest(record, programs);
@@ -78,7 +81,7 @@ async function carryOut(record: RunRecord, programs: Programs): Promise<void> {
   operations.atRest();
   record.look();
   for (const member of world.present) void programs.stop(member);
-  await world.runFor(STOP_MS);
+  await world.runFor(STOP_MS + record.networkMs);
   checkNothingLeft(record);
   programs.promises.atRest();
   record.look();

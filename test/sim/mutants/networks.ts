@@ -1,0 +1,59 @@
+import type { Mutant } from "./mutant.ts";
+
+/** Bugs that only the rules for slow networks find. */
+export const NETWORKS: readonly Mutant[] = [
+  {
+    name: "a starting node does not wait for a distant subscriber",
+    tier: "network",
+    edits: [{ file: "src/monitor/discovery.ts", find: "      !this.#expectsReply &&\n", replace: "" }],
+    by: ["a start never ends alone while a peer is reachable"],
+    plan: "shell/a-start-far-from-its-peer.json",
+    seeds: 60,
+  },
+  {
+    name: "a broken link between servers counts as a closed connection",
+    tier: "network",
+    edits: [
+      {
+        file: "src/monitor/disconnect-tracker.ts",
+        find: "if (this.#isPathInDoubt(peer)) return sinceMs + Math.max(busGraceMs, disconnectGraceMs);",
+        replace: "",
+      },
+    ],
+    by: ["a short fault of a link between servers downs no node"],
+    plan: "shell/a-link-that-returns-within-the-grace.json",
+    seeds: 100,
+  },
+  {
+    name: "each part of a snapshot is sent three times",
+    tier: "network",
+    edits: [
+      {
+        file: "src/machine/scope-machine.ts",
+        find: 'send: (to, message) => emit({ kind: "send", to, message }),\n        broadcast:',
+        replace: `send: (to, message) => {
+          for (let copies = message.kind === "snapshot" ? 3 : 1; copies > 0; copies -= 1)
+            emit({ kind: "send", to, message });
+        },
+        broadcast:`,
+      },
+    ],
+    by: ["a table crosses a link about once"],
+    plan: "shell/a-table-behind-a-narrow-link.json",
+    seeds: 30,
+  },
+  {
+    name: "idle nodes send a heartbeat with every tick",
+    tier: "network",
+    edits: [
+      {
+        file: "src/monitor/membership.ts",
+        find: "if (nowMs >= this.#beatAtMs) this.#beat(nowMs);",
+        replace: "this.#beat(nowMs);",
+      },
+    ],
+    by: ["an idle cluster goes quiet"],
+    plan: "shell/a-start-far-from-its-peer.json",
+    seeds: 30,
+  },
+];

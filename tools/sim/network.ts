@@ -1,0 +1,61 @@
+import { DEFAULT_TIMES } from "../../src/monitor/settings.ts";
+import type { Fault, Operation, Plan } from "./plan.ts";
+
+/** The properties of a plan's network, from which rules derive their allowances. All are 0 for a plan without one. */
+
+export type LinkFault = Extract<Fault, { kind: "stall" | "break" }>;
+
+/** An upper bound for the size of an operation without a payload, with all its protocol messages. */
+const OPERATION_BYTES = 200;
+
+export function isLinkFault(fault: Fault): fault is LinkFault {
+  return fault.kind === "stall" || fault.kind === "break";
+}
+
+export function serverOfPlace({ network }: Plan, place: number): number {
+  return place % (network?.servers ?? 1);
+}
+
+/** The one-way delay of the longest link. */
+export function linkDelayMs({ network }: Plan): number {
+  return Math.max(0, ...(network?.links ?? []).map(({ delayMs }) => delayMs));
+}
+
+/** The most that the network adds to a frame's way: the longest link, and queues that hold all data of the plan at once. */
+export function networkDelayMs(plan: Plan): number {
+  const { network, operations } = plan;
+  if (network === undefined) return 0;
+  const slowestLink = Math.min(
+    ...network.links.map((link) => link.bytesPerSecond ?? Number.POSITIVE_INFINITY),
+  );
+  const secondsPerByte = 1 / slowestLink + 2 / (network.nodeBytesPerSecond ?? Number.POSITIVE_INFINITY);
+  // Each node that starts fetches the tables.
+  const copies = plan.nodes + plan.faults.filter(({ kind }) => kind === "restart").length;
+  const bytes = operations.reduce((sum, operation) => sum + bytesOf(operation), 0);
+  return linkDelayMs(plan) + 1_000 * copies * bytes * secondsPerByte;
+}
+
+function bytesOf(operation: Operation): number {
+  if (operation.kind === "bulk") return OPERATION_BYTES + operation.bytes;
+  if (operation.kind === "crowd") return OPERATION_BYTES * operation.groups;
+  const times = "times" in operation ? operation.times : 1;
+  return times * (OPERATION_BYTES + (operation.kind === "ask" ? operation.answerBytes : 0));
+}
+
+/** The longest fault of a link that must not take a node down. After it, a heartbeat still has to be sent and to arrive. */
+export function survivableMs(kind: LinkFault["kind"], plan: Plan): number {
+  const { busGraceMs, deadAfterMs, heartbeatMs } = DEFAULT_TIMES;
+  // A stall looks like silence, which may have begun with the heartbeat before it.
+  const limitMs = kind === "break" ? busGraceMs : deadAfterMs - heartbeatMs;
+  return limitMs - heartbeatMs / 2 - linkDelayMs(plan);
+}
+
+/** True if the fault is short enough, and far enough from other faults of links, that it must not take a node down. */
+export function isSurvivable(fault: LinkFault, plan: Plan): boolean {
+  const recoveryMs = DEFAULT_TIMES.suspectAfterMs + 2 * linkDelayMs(plan);
+  const isNear = (other: LinkFault): boolean =>
+    other !== fault &&
+    other.atMs < fault.atMs + fault.forMs + recoveryMs &&
+    fault.atMs < other.atMs + other.forMs + recoveryMs;
+  return fault.forMs <= survivableMs(fault.kind, plan) && !plan.faults.filter(isLinkFault).some(isNear);
+}

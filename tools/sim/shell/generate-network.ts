@@ -1,0 +1,103 @@
+import { SeededRandom } from "../../../src/kernel/random.ts";
+import { Draw } from "../draw.ts";
+import { byTime } from "../generate.ts";
+import { survivableMs } from "../network.ts";
+import type { Fault, Operation, Plan } from "../plan.ts";
+import { generateForShells } from "./generate.ts";
+
+type Network = NonNullable<Plan["network"]>;
+
+const LINK_DELAYS_MS = [2, 40, 150, 500, 1_000] as const;
+/** 4 and 20 Mbit/s, or unlimited. */
+const BANDWIDTHS = [500_000, 2_500_000, undefined] as const;
+/** The time that the first nodes get to meet, before the operations begin. */
+const LEAD_MS = 8_000;
+/** The time after the operations, in which links fail and a node joins. */
+const TAIL_MS = 12_000;
+const ENTRY_BYTES = 5_000;
+/** Larger answers would make the allowance for queues so long that the rules about time could not fail. */
+const MAX_ANSWER_BYTES = 3_000;
+
+/** Draws a plan for whole nodes on several bus servers, with long or narrow links between them. */
+export function generateForNetworks(seed: string): Plan {
+  const { frameBytes: _, ...base } = generateForShells(seed);
+  const random = new SeededRandom(seed).fork("network plan");
+  const draw = (part: string): Draw => new Draw(random.fork(part));
+  const later = <T extends { readonly atMs: number }>(each: T): T => ({ ...each, atMs: each.atMs + LEAD_MS });
+  const plan = { ...base, network: drawNetwork(draw("shape")), restAtMs: LEAD_MS + base.restAtMs + TAIL_MS };
+  // Other faults excuse much, so most plans have none.
+  const others = draw("others").chance(0.3) ? base.faults.filter(({ kind }) => kind !== "narrow") : [];
+  const starts = drawStarts(draw("starts"), plan);
+  return {
+    ...plan,
+    nodes: plan.nodes - starts.length,
+    operations: [...base.operations.map(withSmallAnswer), ...drawTable(draw("table"))]
+      .map(later)
+      .sort(byTime),
+    faults: [
+      ...starts,
+      ...others.map(later),
+      ...drawLinkFaults(draw("link faults"), plan),
+      ...drawNewcomer(draw("newcomer"), plan),
+    ].sort(byTime),
+  };
+}
+
+function drawNetwork(draw: Draw): Network {
+  const servers = draw.pick([1, 2, 2, 2, 3, 3]);
+  const links: Network["links"] = [];
+  for (let right = 1; right < servers; right += 1) {
+    for (let left = 0; left < right; left += 1) {
+      const [delayMs, bytesPerSecond] = [draw.pick(LINK_DELAYS_MS), draw.pick(BANDWIDTHS)];
+      links.push({ between: [left, right], delayMs, ...(bytesPerSecond && { bytesPerSecond }) });
+    }
+  }
+  const nodeBytesPerSecond = servers === 1 || draw.chance(0.3) ? draw.pick(BANDWIDTHS) : undefined;
+  return { servers, links, ...(nodeBytesPerSecond && { nodeBytesPerSecond }) };
+}
+
+/** In half of the plans, the first node runs before the others start. */
+function drawStarts(draw: Draw, { nodes }: Plan): Fault[] {
+  if (draw.chance(0.5)) return [];
+  return Array.from({ length: nodes - 1 }, (_, index) => ({
+    kind: "restart",
+    atMs: draw.between(1_000, 2_000),
+    node: index + 1,
+  }));
+}
+
+/** Fills the first node's table, so that fetching it takes a while. */
+function drawTable(draw: Draw): Operation[] {
+  return Array.from({ length: draw.pick([0, 20, 100]) }, (_, index) => ({
+    kind: "bulk",
+    atMs: 10 * index,
+    node: 0,
+    process: 0,
+    as: "member",
+    of: `table ${index}`,
+    bytes: ENTRY_BYTES,
+  }));
+}
+
+function drawLinkFaults(draw: Draw, plan: Plan & { readonly network: Network }): Fault[] {
+  const { links } = plan.network;
+  return Array.from({ length: links.length === 0 ? 0 : draw.pick([0, 1, 1, 2]) }, () => {
+    const kind = draw.pick(["stall", "break"] as const);
+    const longestMs = Math.floor(survivableMs(kind, plan));
+    const forMs = draw.pick([draw.between(10, 1_000), draw.between(1_000, longestMs), longestMs, TAIL_MS]);
+    const atMs = draw.between(LEAD_MS, plan.restAtMs - forMs);
+    return { kind, atMs, forMs, link: draw.between(0, links.length - 1) };
+  });
+}
+
+/** A node joins when the tables are full. */
+function drawNewcomer(draw: Draw, { nodes, restAtMs }: Plan): Fault[] {
+  const atMs = draw.between(LEAD_MS + 1_000, restAtMs);
+  // The places before these are for the newcomers of other faults.
+  return [{ kind: "restart", atMs, node: nodes + draw.between(3, 5) }];
+}
+
+function withSmallAnswer(operation: Operation): Operation {
+  if (operation.kind !== "ask") return operation;
+  return { ...operation, answerBytes: Math.min(operation.answerBytes, MAX_ANSWER_BYTES) };
+}

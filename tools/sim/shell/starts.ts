@@ -1,0 +1,22 @@
+import type { ClusterNode } from "../../../src/node/types.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
+import type { RunRecord } from "./record.ts";
+
+/** How long after a fault the peer may still be reconnecting, or reading what was held up. */
+const RECOVERY_MS = 1_000;
+
+/** A node that has just joined must know another node, if one is running that it could reach. */
+export function checkNotAlone(record: RunRecord, member: NodeInstance, node: ClusterNode): void {
+  const { plan, world } = record;
+  if (plan.network === undefined) return;
+  const reachable = world.present.find(
+    (peer) =>
+      peer !== member &&
+      peer.state === "running" &&
+      record.worstFault(member.startedAtMs - RECOVERY_MS, [member.name, peer.name]) === undefined,
+  );
+  if (reachable === undefined) return;
+  record.mark("a node starts while a peer is reachable");
+  if (node.nodes().every(({ id }) => id === node.id))
+    record.fail("a start never ends alone while a peer is reachable", `${node.id} missed ${reachable.name}`);
+}

@@ -1,0 +1,88 @@
+import { clusterMessages } from "../../../src/machine/protocol.ts";
+import type { ObservedFrame } from "../../../src/testing/memory-bus.ts";
+import type { SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
+import { readFrame, readSegments, STATE_FAMILY } from "../../../src/wire/frame.ts";
+import { FELT_MS } from "../times.ts";
+
+/** How long the traffic of the idle cluster is counted. */
+export const IDLE_MS = 5_000;
+
+/** What an idle node may send to one peer in that time: heartbeats, and a few checksums and round-trip measurements. */
+const MAX_IDLE = { frames: 14, bytes: 4_000 } as const;
+
+/** Snapshots may deliver each entry this many times on average, because one retry can cross a reply. */
+const MAX_COPIES = 2;
+/** Repeating a table with fewer entries than this costs too little to matter. */
+const SPARE_ENTRIES = 10;
+
+/** What these rules need of the record of a run. */
+interface TrafficRecord {
+  readonly world: SimulatedCluster;
+  worstFault(fromMs: number, names: readonly string[]): string | undefined;
+  mark(name: string): void;
+  fail(invariant: string, seen: string): void;
+}
+
+interface Fetched {
+  readonly distinct: Set<number>;
+  entries: number;
+}
+
+/** The rules about how much nodes send to each other. */
+export class Traffic {
+  readonly #record: TrafficRecord;
+  /** The entries that arrived in snapshots, by sender, receiver and scope. */
+  readonly #fetched = new Map<string, Fetched>();
+  /** The traffic by sender and receiver. Undefined until the cluster is idle. */
+  #idle: Map<string, { frames: number; bytes: number }> | undefined;
+
+  constructor(record: TrafficRecord) {
+    this.#record = record;
+  }
+
+  frame(observed: ObservedFrame): void {
+    if (observed.isLost) return;
+    this.#countSnapshots(observed);
+    if (this.#idle === undefined) return;
+    const pair = `${observed.from} to ${observed.to}`;
+    const { frames, bytes } = this.#idle.get(pair) ?? { frames: 0, bytes: 0 };
+    this.#idle.set(pair, { frames: frames + 1, bytes: bytes + observed.data.length });
+  }
+
+  /** Runs the cluster, which has come to rest, for `IDLE_MS`. */
+  async checkIdle(): Promise<void> {
+    this.#idle = new Map();
+    await this.#record.world.runFor(IDLE_MS);
+    for (const [pair, { frames, bytes }] of this.#idle) {
+      if (frames > MAX_IDLE.frames || bytes > MAX_IDLE.bytes)
+        this.#record.fail(
+          "an idle cluster goes quiet",
+          `${pair}: ${frames} frames, ${bytes} bytes in ${IDLE_MS} ms`,
+        );
+    }
+    this.#idle = undefined;
+  }
+
+  #countSnapshots({ from, to, data }: ObservedFrame): void {
+    const frame = readFrame(data);
+    if (typeof frame === "string") return;
+    const record = this.#record;
+    const { nowMs } = record.world;
+    for (const { family, content } of readSegments(frame.body) ?? []) {
+      if (family !== STATE_FAMILY) continue;
+      for (const message of clusterMessages.decodeAll(content)) {
+        if (message.kind !== "snapshot" || record.worstFault(nowMs - FELT_MS, [from, to]) !== undefined)
+          continue;
+        const key = `scope ${message.scope} of ${frame.sender}, for ${to} of ${record.world.at(to)?.startedAtMs} ms`;
+        const fetched = this.#fetched.get(key) ?? { distinct: new Set(), entries: 0 };
+        this.#fetched.set(key, fetched);
+        fetched.entries += message.entries.length;
+        for (const { sequence } of message.entries) fetched.distinct.add(sequence);
+        const { distinct, entries } = fetched;
+        if (distinct.size > SPARE_ENTRIES) record.mark("a large table is fetched");
+        if (entries > MAX_COPIES * distinct.size + SPARE_ENTRIES)
+          record.fail("a table crosses a link about once", `${key}: ${entries} entries for ${distinct.size}`);
+      }
+    }
+  }
+}

@@ -1,8 +1,9 @@
 import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import type { NameContext } from "./context.ts";
-import { MAX_WAITING_CLAIMS, RETRY_MS } from "./limits.ts";
+import { type Resendable, takeRetry } from "../monitor/retries.ts";
+import { isOverdue, type NameContext } from "./context.ts";
+import { MAX_WAITING_CLAIMS, MIN_QUEUED_MS } from "./limits.ts";
 import type { ClaimMessage } from "./messages.ts";
 import { type EntryRef, pidOf, sameRegistration } from "./name-entry.ts";
 import type { Superseded } from "./name-ops.ts";
@@ -18,6 +19,13 @@ export interface Claim {
   readonly seen: readonly EntryRef[];
 }
 
+interface PendingConfirm extends Resendable {
+  readonly owner: NodeId;
+  readonly id: number;
+  readonly claim: number;
+  readonly sinceMs: number;
+}
+
 /** The claims for one name. Exists only while a claim is granted or waiting. */
 interface ClaimQueue {
   granted: Claim | undefined;
@@ -28,15 +36,7 @@ interface ClaimQueue {
   /** When a claim last arrived. Waiting claimers resend their claims periodically. */
   lastClaimAtMs: number;
   /** Pending `confirm` request to the node whose registration or grant blocks the queue. */
-  pendingConfirm:
-    | {
-        readonly owner: NodeId;
-        readonly id: number;
-        readonly claim: number;
-        atMs: number;
-        readonly sinceMs: number;
-      }
-    | undefined;
+  pendingConfirm: PendingConfirm | undefined;
   /**
    * The queue waits until this log is applied up to this position. By then the blocking registration is gone, as its owner
    * reported, or the registration to be taken over is known here.
@@ -97,7 +97,9 @@ export class Arbiter {
     // If the node we are waiting for is unresponsive, send no "queued" reply, so the claimer times out and tries the next
     // arbiter.
     const waiting = queue.pendingConfirm ?? queue.awaitedLog;
-    const blocked = waiting !== undefined && nowMs - waiting.sinceMs > 2 * RETRY_MS;
+    const blocked =
+      waiting !== undefined &&
+      isOverdue(this.#context, waiting.owner, nowMs - waiting.sinceMs, MIN_QUEUED_MS);
     if (!blocked && queue.claims.some((waiting) => sameClaim(waiting, claim))) {
       this.#context.send(claim.from, { kind: "queued", scope: this.#context.log.scope, claim: claim.claim });
     }
@@ -179,17 +181,16 @@ export class Arbiter {
       const pending = queue.pendingConfirm;
       if (pending === undefined) {
         this.#verifyOldGrant(name, queue, nowMs);
-      } else if (pending.claim === 0 && nowMs - pending.sinceMs >= this.#context.limits.arbiterTimeoutMs) {
+      } else if (pending.claim === 0 && isOverdue(this.#context, pending.owner, nowMs - pending.sinceMs)) {
         // The holder's node is unresponsive. Its registration is valid until it is declared down, so refuse instead of waiting.
         queue.pendingConfirm = undefined;
         this.#refuseAll(queue, name);
         this.#processQueue(name, queue, nowMs);
-      } else if (nowMs - pending.atMs >= RETRY_MS) {
-        pending.atMs = nowMs;
+      } else if (takeRetry(this.#context.node, pending.owner, pending, nowMs)) {
         this.#sendConfirm(name, pending);
       }
       if (nowMs - queue.lastClaimAtMs >= this.#context.limits.arbiterTimeoutMs)
-        this.#dropStaleClaims(name, queue);
+        this.#dropStaleClaims(name, queue, nowMs);
     }
   }
 
@@ -202,16 +203,18 @@ export class Arbiter {
    * Drops waiting claims that are no longer resent, because their release was lost. They may be waiting for a log that never
    * arrives, from a node that this one never meets.
    */
-  #dropStaleClaims(name: string, queue: ClaimQueue): void {
+  #dropStaleClaims(name: string, queue: ClaimQueue, nowMs: number): void {
     const { self } = this.#context.node;
-    this.#remove(queue, ({ from, claim }) => from !== self || !this.#isOpen(claim));
+    this.#remove(queue, ({ from, claim }) =>
+      from === self ? !this.#isOpen(claim) : isOverdue(this.#context, from, nowMs - queue.lastClaimAtMs),
+    );
     this.#deleteIfEmpty(name, queue);
   }
 
   /** Asks the claimer whether an old grant is still in use. If its release was lost, the grant could otherwise stay for ever. */
   #verifyOldGrant(name: string, queue: ClaimQueue, nowMs: number): void {
     const { granted, grantedAtMs } = queue;
-    if (granted === undefined || nowMs - grantedAtMs < this.#context.limits.arbiterTimeoutMs) return;
+    if (granted === undefined || !isOverdue(this.#context, granted.from, nowMs - grantedAtMs)) return;
     this.#requestConfirm(name, queue, granted.from, 0, granted.claim, nowMs);
     this.#deleteIfEmpty(name, queue);
   }
@@ -301,12 +304,12 @@ export class Arbiter {
     const pending = queue.pendingConfirm;
     if (pending !== undefined && pending.owner === owner && pending.id === id && pending.claim === claim)
       return;
-    queue.pendingConfirm = { owner, id, claim, atMs: nowMs, sinceMs: nowMs };
+    queue.pendingConfirm = { owner, id, claim, sentAtMs: nowMs, retries: 0, sinceMs: nowMs };
     // A fresh grant needs no confirmation, since its registration is on the way. `tick` asks only if that takes long.
     if (claim === 0) this.#sendConfirm(name, queue.pendingConfirm);
   }
 
-  #sendConfirm(name: string, pending: { owner: NodeId; id: number; claim: number }): void {
+  #sendConfirm(name: string, pending: PendingConfirm): void {
     this.#context.send(pending.owner, {
       kind: "confirm",
       scope: this.#context.log.scope,

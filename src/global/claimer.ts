@@ -1,10 +1,12 @@
 import { evictOldest } from "../kernel/evict-oldest.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
+import { retryDelayMs } from "../kernel/retry-delay.ts";
+import { type Resendable, recordRetry, resendDelayMs } from "../monitor/retries.ts";
 import type { Arbiter } from "./arbiter.ts";
 import type { ArbiterMembership } from "./arbiter-membership.ts";
-import { hasTimedOutOn, type NameContext } from "./context.ts";
-import { MAX_UNKNOWN_HOLDERS, RETRY_MS } from "./limits.ts";
+import { hasTimedOutOn, isOverdue, type NameContext } from "./context.ts";
+import { CLAIMS_PER_TIMEOUT, MAX_UNKNOWN_HOLDERS } from "./limits.ts";
 import type { ClaimMessage } from "./messages.ts";
 import { type EntryRef, pidOf } from "./name-entry.ts";
 import type { Superseded } from "./name-ops.ts";
@@ -16,7 +18,7 @@ export type ClaimResult =
   | { readonly kind: "refused"; readonly holder: Pid | undefined };
 
 /** A claim that has not yet been granted or refused. */
-export interface OpenClaim<T> {
+export interface OpenClaim<T> extends Resendable {
   readonly subject: T;
   /** The claim's number on the wire. Each restart gets a new number, so that a late grant for an earlier attempt is ignored. */
   claim: number;
@@ -33,14 +35,14 @@ export interface OpenClaim<T> {
   current: readonly Superseded[];
   /** Arbiters that did not answer in time. */
   skipped: ReadonlySet<NodeId>;
-  sentAtMs: number;
   /** When the current arbiter last replied about this claim. */
   lastReplyAtMs: number;
 }
 
 /** A name's new holder, as reported by its previous holder, on a node that this node has not met yet. */
 interface UnknownHolder extends EntryRef {
-  readonly untilMs: number;
+  readonly reportedBy: NodeId;
+  readonly sinceMs: number;
 }
 
 const NO_NODES: ReadonlySet<NodeId> = new Set();
@@ -112,6 +114,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
       current: NO_SUPERSEDED,
       skipped: this.#timedOutSince(subject.sinceMs),
       sentAtMs: nowMs,
+      retries: 0,
       lastReplyAtMs: nowMs,
     };
     this.#open.set(open.claim, open);
@@ -131,9 +134,9 @@ export class Claimer<T extends { readonly sinceMs: number }> {
    * 1. A partition heals. Each side has a holder; one loses, and its log names the winner. 2. Another node on the loser's side
    * has not met the winner yet. It would see the name as free, and cause a second clash.
    */
-  noteUnknownHolder(name: string, holder: EntryRef, nowMs: number): void {
+  noteUnknownHolder(name: string, holder: EntryRef, reportedBy: NodeId, nowMs: number): void {
     const { owner, id } = holder;
-    this.#unknownHolders.set(name, { owner, id, untilMs: nowMs + this.#context.limits.arbiterTimeoutMs });
+    this.#unknownHolders.set(name, { owner, id, reportedBy, sinceMs: nowMs });
     evictOldest(this.#unknownHolders, MAX_UNKNOWN_HOLDERS);
   }
 
@@ -184,13 +187,21 @@ export class Claimer<T extends { readonly sinceMs: number }> {
       }
       const arbiter = open.arbiters[open.grantCount];
       if (arbiter === undefined || arbiter === this.#context.node.self) continue;
-      if (nowMs - open.lastReplyAtMs >= this.#context.limits.arbiterTimeoutMs) {
+      if (isOverdue(this.#context, arbiter, nowMs - open.lastReplyAtMs)) {
         this.#skipArbiter(open, arbiter, nowMs);
-      } else if (nowMs - open.sentAtMs >= RETRY_MS) {
-        open.sentAtMs = nowMs;
+      } else if (nowMs - open.sentAtMs >= this.#resendDelayMs(open, arbiter)) {
+        recordRetry(open, nowMs);
         this.#sendClaim(open, arbiter);
       }
     }
+  }
+
+  /** Limits the backoff, because a queued claim and its arbiter each give up if they do not hear from the other. */
+  #resendDelayMs(open: OpenClaim<T>, arbiter: NodeId): number {
+    const { limits, node } = this.#context;
+    const firstMs = retryDelayMs(node.roundTripMs(arbiter), 0);
+    const longestMs = Math.max(firstMs, limits.arbiterTimeoutMs / CLAIMS_PER_TIMEOUT);
+    return Math.min(longestMs, resendDelayMs(node, arbiter, open));
   }
 
   /**
@@ -254,9 +265,10 @@ export class Claimer<T extends { readonly sinceMs: number }> {
 
   #hasUnknownHolder(name: string, nowMs: number): boolean {
     const holder = this.#unknownHolders.size === 0 ? undefined : this.#unknownHolders.get(name);
-    return (
-      holder !== undefined && nowMs < holder.untilMs && this.#context.log.positionOf(holder.owner) < holder.id
-    );
+    if (holder === undefined || this.#context.log.positionOf(holder.owner) >= holder.id) return false;
+    // The round trip to the holder's node is not known before it is met, so that of the reporting node stands in.
+    const peer = this.#context.log.follows(holder.owner) ? holder.owner : holder.reportedBy;
+    return !isOverdue(this.#context, peer, nowMs - holder.sinceMs);
   }
 
   #askNext(open: OpenClaim<T>, nowMs: number): void {
@@ -265,6 +277,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
       this.#complete(open, nowMs);
       return;
     }
+    open.retries = 0;
     open.sentAtMs = nowMs;
     open.lastReplyAtMs = nowMs;
     if (next === this.#context.node.self) this.#askSelf(open, nowMs);

@@ -1,7 +1,8 @@
 import { compareText, type NodeId, type Pid } from "../kernel/ids.ts";
 import type { Value } from "../kernel/value.ts";
+import { type Resendable, takeRetry } from "../monitor/retries.ts";
 import type { NameContext } from "./context.ts";
-import { PROMISE_TIMEOUT_MS, RETRY_MS } from "./limits.ts";
+import { MAX_PROMISE_REQUESTS } from "./limits.ts";
 import type { ClashMessage } from "./messages.ts";
 import { byAge, type EntryRef, type NameEntry, pidOf, sameRegistration, toContender } from "./name-entry.ts";
 import type { SettledClash } from "./name-ops.ts";
@@ -20,7 +21,7 @@ export type ResolverOutcome =
   /** The resolver threw or returned an invalid verdict. The coordinator detects timeouts itself. */
   | { readonly kind: "failed" };
 
-interface Decision {
+interface Decision extends Resendable {
   readonly clash: string;
   readonly name: string;
   /** Sorted by pid. Promises are requested in this order, so competing coordinators cannot deadlock. */
@@ -30,11 +31,11 @@ interface Decision {
   promiseCount: number;
   /** Log positions that the promising nodes have applied. The resolver runs only after this node has applied them too. */
   readonly requiredPositions: LogPosition[];
+  /** When the resolver was called. */
   sinceMs: number;
-  askedAtMs: number;
   verdict: Verdict | undefined;
-  /** In the "waiting" phase, the time of the next attempt. */
-  retryAtMs: number;
+  /** Earlier attempts with the same contenders. Each doubles the waits, so that an attempt eventually outlasts a slow path. */
+  readonly failures: number;
 }
 
 interface LogPosition {
@@ -158,12 +159,11 @@ export class ClashCoordinator {
     for (const decision of [...this.#decisions.values()]) {
       switch (decision.phase) {
         case "waiting":
-          if (nowMs >= decision.retryAtMs)
-            this.#restart(decision, this.#context.table.visible(decision.name), nowMs);
+          if (this.#takeRetry(decision, nowMs))
+            this.#restart(decision, this.#context.table.visible(decision.name), nowMs, decision.failures + 1);
           break;
         case "promising":
-          if (nowMs - decision.sinceMs >= PROMISE_TIMEOUT_MS) this.#retryLater(decision, nowMs);
-          else if (nowMs - decision.askedAtMs >= RETRY_MS) this.#requestNextPromise(decision, nowMs);
+          this.#tickPromising(decision, nowMs);
           break;
         case "resolving":
           if (nowMs - decision.sinceMs < this.#context.limits.resolverMs) break;
@@ -171,13 +171,30 @@ export class ClashCoordinator {
           this.#applyOutcome(decision, { kind: "failed" }, nowMs);
           break;
         case "pinning":
-          if (nowMs - decision.askedAtMs >= RETRY_MS) this.#sendPin(decision, nowMs);
+          if (this.#takeRetry(decision, nowMs)) this.#sendPin(decision);
           break;
       }
     }
   }
 
-  #begin(name: string, visible: readonly NameEntry[], nowMs: number): void {
+  #tickPromising(decision: Decision, nowMs: number): void {
+    const isDue = this.#takeRetry(decision, nowMs);
+    if (decision.retries >= decision.failures + MAX_PROMISE_REQUESTS) this.#retryLater(decision, nowMs);
+    else if (isDue || decision.promiseCount === decision.contenders.length)
+      this.#requestNextPromise(decision, nowMs);
+  }
+
+  /** Paces a decision by its most distant contender, because the resolver also waits for that node's log. */
+  #takeRetry(decision: Decision, nowMs: number): boolean {
+    const { node } = this.#context;
+    let farthest = node.self;
+    for (const { owner } of decision.contenders) {
+      if (owner !== node.self && node.roundTripMs(owner) >= node.roundTripMs(farthest)) farthest = owner;
+    }
+    return takeRetry(node, farthest, decision, nowMs);
+  }
+
+  #begin(name: string, visible: readonly NameEntry[], nowMs: number, failures = 0): void {
     this.#lastClashId += 1;
     const decision: Decision = {
       clash: `${this.#context.node.self}:${this.#lastClashId}`,
@@ -187,18 +204,19 @@ export class ClashCoordinator {
       promiseCount: 0,
       requiredPositions: [],
       sinceMs: nowMs,
-      askedAtMs: nowMs,
+      sentAtMs: nowMs,
+      retries: failures,
       verdict: undefined,
-      retryAtMs: 0,
+      failures,
     };
     this.#decisions.set(name, decision);
     this.#requestNextPromise(decision, nowMs);
   }
 
-  #restart(decision: Decision, visible: readonly NameEntry[], nowMs: number): void {
+  #restart(decision: Decision, visible: readonly NameEntry[], nowMs: number, failures = 0): void {
     this.#end(decision);
     if (visible.length > 1 && visible[0]?.owner === this.#context.node.self)
-      this.#begin(decision.name, visible, nowMs);
+      this.#begin(decision.name, visible, nowMs, failures);
   }
 
   #end(decision: Decision): void {
@@ -214,7 +232,7 @@ export class ClashCoordinator {
     for (const entry of decision.contenders) this.#releasePromise(entry.owner, decision.clash, decision.name);
     decision.phase = "waiting";
     decision.promiseCount = 0;
-    decision.retryAtMs = nowMs + RETRY_MS;
+    restartRetries(decision, nowMs);
   }
 
   #requestNextPromise(decision: Decision, nowMs: number): void {
@@ -223,7 +241,6 @@ export class ClashCoordinator {
       this.#runResolver(decision, nowMs);
       return;
     }
-    decision.askedAtMs = nowMs;
     const { clash, name } = decision;
     this.#context.send(next.owner, {
       kind: "promise",
@@ -256,6 +273,7 @@ export class ClashCoordinator {
     // ahead.
     decision.requiredPositions.push({ owner: from, sequence: message.position }, ...message.known);
     decision.promiseCount += 1;
+    restartRetries(decision, nowMs);
     this.#requestNextPromise(decision, nowMs);
   }
 
@@ -312,8 +330,9 @@ export class ClashCoordinator {
         ? { winner: survivor, meta: outcome.meta, losers: outcome.losers }
         : { winner: survivor, meta: undefined, losers: "exit" };
     decision.phase = "pinning";
+    restartRetries(decision, nowMs);
     if (this.#context.table.visible(name).some((entry) => sameRegistration(entry, survivor)))
-      this.#sendPin(decision, nowMs);
+      this.#sendPin(decision);
     else this.#restart(decision, this.#context.table.visible(name), nowMs);
   }
 
@@ -331,10 +350,9 @@ export class ClashCoordinator {
     this.#owner.commitKeepNone(entry, losers, notify, this.#toSettledClash(decision, undefined));
   }
 
-  #sendPin(decision: Decision, nowMs: number): void {
+  #sendPin(decision: Decision): void {
     const verdict = decision.verdict;
     if (verdict === undefined) return;
-    decision.askedAtMs = nowMs;
     const { clash, name } = decision;
     const losers = decision.contenders.filter((entry) => entry !== verdict.winner);
     const inherited = losers.flatMap((loser) => loser.supersedes);
@@ -432,6 +450,12 @@ export class ClashCoordinator {
       losers: verdict?.losers ?? "none",
     };
   }
+}
+
+/** Called when a decision starts to wait for something new. */
+function restartRetries(decision: Decision, nowMs: number): void {
+  decision.sentAtMs = nowMs;
+  decision.retries = decision.failures;
 }
 
 function sameSet(left: readonly NameEntry[], right: readonly NameEntry[]): boolean {

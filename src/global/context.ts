@@ -3,6 +3,7 @@ import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { NodeContext } from "../monitor/node-context.ts";
 import type { ScopeLog } from "../replication/scope-log.ts";
 import type { Clash } from "../resolve/types.ts";
+import { ROUND_TRIPS_TO_TIMEOUT } from "./limits.ts";
 import type { NameMessage } from "./messages.ts";
 import type { NameOperation } from "./name-ops.ts";
 import type { NameTable } from "./name-table.ts";
@@ -56,4 +57,22 @@ export interface NameContext {
 /** True if the peer is suspected and a command that started at `sinceMs` has already waited `arbiterTimeoutMs`. */
 export function hasTimedOutOn({ limits, node, nowMs }: NameContext, peer: NodeId, sinceMs: number): boolean {
   return nowMs - sinceMs >= limits.arbiterTimeoutMs && node.isSuspect(peer);
+}
+
+/**
+ * True if a wait for the peer has lasted `timeoutMs`. A distant peer gets longer while it seems healthy: giving up on an arbiter
+ * whose reply is on its way would let two arbiters grant the same name.
+ */
+export function isOverdue(
+  { limits, node }: NameContext,
+  peer: NodeId,
+  waitedMs: number,
+  timeoutMs = limits.arbiterTimeoutMs,
+): boolean {
+  if (waitedMs < timeoutMs) return false;
+  return (
+    waitedMs >= ROUND_TRIPS_TO_TIMEOUT * node.roundTripMs(peer) ||
+    node.isSuspect(peer) ||
+    !node.busConnected()
+  );
 }

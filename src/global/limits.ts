@@ -1,11 +1,20 @@
 /** Maximum claims queued at one arbiter, over all names. Further claims get no reply, so their senders retry. */
 export const MAX_WAITING_CLAIMS = 100_000;
 
-/** How long a node waits for a peer's reply before it resends the request. */
-export const RETRY_MS = 300;
-
 /** A leaving node sends up to this many log positions as they are. A digest would save little, and may cost a round trip. */
 export const MAX_POSITIONS_WITHOUT_DIGEST = 4;
+
+/** A peer that is not suspected gets at least this many round trips to reply, which is enough for one retry. */
+export const ROUND_TRIPS_TO_TIMEOUT = 4;
+
+/** The backoff of a claim is limited so that it is sent this often within `arbiterTimeoutMs`, if the round trip allows that. */
+export const CLAIMS_PER_TIMEOUT = 5;
+
+/** A command's reply normally takes one round trip to the process's node, and one from there to the arbiter. */
+export const ROUND_TRIPS_PER_COMMAND = 2;
+
+/** An arbiter reports claims as queued for at least this long while it waits for another node. */
+export const MIN_QUEUED_MS = 600;
 
 /** Maximum bytes of unanswered commands that are resent in one tick. The longest-waiting commands go first. */
 export const MAX_RESEND_BYTES = 128 * 1024;
@@ -37,8 +46,8 @@ export const MAX_UNKNOWN_HOLDERS = 100_000;
 /** Maximum commands queued for one name on one node. */
 export const MAX_QUEUED_PER_NAME = 10_000;
 
-/** A coordinator that has not collected all promises within this time releases them and starts again. */
-export const PROMISE_TIMEOUT_MS = 2_000;
+/** A coordinator releases its promises and starts again after this many unanswered requests: 2.1 s at first, if nearby. */
+export const MAX_PROMISE_REQUESTS = 3;
 
 /**
  * Number of names whose recently ended registrations are remembered, in each of two generations. At 100,000 ends a second this

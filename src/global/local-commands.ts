@@ -10,7 +10,7 @@ import { type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { quote } from "../kernel/quote.ts";
 import { SetsByKey } from "../kernel/sets-by-key.ts";
 import type { Value } from "../kernel/value.ts";
-import { hasTimedOutOn, type NameContext } from "./context.ts";
+import { hasTimedOutOn, isOverdue, type NameContext } from "./context.ts";
 import type { Command, Outcome } from "./messages.ts";
 import { type NameEntry, pidOf, toRegistration } from "./name-entry.ts";
 import type { Owner } from "./owner.ts";
@@ -359,11 +359,11 @@ export class LocalCommands {
   #awaitsPreviousHolder(pending: PendingCommand, entry: NameEntry): boolean {
     const { command, outcomeAtMs, sinceMs } = pending;
     if (command.kind !== "register" || !command.takeover) return false;
-    if (this.#context.nowMs - outcomeAtMs >= this.#context.limits.arbiterTimeoutMs) return false;
     return entry.supersedes.some(
       ({ owner, id }) =>
         owner !== entry.owner &&
         !hasTimedOutOn(this.#context, owner, sinceMs) &&
+        !isOverdue(this.#context, owner, this.#context.nowMs - outcomeAtMs) &&
         (owner === this.#context.node.self || this.#context.log.follows(owner)) &&
         (this.#context.log.positionOf(owner) < id ||
           this.#context.table.entryOf(owner, entry.name)?.id === id),

@@ -178,7 +178,7 @@ export class NameMachine {
     if (operation.kind !== "exit" && operation.successor !== undefined) {
       const { name, successor } = operation;
       if (!this.#context.log.follows(successor.owner) && successor.owner !== this.#context.node.self)
-        this.#claimer.noteUnknownHolder(name, successor, this.#context.nowMs);
+        this.#claimer.noteUnknownHolder(name, successor, owner, this.#context.nowMs);
     }
     if (operation.kind === "namePut" && operation.claim !== 0)
       this.#arbiter.registrationApplied(owner, operation.name, operation.claim);

@@ -2,6 +2,7 @@ import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { type NodeId, nodeOfPid } from "../kernel/ids.ts";
 import { memoryOfMeta } from "../kernel/memory-estimate.ts";
+import { type Resendable, recordRetry, resendDelayMs, takeRetry } from "../monitor/retries.ts";
 import type { ArbiterMembership } from "./arbiter-membership.ts";
 import type { NameContext } from "./context.ts";
 import {
@@ -9,18 +10,17 @@ import {
   MAX_DOWN_NODES,
   MAX_RESEND_BYTES,
   REMOTE_COMMAND_BYTES,
-  RETRY_MS,
+  ROUND_TRIPS_PER_COMMAND,
 } from "./limits.ts";
 import type { Command, Outcome, RequestMessage } from "./messages.ts";
 import type { Owner } from "./owner.ts";
 import type { Task } from "./task.ts";
 
 /** A request sent to another node and not yet answered. */
-interface OutgoingRequest {
+interface OutgoingRequest extends Resendable {
   readonly to: NodeId;
   readonly command: Command;
   readonly done: (outcome: Outcome) => void;
-  askedAtMs: number;
 }
 
 /** A request received from another node. */
@@ -51,7 +51,7 @@ export class RemoteCommands {
   readonly #budget: ByteBudget;
   readonly #outgoing = new Map<number, OutgoingRequest>();
   /** Abandoned requests whose withdrawal the other node has not confirmed yet. */
-  readonly #abandoned = new Map<number, { readonly to: NodeId; sentAtMs: number }>();
+  readonly #abandoned = new Map<number, Resendable & { readonly to: NodeId }>();
   /** Abandoned requests to nodes that are down. They are withdrawn if the node comes back. */
   readonly #abandonedAtDown = new Map<NodeId, readonly number[]>();
   readonly #incoming = new Map<NodeId, PeerRequests>();
@@ -74,12 +74,12 @@ export class RemoteCommands {
   request(to: NodeId, command: Command, nowMs: number, done: (outcome: Outcome) => void): () => void {
     this.#lastRequestId += 1;
     const request = this.#lastRequestId;
-    const outgoing: OutgoingRequest = { to, command, done, askedAtMs: nowMs };
+    const outgoing: OutgoingRequest = { to, command, done, sentAtMs: nowMs, retries: 0 };
     this.#outgoing.set(request, outgoing);
     this.#send(request, outgoing);
     return () => {
       this.#outgoing.delete(request);
-      this.#abandoned.set(request, { to, sentAtMs: outgoing.askedAtMs });
+      this.#abandoned.set(request, { to, sentAtMs: this.#context.nowMs, retries: 0 });
       this.#context.send(to, { kind: "requestAbandoned", scope: this.#context.log.scope, request });
     };
   }
@@ -117,7 +117,7 @@ export class RemoteCommands {
    */
   peerUp(node: NodeId): void {
     for (const request of this.#abandonedAtDown.get(node) ?? [])
-      this.#abandoned.set(request, { to: node, sentAtMs: Number.NEGATIVE_INFINITY });
+      this.#abandoned.set(request, { to: node, sentAtMs: Number.NEGATIVE_INFINITY, retries: 0 });
     this.#abandonedAtDown.delete(node);
     const served = this.#incomingFromDown.get(node);
     if (served !== undefined) this.#incoming.set(node, served);
@@ -154,8 +154,7 @@ export class RemoteCommands {
   tick(nowMs: number): void {
     if (this.#outgoing.size > 0) this.#resend(nowMs);
     for (const [request, abandoned] of this.#abandoned) {
-      if (nowMs - abandoned.sentAtMs < RETRY_MS) continue;
-      abandoned.sentAtMs = nowMs;
+      if (!takeRetry(this.#context.node, abandoned.to, abandoned, nowMs)) continue;
       this.#context.send(abandoned.to, { kind: "requestAbandoned", scope: this.#context.log.scope, request });
     }
   }
@@ -170,16 +169,18 @@ export class RemoteCommands {
     const due: [number, OutgoingRequest][] = [];
     let bytes = 0;
     for (const each of this.#outgoing) {
-      if (nowMs - each[1].askedAtMs < RETRY_MS) continue;
+      const [, outgoing] = each;
+      const delayMs = resendDelayMs(this.#context.node, outgoing.to, outgoing, ROUND_TRIPS_PER_COMMAND);
+      if (nowMs - outgoing.sentAtMs < delayMs) continue;
       due.push(each);
-      bytes += sizeOf(each[1].command);
+      bytes += sizeOf(outgoing.command);
     }
-    if (bytes > MAX_RESEND_BYTES) due.sort(([, left], [, right]) => left.askedAtMs - right.askedAtMs);
+    if (bytes > MAX_RESEND_BYTES) due.sort(([, left], [, right]) => left.sentAtMs - right.sentAtMs);
     let sent = 0;
     for (const [request, outgoing] of due) {
       if (sent >= MAX_RESEND_BYTES) return;
       sent += sizeOf(outgoing.command);
-      outgoing.askedAtMs = nowMs;
+      recordRetry(outgoing, nowMs);
       this.#send(request, outgoing);
     }
   }

@@ -9,13 +9,14 @@ import { LocalProcesses } from "../monitor/local-processes.ts";
 import { Membership } from "../monitor/membership.ts";
 import type { MembershipEffect, MembershipInput, NewPeer } from "../monitor/membership-types.ts";
 import type { MembershipMessage } from "../monitor/protocol.ts";
+import { Resumptions } from "../monitor/retries.ts";
 import type { NodeView } from "../monitor/types.ts";
 import { type MonitorEffect, type MonitorInput, Monitors } from "../monitor/watches/machine.ts";
 import type { LogSizes } from "../replication/limits.ts";
 import type { Piece } from "../wire/pieces.ts";
 import { type MemoryLimits, ScopeBudgets } from "./budgets.ts";
 import { PieceAssembler } from "./piece-assembler.ts";
-import { type ClusterMessage, PROTOCOL_VERSIONS } from "./protocol.ts";
+import { type ClusterMessage, mayOvertake, PROTOCOL_VERSIONS } from "./protocol.ts";
 import { DEFAULT_SCOPE, ScopeSet } from "./scope-set.ts";
 import type {
   FailureDetection,
@@ -68,6 +69,7 @@ export class NodeMachine implements NodeMachinePort {
   /** True if log entries have been written but not yet broadcast. */
   #hasUnsentWrites = false;
   #hasUnsentRelease = false;
+  readonly #resumptions = new Resumptions();
   #stampsRefused = 0;
   #strangerMessages = 0;
 
@@ -78,13 +80,19 @@ export class NodeMachine implements NodeMachinePort {
     this.#versions = versions;
     this.#locals = new LocalProcesses(self);
     this.#membership = new Membership({ self, times: failureDetection, versions });
-    this.#monitors = new Monitors({ self, local: this.#locals, heartbeatMs: failureDetection.heartbeatMs });
+    this.#monitors = new Monitors({
+      self,
+      local: this.#locals,
+      heartbeatMs: failureDetection.heartbeatMs,
+      roundTripMs: (node) => this.roundTripMs(node),
+    });
     this.#scopes = new ScopeSet({
       node: {
         self,
         isAlive: (pid) => this.#locals.isAlive(pid),
         isSuspect: (node) => this.#membership.isSuspect(node),
         roundTripMs: (node) => this.roundTripMs(node),
+        resumedAtMs: (node) => this.#resumptions.atMs(node),
         isGone: (node) => this.#membership.downCause(node) !== undefined,
         busConnected: () => this.#busConnected,
         nextStamp: () => this.#hlc.next(this.#now),
@@ -165,7 +173,7 @@ export class NodeMachine implements NodeMachinePort {
   step(input: NodeInput, now: Now): readonly NodeEffect[] {
     this.#now = now;
     this.#handleInput(input);
-    this.#scopes.review();
+    this.#scopes.review(now);
     if (this.#downs.length > 0) this.#emitDowns();
     if (!this.#ready && this.#discovered && this.#scopes.isJoined(DEFAULT_SCOPE)) {
       this.#ready = true;
@@ -259,6 +267,7 @@ export class NodeMachine implements NodeMachinePort {
         return;
       case "busConnected":
         this.#busConnected = true;
+        this.#resumptions.reconnected(this.#now.monotonicMs);
         this.#stepMembership(input);
         this.#stepMonitors({ kind: "busConnected" });
         return;
@@ -319,6 +328,8 @@ export class NodeMachine implements NodeMachinePort {
       case "nodeNameAsk":
       case "nodeNameHeld":
         this.#stepMembership({ kind: "message", from, message });
+        if (message.kind === "hello" && this.isUp(from))
+          this.#resumptions.peerResumed(from, this.#now.monotonicMs);
         return;
       case "piece":
         // Accept pieces from nodes that are not up yet, because a hello can be large too.
@@ -414,6 +425,7 @@ export class NodeMachine implements NodeMachinePort {
         this.#suspicionChanged(effect.node, effect.kind === "alive" ? "up" : "suspect");
         return;
       case "down":
+        this.#resumptions.peerDown(effect.node);
         this.#peerDown(effect.node, effect.cause);
         return;
       case "rejoined":
@@ -436,6 +448,7 @@ export class NodeMachine implements NodeMachinePort {
   #suspicionChanged(node: NodeId, kind: "up" | "suspect"): void {
     const peer = this.#membership.peer(node);
     if (peer !== undefined) this.#emit({ kind: "nodeEvent", event: { kind, node: viewOf(peer, kind) } });
+    if (kind === "up") this.#resumptions.peerResumed(node, this.#now.monotonicMs);
     this.#scopes.suspicionChanged(this.#now);
   }
 
@@ -477,19 +490,6 @@ export class NodeMachine implements NodeMachinePort {
       else early.push(effect);
     }
   }
-}
-
-/**
- * True if a message may be sent ahead of unflushed log writes. Most messages may not, since they can refer to those writes.
- * Claims and grants refer only to other nodes' writes, and flushing for each would defeat batching when many names are registered
- * at once. They wait only for a write that ends a registration:
- *
- * 1. n1 releases a name and claims it again. 2. The claim overtakes the release, so the arbiter queues it with other claims until
- * n1's earlier registration arrives. 3. The arbiter applies that registration, refuses all the claims, and then applies the
- * release. Every claimer has lost to a registration that ended before its claim began.
- */
-function mayOvertake(message: ClusterMessage): boolean {
-  return message.kind === "claim" || message.kind === "granted";
 }
 
 function viewOf(peer: NewPeer, state: "up" | "suspect"): NodeView {

@@ -70,3 +70,16 @@ export const clusterMessages = defineMessages(
 
 export type ClusterMessage = MessageOf<typeof clusterMessages>;
 export type TableMessage = UnionOf<typeof tableMessages>;
+
+/**
+ * True if a message may be sent ahead of unflushed log writes. Most messages may not, since they can refer to those writes.
+ * Claims and grants refer only to other nodes' writes, and flushing for each would defeat batching when many names are registered
+ * at once. They wait only for a write that ends a registration:
+ *
+ * 1. n1 releases a name and claims it again. 2. The claim overtakes the release, so the arbiter queues it with other claims until
+ * n1's earlier registration arrives. 3. The arbiter applies that registration, refuses all the claims, and then applies the
+ * release. Every claimer has lost to a registration that ended before its claim began.
+ */
+export function mayOvertake(message: ClusterMessage): boolean {
+  return message.kind === "claim" || message.kind === "granted";
+}

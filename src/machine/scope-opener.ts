@@ -1,21 +1,19 @@
 import type { NodeId } from "../kernel/ids.ts";
-import { retryDelayMs } from "../kernel/retry-delay.ts";
+import { type PeerPaths, type Resendable, takeRetry } from "../monitor/retries.ts";
 import type { TableMessage } from "./protocol.ts";
 
 interface ScopeOpenerPort {
+  readonly paths: PeerPaths;
   send(to: NodeId, message: TableMessage): void;
   /** True if this node has joined the other nodes that have the scope open. */
   joined(scope: string): boolean;
   joinWaitsFor(scope: string): readonly NodeId[];
-  roundTripMs(node: NodeId): number;
   opened(requests: readonly number[]): void;
 }
 
 interface PendingOpen {
   readonly requests: number[];
-  readonly waiting: Set<NodeId>;
-  askedAtMs: number;
-  retries: number;
+  readonly waiting: Map<NodeId, Resendable>;
 }
 
 /**
@@ -31,14 +29,12 @@ export class ScopeOpener {
   }
 
   begin(scope: string, request: number, peers: Iterable<NodeId>, nowMs: number): void {
-    const opening: PendingOpen = {
-      requests: [request],
-      waiting: new Set(peers),
-      askedAtMs: nowMs,
-      retries: 0,
-    };
+    const opening: PendingOpen = { requests: [request], waiting: new Map() };
     this.#openings.set(scope, opening);
-    this.#ask(scope, opening);
+    for (const peer of peers) {
+      opening.waiting.set(peer, { sentAtMs: nowMs, retries: 0 });
+      this.#port.send(peer, { kind: "scopeAsk", scope });
+    }
   }
 
   isOpening(scope: string): boolean {
@@ -70,7 +66,8 @@ export class ScopeOpener {
 
   lagging(request: number): readonly NodeId[] {
     for (const [scope, { requests, waiting }] of this.#openings) {
-      if (requests.includes(request)) return [...new Set([...waiting, ...this.#port.joinWaitsFor(scope)])];
+      if (requests.includes(request))
+        return [...new Set([...waiting.keys(), ...this.#port.joinWaitsFor(scope)])];
     }
     return [];
   }
@@ -85,15 +82,9 @@ export class ScopeOpener {
 
   tick(nowMs: number): void {
     for (const [scope, opening] of this.#openings) {
-      const roundTripMs = Math.max(0, ...[...opening.waiting].map((peer) => this.#port.roundTripMs(peer)));
-      if (nowMs - opening.askedAtMs < retryDelayMs(roundTripMs, opening.retries)) continue;
-      opening.retries += 1;
-      opening.askedAtMs = nowMs;
-      this.#ask(scope, opening);
+      for (const [peer, ask] of opening.waiting) {
+        if (takeRetry(this.#port.paths, peer, ask, nowMs)) this.#port.send(peer, { kind: "scopeAsk", scope });
+      }
     }
-  }
-
-  #ask(scope: string, opening: PendingOpen): void {
-    for (const peer of opening.waiting) this.#port.send(peer, { kind: "scopeAsk", scope });
   }
 }

@@ -10,6 +10,7 @@ import type { Operation } from "./operations.ts";
 import type { ClusterMessage, TableMessage } from "./protocol.ts";
 import { ScopeMachine, type ScopePort } from "./scope-machine.ts";
 import { ScopeOpener } from "./scope-opener.ts";
+import { SettleResponder } from "./settle-responder.ts";
 import { SettleTracker } from "./settle-tracker.ts";
 import type { NodeEffect, NodeInput, ScopeCommand } from "./types.ts";
 
@@ -33,6 +34,7 @@ export class ScopeSet {
   readonly #scopes = new Map<string, ScopeMachine>();
   readonly #openings: ScopeOpener;
   readonly #settleTracker: SettleTracker;
+  readonly #settleResponder: SettleResponder;
   readonly #retireRequests = new Set<number>();
   /** Never reset. A scope that is opened after retirement began is left at once. */
   #isRetiring = false;
@@ -43,13 +45,15 @@ export class ScopeSet {
     const done = (request: number) => port.emit({ kind: "answer", request, answer: { kind: "done" } });
     const send = (to: NodeId, message: TableMessage) => this.#send(to, message);
     this.#openings = new ScopeOpener({
+      paths: port.node,
       send,
       joined: (scope) => port.discovered() && this.isJoined(scope),
       joinWaitsFor: (scope) => this.joinWaitsFor(scope),
-      roundTripMs: (node) => port.node.roundTripMs(node),
       opened: (requests) => requests.forEach(done),
     });
+    this.#settleResponder = new SettleResponder({ send, hasApplied: (want) => this.#hasApplied(want) });
     this.#settleTracker = new SettleTracker({
+      paths: port.node,
       send,
       requiredPositions: () => this.#requiredPositions(),
       hasOpen: (peer, scope) => this.#scopes.get(scope)?.log.follows(peer) === true,
@@ -171,12 +175,12 @@ export class ScopeSet {
       const scope = this.#scopes.get(name);
       if (scope !== undefined && !scope.log.follows(node)) scope.peerUp(node, now.monotonicMs);
     }
-    this.#settleTracker.peerUp(node);
+    this.#settleTracker.peerUp(node, now.monotonicMs);
   }
 
   peerRejoined(node: NodeId, now: Now): void {
     this.#each((scope) => scope.peerRejoined(node, now.monotonicMs));
-    this.#settleTracker.peerUp(node);
+    this.#settleTracker.peerUp(node, now.monotonicMs);
   }
 
   peerDown(node: NodeId, reason: ExitReason, now: Now): void {
@@ -193,13 +197,14 @@ export class ScopeSet {
     this.#scopePort.fetcher.tick(now.monotonicMs);
     for (const scope of this.#scopes.values()) scope.tick(now.monotonicMs);
     this.#openings.tick(now.monotonicMs);
-    this.#settleTracker.tick();
+    this.#settleTracker.tick(now.monotonicMs);
+    this.#settleResponder.tick(now.monotonicMs);
   }
 
   /** Answers the open, settle and retire requests that have completed. Called at the end of each step. */
-  review(): void {
+  review(now: Now): void {
     this.#openings.review();
-    this.#settleTracker.review();
+    this.#settleTracker.review(now.monotonicMs);
     if (this.#retireRequests.size === 0) return;
     if (![...this.#scopes.values()].every((scope) => scope.names.membership.left)) return;
     for (const request of this.#retireRequests)
@@ -248,9 +253,7 @@ export class ScopeSet {
           this.#openings.answered(from, message.scope);
         return;
       case "settleAsk":
-        if (message.wants.every((want) => this.#hasApplied(want))) {
-          this.#send(from, { kind: "settled", request: message.request });
-        }
+        this.#settleResponder.asked(from, message, now.monotonicMs);
         return;
       case "settled":
         this.#settleTracker.answered(from, message.request);

@@ -1,9 +1,11 @@
 import type { NodeId } from "../kernel/ids.ts";
+import { type PeerPaths, type Resendable, takeRetry } from "../monitor/retries.ts";
 import type { TableMessage } from "./protocol.ts";
 
 type RequiredPosition = Extract<TableMessage, { kind: "settleAsk" }>["wants"][number];
 
 interface SettleTrackerPort {
+  readonly paths: PeerPaths;
   send(to: NodeId, message: TableMessage): void;
   /** Returns the log positions that cover all writes made so far by this node or on its behalf. */
   requiredPositions(): readonly RequiredPosition[];
@@ -18,7 +20,7 @@ interface SettleTrackerPort {
 interface SettleRequest {
   /** The log positions that peers must reach. Undefined until earlier commands have finished. */
   wants: readonly RequiredPosition[] | undefined;
-  readonly waiting: Set<NodeId>;
+  readonly waiting: Map<NodeId, Resendable>;
 }
 
 /**
@@ -34,8 +36,7 @@ export class SettleTracker {
   }
 
   begin(request: number): void {
-    this.#requests.set(request, { wants: undefined, waiting: new Set() });
-    this.review();
+    this.#requests.set(request, { wants: undefined, waiting: new Map() });
   }
 
   abandon(request: number): void {
@@ -46,11 +47,11 @@ export class SettleTracker {
     this.#requests.get(request)?.waiting.delete(from);
   }
 
-  peerUp(node: NodeId): void {
-    for (const [request, { wants, waiting }] of this.#requests) {
-      if (wants === undefined) continue;
-      waiting.add(node);
-      this.#ask(request, wants, waiting);
+  peerUp(node: NodeId, nowMs: number): void {
+    for (const [request, settling] of this.#requests) {
+      if (settling.wants === undefined) continue;
+      settling.waiting.set(node, { sentAtMs: nowMs, retries: 0 });
+      this.#ask(request, settling, node);
     }
   }
 
@@ -63,20 +64,25 @@ export class SettleTracker {
   peerDown(node: NodeId): void {
     for (const settling of this.#requests.values()) {
       settling.waiting.delete(node);
-      settling.wants = settling.wants?.filter((want) => want.owner !== node);
+      if (!settling.wants?.some((want) => want.owner === node)) continue;
+      settling.wants = settling.wants.filter((want) => want.owner !== node);
+      // The question has changed, so ask again at the next tick.
+      for (const ask of settling.waiting.values()) ask.sentAtMs = Number.NEGATIVE_INFINITY;
     }
   }
 
   lagging(request: number): readonly NodeId[] {
-    return [...(this.#requests.get(request)?.waiting ?? [])];
+    return [...(this.#requests.get(request)?.waiting.keys() ?? [])];
   }
 
-  review(): void {
+  review(nowMs: number): void {
     for (const [request, settling] of this.#requests) {
       if (settling.wants === undefined && !this.#port.hasPendingBefore(request)) {
         settling.wants = this.#port.requiredPositions();
-        for (const peer of this.#port.peers()) settling.waiting.add(peer);
-        this.#ask(request, settling.wants, settling.waiting);
+        for (const peer of this.#port.peers()) {
+          settling.waiting.set(peer, { sentAtMs: nowMs, retries: 0 });
+          this.#ask(request, settling, peer);
+        }
       }
       if (settling.wants === undefined || settling.waiting.size > 0) continue;
       this.#requests.delete(request);
@@ -84,17 +90,17 @@ export class SettleTracker {
     }
   }
 
-  tick(): void {
-    for (const [request, { wants, waiting }] of this.#requests) {
-      if (wants !== undefined) this.#ask(request, wants, waiting);
+  tick(nowMs: number): void {
+    for (const [request, settling] of this.#requests) {
+      for (const [peer, ask] of settling.waiting) {
+        if (takeRetry(this.#port.paths, peer, ask, nowMs)) this.#ask(request, settling, peer);
+      }
     }
   }
 
-  #ask(request: number, wants: readonly RequiredPosition[], waiting: Set<NodeId>): void {
-    for (const peer of waiting) {
-      const relevant = wants.filter((want) => this.#port.hasOpen(peer, want.scope));
-      if (relevant.length === 0) waiting.delete(peer);
-      else this.#port.send(peer, { kind: "settleAsk", request, wants: relevant });
-    }
+  #ask(request: number, { wants = [], waiting }: SettleRequest, peer: NodeId): void {
+    const relevant = wants.filter((want) => this.#port.hasOpen(peer, want.scope));
+    if (relevant.length === 0) waiting.delete(peer);
+    else this.#port.send(peer, { kind: "settleAsk", request, wants: relevant });
   }
 }

@@ -121,6 +121,9 @@ export const EXITS_PER_MESSAGE = 32;
 /** Number of recent exit notifications kept per watcher, since they may still be in flight when it sends its checksum. */
 export const MAX_EXITS_IN_FLIGHT = 1_024;
 
+/** More exit notifications are kept if they were sent within two round trips, up to this many. */
+export const MAX_EXITS_ON_SLOW_PATH = 32_768;
+
 /** Number of checksums that a watcher still sends after its last watch on a node has ended. */
 export const CHECKS_AFTER_LAST_WATCH = 2;
 

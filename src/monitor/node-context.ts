@@ -11,6 +11,8 @@ export interface NodeContext {
   isGone(node: NodeId): boolean;
   /** The measured round trip to a peer, for `retryDelayMs`. 0 if it is unknown. */
   roundTripMs(node: NodeId): number;
+  /** When the path to a peer last came back after an interruption, on the monotonic clock. */
+  resumedAtMs(node: NodeId): number;
   busConnected(): boolean;
   nextStamp(): Stamp;
 }

@@ -6,6 +6,7 @@ import { isPidOnNode, type NodeId, type Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import { Value } from "../kernel/value.ts";
 import type { ClusterMessage } from "../machine/protocol.ts";
+import { MAX_ROUND_TRIP_MS } from "../monitor/limits.ts";
 import { Deadline, type Deadlines } from "../runtime/deadlines.ts";
 import { Delivery } from "../runtime/delivery.ts";
 import { PeerClocks } from "../runtime/peer-clocks.ts";
@@ -298,8 +299,8 @@ const MAX_EARLY_BYTES = 8 * 1024 * 1024;
 /** The memory overhead per segment. Without it, an unlimited number of empty segments could be buffered. */
 const SEGMENT_MEMORY_BYTES = 256;
 
-/** How long messages are buffered. A handshake takes a few round trips, so a node that is not up by then will not come up. */
-const EARLY_TIMEOUT_MS = 2_000;
+/** How long messages are buffered. A handshake takes up to two round trips, whose length is not known until it ends. */
+const EARLY_TIMEOUT_MS = 2 * MAX_ROUND_TRIP_MS;
 
 interface EarlyMessagesOptions {
   readonly deadlines: Deadlines;

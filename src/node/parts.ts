@@ -260,9 +260,10 @@ function makeTurn(clock: Clock, outbox: Outbox): Pick<CoreParts, "runQueue" | "t
 function peerCallbacks(
   machine: NodeMachine,
   stalledAfterMs: number,
-): Pick<OutboxOptions, "isUp" | "peersOf" | "stalledAfterMs"> {
+): Pick<OutboxOptions, "isUp" | "peersOf" | "roundTripMs" | "stalledAfterMs"> {
   return {
     stalledAfterMs,
+    roundTripMs: (node) => machine.roundTripMs(node),
     isUp: (node) => node !== machine.id && machine.isUp(node),
     peersOf: (scope) =>
       machine.nodes().flatMap(({ id, scopes }) => (scope === undefined || scopes.includes(scope) ? id : [])),

@@ -31,10 +31,13 @@ type Phase = "claiming" | "joining" | "running" | "draining" | "stopping" | "sto
 const SHUTDOWN: ExitReason = { kind: "shutdown" };
 
 /**
- * How long `stop()` waits for the peers to take over this node's work as an arbiter, in milliseconds. A few round trips are
- * enough. A peer that has not replied by then is stalled, and will find this node gone.
+ * How long `stop()` waits for the peers to take over this node's work as an arbiter, besides the round trips. A peer that has
+ * not replied by then is stalled, and will find this node gone.
  */
 const HAND_OVER_MS = 1_000;
+
+/** The handover takes two round trips, and the claims that peers must finish first take up to two more. */
+const HAND_OVER_ROUND_TRIPS = 4;
 
 /** Process exits reported per event-loop turn: about 30 ms of work. More would delay heartbeats when a million processes exit. */
 const EXITS_PER_TURN = 4_096;
@@ -292,7 +295,10 @@ export class Shell {
     core.outbox.suspend();
     this.#outageWarning.cancel();
     this.#announceServer(epoch, serverId);
-    this.#reconnectWait.begin(core.machine.nodes().flatMap(({ id }) => (id === core.self ? [] : [id])));
+    this.#reconnectWait.begin(
+      core.machine.nodes().flatMap(({ id }) => (id === core.self ? [] : [id])),
+      this.#longestRoundTripMs(),
+    );
   }
 
   /** Tells the state machines which server the node uses now. They pass that on to the peers. */
@@ -302,6 +308,11 @@ export class Shell {
     if (payloadError !== undefined) core.logger.warn({}, payloadError.message);
     if (this.#isJoined) core.pump.feed({ kind: "busConnected", epoch, serverId });
     else this.#claim?.feed({ kind: "busConnected" });
+  }
+
+  #longestRoundTripMs(): number {
+    const { machine } = this.parts.core;
+    return Math.max(...machine.nodes().map(({ id }) => machine.roundTripMs(id)));
   }
 
   #resumeSending(): void {
@@ -330,7 +341,8 @@ export class Shell {
 
   /** Hands over this node's work as an arbiter. The next arbiter must know every name that this node has just granted. */
   async #handOver(): Promise<void> {
-    const wait = { operation: "stop", timeoutMs: HAND_OVER_MS };
+    const timeoutMs = HAND_OVER_MS + HAND_OVER_ROUND_TRIPS * this.#longestRoundTripMs();
+    const wait = { operation: "stop", timeoutMs };
     await this.parts.core.requests.submit(wait, (request) => ({ kind: "retire", request })).catch(() => {});
   }
 

@@ -1,7 +1,7 @@
 import type { NodeId } from "../kernel/ids.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
 
-/** How long a node waits for its peers after a reconnect. A peer that takes longer loses the messages sent before it is back. */
+/** How long peers get to reconnect after this node. A peer that takes longer loses the messages sent before it is back. */
 const MAX_WAIT_MS = 2_000;
 
 /**
@@ -22,10 +22,13 @@ export class ReconnectWait {
     this.#onDone = onDone;
   }
 
-  /** @param peers the peers that this node considers up */
-  begin(peers: Iterable<NodeId>): void {
+  /**
+   * @param peers the peers that this node considers up
+   * @param roundTripMs the longest round trip to any of them. A peer needs one to reconnect, and one to be heard.
+   */
+  begin(peers: Iterable<NodeId>, roundTripMs: number): void {
     this.#missing = new Set(peers);
-    this.#deadline.set(MAX_WAIT_MS);
+    this.#deadline.set(MAX_WAIT_MS + 2 * roundTripMs);
     this.#finishIfComplete();
   }
 

@@ -1,5 +1,6 @@
 import { type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import { retryDelayMs } from "../kernel/retry-delay.ts";
 import type { FlushWindow } from "./flush-window.ts";
 import type { OutgoingFrame } from "./outgoing-frame.ts";
 import { PeerQueue, type QueuedFrame } from "./peer-queue.ts";
@@ -35,7 +36,7 @@ const TICK_MS = 100;
 /** A confirmation between two busy nodes takes about this many event-loop turns. */
 const TURNS_PER_ROUND_TRIP = 6;
 const MAX_OWN_DELAY_MS = 1_000;
-/** An acknowledgement request is repeated after this many ticks, because it or its reply may be lost. */
+/** An acknowledgement request is repeated after at least this many ticks, because it or its reply may be lost. */
 const ACK_RETRY_TICKS = 5;
 /** A peer counts as slow, not just behind a burst, after this many ticks of silence, or of a frame waiting in its queue. */
 const SLOW_SILENT_TICKS = 2;
@@ -45,9 +46,10 @@ const OVERFLOW_TICKS = 10;
 
 export interface FlowOptions {
   readonly clock: Clock;
-  /** A peer that acknowledges nothing for this long is stalled. */
+  /** A peer that acknowledges nothing for this long, and for two round trips, is stalled. */
   readonly stalledAfterMs: number;
   isUp(node: NodeId): boolean;
+  roundTripMs(node: NodeId): number;
   acknowledges(node: NodeId): boolean;
   /** Returns the peers that have the scope open, or all peers if `scope` is undefined. */
   peersOf(scope: string | undefined): readonly NodeId[];
@@ -380,7 +382,11 @@ export class FlowControl {
   }
 
   #isStalled(peer: PeerQueue): boolean {
-    return !peer.hasRoom && peer.silentTicks * TICK_MS >= this.#options.stalledAfterMs;
+    const { stalledAfterMs } = this.#options;
+    return (
+      !peer.hasRoom &&
+      peer.silentTicks * TICK_MS >= Math.max(stalledAfterMs, 2 * this.#options.roundTripMs(peer.node))
+    );
   }
 
   #scheduleTick(): void {
@@ -402,10 +408,15 @@ export class FlowControl {
     for (const peer of this.#backlogged) {
       if (peer.hasRoom) continue;
       peer.silentTicks += 1;
-      if (peer.silentTicks % ACK_RETRY_TICKS === 0) this.#requestAck(peer);
+      if (peer.silentTicks % this.#ackRetryTicks(peer) === 0) this.#requestAck(peer);
     }
     this.#options.onPending();
   };
+
+  /** Does not back off: it is one small request per peer, and all frames for that peer wait for the reply. */
+  #ackRetryTicks({ node }: PeerQueue): number {
+    return Math.max(ACK_RETRY_TICKS, Math.ceil(retryDelayMs(this.#options.roundTripMs(node), 0) / TICK_MS));
+  }
 
   #audienceOf(scope: string | undefined): readonly PeerQueue[] {
     let audience = this.#audiences.get(scope);

@@ -1,9 +1,16 @@
 import type { NodeId } from "../../kernel/ids.ts";
+import { retryDelayMs } from "../../kernel/retry-delay.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { EXITS_PER_MESSAGE, WATCHER_SILENCE_MS } from "../limits.ts";
 import type { LocalProcesses } from "../local-processes.ts";
 import type { ExitNotice, MonitorMessage } from "./protocol.ts";
 import { WatcherRecord } from "./watcher-record.ts";
+
+interface IncomingWatchesPort {
+  send(to: NodeId, message: MonitorMessage): void;
+  roundTripMs(node: NodeId): number;
+  nowMs(): number;
+}
 
 /**
  * Other nodes' watches on this node's processes. Only watches by live nodes on live processes are stored, which bounds the memory
@@ -11,16 +18,16 @@ import { WatcherRecord } from "./watcher-record.ts";
  */
 export class IncomingWatches {
   readonly #local: LocalProcesses;
-  readonly #send: (to: NodeId, message: MonitorMessage) => void;
+  readonly #port: IncomingWatchesPort;
   readonly #watchers = new Map<NodeId, WatcherRecord>();
   /** The nodes that watch each process, by serial. */
   readonly #watchersOf = new SetsByKey<number, NodeId>();
   /** Times that a watcher was asked for its full watch list after a message was lost. */
   #repairs = 0;
 
-  constructor(local: LocalProcesses, send: (to: NodeId, message: MonitorMessage) => void) {
+  constructor(local: LocalProcesses, port: IncomingWatchesPort) {
     this.#local = local;
-    this.#send = send;
+    this.#port = port;
   }
 
   get repairs(): number {
@@ -62,22 +69,20 @@ export class IncomingWatches {
   }
 
   check(watcher: NodeId, check: Extract<MonitorMessage, { kind: "watchCheck" }>, nowMs: number): void {
-    const record = this.#watchers.get(watcher);
-    if (record === undefined) {
-      if (check.count > 0) this.#requestFullList(watcher);
-      return;
-    }
+    if (check.count === 0 && !this.#watchers.has(watcher)) return;
+    const record = this.#recordOf(watcher);
     record.heardAtMs = nowMs;
     const outcome = record.check(check.count, check.hash, check.seen);
     switch (outcome.kind) {
       case "same":
         break;
       case "behind":
-        // The exits are in flight or lost. Resending them with the same numbers is harmless.
+        // The exits are queued or lost. Resending them with the same numbers is harmless.
         this.#sendExits(watcher, outcome.first, outcome.serials);
         break;
       case "different":
-        this.#requestFullList(watcher);
+        // Every check that was sent before the list differs too, and must not cause another list.
+        if (nowMs >= record.resyncAfterMs) this.#requestFullList(watcher);
         break;
     }
   }
@@ -111,7 +116,7 @@ export class IncomingWatches {
 
   /** Asks all watchers to resync, because exits sent while this node was disconnected were lost. */
   reconnected(): void {
-    for (const watcher of this.#watchers.keys()) this.#send(watcher, { kind: "watchResync" });
+    for (const watcher of this.#watchers.keys()) this.#port.send(watcher, { kind: "watchResync" });
   }
 
   /**
@@ -133,8 +138,11 @@ export class IncomingWatches {
   }
 
   #requestFullList(watcher: NodeId): void {
+    const record = this.#recordOf(watcher);
+    record.resyncAfterMs = this.#port.nowMs() + retryDelayMs(this.#port.roundTripMs(watcher), record.resyncs);
+    record.resyncs += 1;
     this.#repairs += 1;
-    this.#send(watcher, { kind: "watchResync" });
+    this.#port.send(watcher, { kind: "watchResync" });
   }
 
   #notifyExits(watcher: NodeId, record: WatcherRecord, serials: readonly number[]): void {
@@ -146,14 +154,17 @@ export class IncomingWatches {
       const ends: ExitNotice[] = serials
         .slice(start, start + EXITS_PER_MESSAGE)
         .map((serial) => ({ serial, reason: this.#local.reasonOf(serial) }));
-      this.#send(watcher, { kind: "exited", first: first + start, ends });
+      this.#port.send(watcher, { kind: "exited", first: first + start, ends });
     }
   }
 
   #recordOf(watcher: NodeId): WatcherRecord {
     const known = this.#watchers.get(watcher);
     if (known !== undefined) return known;
-    const record = new WatcherRecord();
+    const record = new WatcherRecord({
+      nowMs: this.#port.nowMs,
+      roundTripMs: () => this.#port.roundTripMs(watcher),
+    });
     this.#watchers.set(watcher, record);
     return record;
   }

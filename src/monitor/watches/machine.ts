@@ -34,6 +34,7 @@ interface MonitorsOptions {
   /** Updated by this machine and read by others. */
   readonly local: LocalProcesses;
   readonly heartbeatMs: number;
+  roundTripMs(node: NodeId): number;
 }
 
 /** Cumulative counters since the node started. */
@@ -73,7 +74,11 @@ export class Monitors {
     this.#self = options.self;
     this.#local = options.local;
     this.#heartbeatMs = options.heartbeatMs;
-    this.#incoming = new IncomingWatches(options.local, (to, message) => this.#send(to, message));
+    this.#incoming = new IncomingWatches(options.local, {
+      send: (to, message) => this.#send(to, message),
+      roundTripMs: (node) => options.roundTripMs(node),
+      nowMs: () => this.#nowMs,
+    });
   }
 
   /** When the next `tick` is due, on the monotonic clock. */

@@ -1,5 +1,5 @@
 import { addToDigest, removeFromDigest } from "../digest.ts";
-import { MAX_EXITS_IN_FLIGHT } from "../limits.ts";
+import { MAX_EXITS_IN_FLIGHT, MAX_EXITS_ON_SLOW_PATH } from "../limits.ts";
 
 /** Result of comparing a watcher's checksum with the watches recorded on this node. */
 type CheckOutcome =
@@ -13,6 +13,12 @@ interface SentExit {
   readonly serial: number;
   /** False if the watcher's `unwatch` crossed the exit notification in flight. */
   isWatched: boolean;
+  sentAtMs: number;
+}
+
+interface WatcherPath {
+  nowMs(): number;
+  roundTripMs(): number;
 }
 
 /** The live local processes that one other node watches. */
@@ -20,6 +26,10 @@ export class WatcherRecord {
   readonly serials = new Set<number>();
   /** When the watcher last sent a checksum or added a watch. */
   heardAtMs = 0;
+  /** Requests for the full watch list since one last arrived, and the earliest time for the next. */
+  resyncs = 0;
+  resyncAfterMs = 0;
+  readonly #path: WatcherPath;
   #digest = 0;
   /** Number of exit notifications sent to the watcher. */
   #sentCount = 0;
@@ -27,9 +37,14 @@ export class WatcherRecord {
   #sentBeforeResync = 0;
   /** The most recent exit notifications. The last one has number `#sentCount`. */
   #recent: SentExit[] = [];
+  #trimAbove = 2 * MAX_EXITS_IN_FLIGHT;
   /** The latest notification for each process. A dead process can be watched again, and is then reported again. */
   #lastBySerial = new Map<number, SentExit>();
   #incoming: { next: number; readonly base: number; readonly serials: Set<number> } | undefined;
+
+  constructor(path: WatcherPath) {
+    this.#path = path;
+  }
 
   add(serial: number): boolean {
     if (this.serials.has(serial)) return false;
@@ -55,13 +70,16 @@ export class WatcherRecord {
     const first = this.#sentCount + 1;
     this.#sentCount += serials.length;
     for (const serial of serials) {
-      const sent = { serial, isWatched: true };
+      const sent = { serial, isWatched: true, sentAtMs: this.#path.nowMs() };
       this.#recent.push(sent);
       this.#lastBySerial.set(serial, sent);
     }
     // Trim in batches, because slicing an array is O(n).
-    if (this.#recent.length > 2 * MAX_EXITS_IN_FLIGHT) {
-      this.#recent = this.#recent.slice(-MAX_EXITS_IN_FLIGHT);
+    if (this.#recent.length > this.#trimAbove) {
+      const inFlight = this.#recent.filter((sent) => this.#isInFlight(sent)).length;
+      const kept = Math.min(MAX_EXITS_ON_SLOW_PATH, Math.max(MAX_EXITS_IN_FLIGHT, inFlight));
+      this.#trimAbove = 2 * kept;
+      this.#recent = this.#recent.slice(-kept);
       this.#lastBySerial = new Map(this.#recent.map((sent) => [sent.serial, sent]));
     }
     return first;
@@ -81,7 +99,8 @@ export class WatcherRecord {
     const watched = ends.filter((sent) => sent.isWatched);
     const digest = watched.reduce((sum, sent) => addToDigest(sum, sent.serial), this.#digest);
     if (count !== this.serials.size + watched.length || hash !== digest) return { kind: "different" };
-    if (missing === 0) return { kind: "same" };
+    if (ends.every((sent) => this.#isInFlight(sent))) return { kind: "same" };
+    for (const sent of ends) sent.sentAtMs = this.#path.nowMs();
     return { kind: "behind", first: from + 1, serials: ends.map((sent) => sent.serial) };
   }
 
@@ -103,6 +122,13 @@ export class WatcherRecord {
     if (!last) return undefined;
     this.#incoming = undefined;
     this.#sentBeforeResync = incoming.base;
+    this.resyncs = 0;
+    this.resyncAfterMs = 0;
     return incoming.serials;
+  }
+
+  /** True if a checksum that arrives now may have been computed before the notification reached the watcher. */
+  #isInFlight({ sentAtMs }: SentExit): boolean {
+    return this.#path.nowMs() - sentAtMs < 2 * this.#path.roundTripMs();
   }
 }

@@ -42,7 +42,7 @@ export const SURVIVORS: readonly Survivor[] = [
     edits: [
       {
         file: "src/machine/settle-tracker.ts",
-        find: "waiting.add(node);\n      this.#ask(request, wants, waiting);",
+        find: "settling.waiting.set(node, { sentAtMs: nowMs, retries: 0 });\n      this.#ask(request, settling, node);",
         replace: "",
       },
     ],

@@ -58,6 +58,7 @@ export class ScopeNode {
         isSuspect: () => false,
         isGone: (node) => this.#gone.has(node),
         roundTripMs: () => 0,
+        resumedAtMs: () => 0,
         busConnected: () => true,
         nextStamp: () => this.#hlc.next({ monotonicMs: port.nowMs(), wallMs: port.nowMs() }),
       },

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { RETRY_MS } from "../../../src/global/limits.ts";
+import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
 import { NameCluster } from "./name-cluster.ts";
 
 test.each(["a", "c"] as const)(
@@ -48,7 +48,7 @@ test("a registration whose answer was lost is undone, also if the withdrawal is 
   cluster.loseNext("requestAbandoned");
   request.abandon();
   expect(a.holder("x")).toBeDefined();
-  cluster.run(RETRY_MS);
+  cluster.run(MIN_RETRY_MS);
   expect(a.holder("x")).toBeUndefined();
 });
 
@@ -59,7 +59,7 @@ test("a registration stays while another caller relies on it, however often it i
   cluster.loses = ({ message }) => message.kind === "response" || message.kind === "requestWithdrawn";
   const [first, second] = [b.register("x", pid), c.register("x", pid)];
   first.abandon();
-  cluster.run(2 * RETRY_MS);
+  cluster.run(2 * MIN_RETRY_MS);
   expect(a.holder("x")).toBe(pid);
   second.abandon();
   expect(a.holder("x")).toBeUndefined();

@@ -27,6 +27,7 @@ export class Alone implements NameContext {
       isSuspect: (node) => this.suspects.has(node),
       isGone: (node) => this.gone.has(node),
       roundTripMs: () => 0,
+      resumedAtMs: () => 0,
       busConnected: () => true,
       nextStamp: () => stampAt(1),
     };

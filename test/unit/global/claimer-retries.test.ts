@@ -1,8 +1,8 @@
 import { expect, test, vi } from "vitest";
 import { Arbiter } from "../../../src/global/arbiter.ts";
 import { Claimer } from "../../../src/global/claimer.ts";
-import { RETRY_MS } from "../../../src/global/limits.ts";
 import type { NodeId } from "../../../src/kernel/ids.ts";
+import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
 import { Alone } from "./alone.ts";
 import { nodeNamed } from "./entries.ts";
 
@@ -43,7 +43,12 @@ test("a claim is resent once per interval, and not because another node goes dow
   const { begin, claimer, tick } = setUp();
   begin();
   claimer.peerDown(nodeNamed("other"), 0);
-  expect([0, RETRY_MS - 1, RETRY_MS, RETRY_MS + 1].map(tick)).toEqual([["claim a"], [], ["claim a"], []]);
+  expect([0, MIN_RETRY_MS - 1, MIN_RETRY_MS, MIN_RETRY_MS + 1].map(tick)).toEqual([
+    ["claim a"],
+    [],
+    ["claim a"],
+    [],
+  ]);
 });
 
 test("a repeated grant counts once, all arbiters' reports are merged, and unused grants are released", () => {
@@ -73,7 +78,7 @@ test("a timeout skips suspected arbiters too, and later commands ask the silent 
 test("a claim waits for an unmet holder until its log is read or the timeout passes, but a takeover does not", () => {
   for (const isRead of [true, false]) {
     const { alone, begin, claimer, tick, timeoutMs } = setUp();
-    claimer.noteUnknownHolder("x", { owner: c, id: 5 }, 0);
+    claimer.noteUnknownHolder("x", { owner: c, id: 5 }, a, 0);
     alone.recorded.positions.set(c, 4);
     begin();
     expect(tick(timeoutMs - 1)).toEqual([]);

@@ -35,7 +35,7 @@ test("the oldest view is found without a look at every open claim", () => {
 
 test("a claim that has waited, and starts under a later view, does not hide an older one", () => {
   const { membership, claimer, begin } = claiming();
-  claimer.noteUnknownHolder("waits", { owner: nodeNamed("unmet"), id: 5 }, 0);
+  claimer.noteUnknownHolder("waits", { owner: nodeNamed("unmet"), id: 5 }, nodeNamed("loser"), 0);
   const [waits, asks] = [begin("waits"), begin("asks")];
   membership.view = 2;
   claimer.tick(1);

@@ -1,10 +1,13 @@
 import { describe, expect, test } from "vitest";
 import type { ResolverOutcome } from "../../../src/global/clash-coordinator.ts";
-import { PROMISE_TIMEOUT_MS, RETRY_MS } from "../../../src/global/limits.ts";
 import type { Pid } from "../../../src/kernel/ids.ts";
+import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
 import { metaOf } from "./entries.ts";
 import { NameCluster } from "./name-cluster.ts";
 import { ARBITER_TIMEOUT_MS, type NameNode, RESOLVER_MS } from "./name-node.ts";
+
+/** The waits after three requests for a promise. */
+const PROMISE_TIMEOUT_MS = (1 + 2 + 4) * MIN_RETRY_MS;
 
 /** Isolates all nodes, and registers "x" on the given ones, oldest first. */
 function contenders<T extends NameNode[]>(cluster: NameCluster, ...nodes: T) {
@@ -204,7 +207,7 @@ describe("changes during a decision", () => {
     cluster.run(2 * PROMISE_TIMEOUT_MS);
     expect([a.clashes.length, b.clashes.length]).toEqual([0, 1]);
     b.resolve(keep(winner));
-    cluster.run(RETRY_MS);
+    cluster.run(MIN_RETRY_MS);
     expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: oldest }, { pid: winner }] } }]);
   });
 
@@ -217,7 +220,7 @@ describe("changes during a decision", () => {
     cluster.heal();
     cluster.kill(a);
     cluster.resume();
-    cluster.run(RETRY_MS);
+    cluster.run(MIN_RETRY_MS);
     expect(b.clashes).toMatchObject([{ details: { contenders: [{ pid: second }, { pid: third }] } }]);
   });
 
@@ -230,7 +233,7 @@ describe("changes during a decision", () => {
     cluster.heal();
     a.resolve(keep(younger));
     expect(a.exits).toEqual([]);
-    cluster.run(RETRY_MS);
+    cluster.run(MIN_RETRY_MS);
     expect(a.clashes).toHaveLength(1);
   });
 
@@ -273,9 +276,9 @@ test.each(["promise", "promised", "pin", "pinned"] as const)(
     const [loser, winner] = contenders(cluster, a, b);
     cluster.loseNext(kind);
     cluster.heal();
-    cluster.run(RETRY_MS);
+    cluster.run(MIN_RETRY_MS);
     a.resolve(keep(winner));
-    cluster.run(RETRY_MS);
+    cluster.run(MIN_RETRY_MS);
     expect([a.exits, a.clashes]).toMatchObject([[{ pid: loser }], []]);
     expect(a.scope.names.counts).toMatchObject({ resolverRuns: 1, pins: 1 });
   },
@@ -291,7 +294,7 @@ test("a promise whose release was lost does not block the next coordinator", () 
   b.resolve(keep(second));
   cluster.loses = () => false;
   cluster.heal();
-  cluster.run(RETRY_MS);
+  cluster.run(MIN_RETRY_MS);
   expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: oldest }, { pid: third }] } }]);
 });
 
@@ -358,7 +361,7 @@ describe("promises", () => {
     cluster.heal();
     cluster.loses = ({ from }) => from === b;
     a.resolve(keep(winner));
-    cluster.run(RETRY_MS);
+    cluster.run(MIN_RETRY_MS);
     const replies = cluster.sent.flatMap(({ message }) => (message.kind === "pinned" ? [message.done] : []));
     expect([replies, b.scope.position]).toEqual([[true, true], 2]);
   });

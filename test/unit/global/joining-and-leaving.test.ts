@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { RETRY_MS } from "../../../src/global/limits.ts";
+import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
 import { NameCluster } from "./name-cluster.ts";
 import type { NameNode } from "./name-node.ts";
 
@@ -22,7 +22,7 @@ test.each(["joinAsk", "joinAck", "active"] as const)("a join completes though it
   cluster.heal();
   cluster.loses = () => false;
   expect(isComplete()).toBe(false);
-  cluster.run(RETRY_MS);
+  cluster.run(MIN_RETRY_MS);
   expect(isComplete()).toBe(true);
 });
 
@@ -35,7 +35,7 @@ test.each(["leaving", "leaveAck", "leaveSync", "leaveSynced"] as const)(
     leave(a);
     expect(membershipOf(a).left).toBe(false);
     expect(membershipOf(a).waitingFor()).toContain(b.id);
-    cluster.run(RETRY_MS);
+    cluster.run(MIN_RETRY_MS);
     expect([membershipOf(a).left, membershipOf(a).waitingFor()]).toEqual([true, []]);
     cluster.kill(a);
   },
@@ -88,7 +88,7 @@ test("a leave waits for the claims that were sent to the leaving node alone", ()
   b.register(cluster.nameAt(a), b.spawn());
   leave(a);
   expect(membershipOf(a).left).toBe(false);
-  cluster.run(RETRY_MS);
+  cluster.run(MIN_RETRY_MS);
   expect(membershipOf(a).left).toBe(true);
   cluster.kill(a);
 });
@@ -101,11 +101,11 @@ test.each(["the unmet node", "the peer"])(
     cluster.isolate(c);
     c.gone.clear();
     cluster.heal([a, c]);
-    cluster.run(RETRY_MS);
+    cluster.run(MIN_RETRY_MS);
     expect(membershipOf(c).joined).toBe(false);
     if (which === "the peer") cluster.isolate(c, [a]);
     else cluster.isolate(a, [b]);
-    cluster.run(RETRY_MS);
+    cluster.run(MIN_RETRY_MS);
     expect(membershipOf(c).joined).toBe(true);
   },
 );

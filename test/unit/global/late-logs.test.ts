@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { RETRY_MS } from "../../../src/global/limits.ts";
+import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
 import { NameCluster } from "./name-cluster.ts";
 
 /** Node a holds a name whose arbiter, c, has not read that yet. */
@@ -39,7 +39,7 @@ test("an arbiter stops waiting for a holder that the claimer no longer sees", ()
   const { name } = heldUnknownToArbiter(cluster);
   const request = b.register(name, b.spawn());
   a.unregister(name);
-  cluster.run(RETRY_MS);
+  cluster.run(MIN_RETRY_MS);
   expect(request.outcome).toBe("registration");
 });
 
@@ -104,7 +104,7 @@ test("the first waiting claim is granted when the node that blocked it goes down
   const { a, b, c } = cluster;
   const { name } = heldUnknownToArbiter(cluster);
   b.register(name, b.spawn());
-  cluster.run(3 * RETRY_MS);
+  cluster.run(3 * MIN_RETRY_MS);
   cluster.pause(c, b);
   cluster.kill(a);
   expect([b.holder(name), c.register(name, c.spawn()).outcome]).toEqual([undefined, "pending"]);
@@ -147,7 +147,7 @@ test("a coordinator does not judge a contender whose exit it has not read yet", 
   cluster.heal();
   b.exit(younger);
   cluster.loses = ({ message }) => message.kind === "operations";
-  cluster.run(3 * RETRY_MS);
+  cluster.run(3 * MIN_RETRY_MS);
   expect([a.table.visible("x").length, a.clashes]).toEqual([2, []]);
 });
 
@@ -158,7 +158,7 @@ test("a grant stays while its claimer confirms that the claim is open", () => {
   cluster.loses = ({ to, message }) => to === a && message.kind === "granted";
   const requests = [a, b].map((node) => node.register(name, node.spawn()));
   cluster.loses = ({ from, message }) => from === a && message.kind === "claim";
-  cluster.run(3 * RETRY_MS);
+  cluster.run(3 * MIN_RETRY_MS);
   expect(cluster.count("confirmed")).toBeGreaterThan(0);
   cluster.settle();
   expect(requests.map(({ outcome }) => outcome)).toEqual(["registration", "NAME_TAKEN"]);

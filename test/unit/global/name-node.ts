@@ -91,6 +91,7 @@ export class NameNode {
         isSuspect: (node) => this.suspects.has(node),
         isGone: (node) => this.gone.has(node),
         roundTripMs: () => 0,
+        resumedAtMs: () => 0,
         busConnected: () => this.isBusConnected,
         nextStamp: () => clock.next({ monotonicMs: network.nowMs, wallMs: network.nowMs }),
       },

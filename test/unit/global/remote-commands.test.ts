@@ -1,9 +1,10 @@
 import { expect, test, vi } from "vitest";
-import { MAX_DOWN_NODES, RETRY_MS } from "../../../src/global/limits.ts";
+import { MAX_DOWN_NODES } from "../../../src/global/limits.ts";
 import type { Command, RequestMessage } from "../../../src/global/messages.ts";
 import { RemoteCommands } from "../../../src/global/remote-commands.ts";
 import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import { makePid, type NodeId } from "../../../src/kernel/ids.ts";
+import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
 import { metaOf, nodeNamed } from "./entries.ts";
 
 const [a, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
@@ -14,7 +15,12 @@ const register = (node: NodeId) =>
 function setUp() {
   const send = vi.fn();
   const owner = { execute: vi.fn(), cancel: vi.fn(), undoRegistration: vi.fn() };
-  const context = { node: { self: a }, log: { scope: "s" }, send };
+  const context = {
+    node: { self: a, roundTripMs: () => 0, resumedAtMs: () => 0 },
+    nowMs: 0,
+    log: { scope: "s" },
+    send,
+  };
   const budget = new ByteBudget("inboundBytes", 1_000_000);
   const remote = new RemoteCommands(context as never, {} as never, owner as never, budget);
   const tell = (from: NodeId, kind: string, fields = {}) =>
@@ -28,25 +34,29 @@ function setUp() {
   return { owner, remote, send, sent, tell, tick };
 }
 
-test("a request is resent at each interval until the node that was asked answers", () => {
+test("a request is resent until the node that was asked answers", () => {
   const { remote, tell, tick } = setUp();
   const done = vi.fn();
   remote.request(b, register(b), 0, done);
   tell(c, "response", { outcome: "stray" });
-  expect([RETRY_MS - 1, RETRY_MS, RETRY_MS + 1].map(tick)).toEqual([[], ["request 1"], []]);
+  expect([MIN_RETRY_MS - 1, MIN_RETRY_MS, MIN_RETRY_MS + 1].map(tick)).toEqual([[], ["request 1"], []]);
   tell(b, "response", { outcome: "first" });
   tell(b, "response", { outcome: "second" });
-  expect([done.mock.calls, tick(9 * RETRY_MS)]).toEqual([[["first"]], []]);
+  expect([done.mock.calls, tick(9 * MIN_RETRY_MS)]).toEqual([[["first"]], []]);
 });
 
-test("a withdrawal is resent at each interval until the node that was asked confirms it", () => {
+test("a withdrawal is resent until the node that was asked confirms it", () => {
   const { remote, tell, tick } = setUp();
   remote.request(b, register(b), 0, vi.fn())();
   tell(c, "requestWithdrawn");
   remote.peerDown(c);
-  expect([RETRY_MS - 1, RETRY_MS, RETRY_MS + 1].map(tick)).toEqual([[], ["requestAbandoned 1"], []]);
+  expect([MIN_RETRY_MS - 1, MIN_RETRY_MS, MIN_RETRY_MS + 1].map(tick)).toEqual([
+    [],
+    ["requestAbandoned 1"],
+    [],
+  ]);
   tell(b, "requestWithdrawn");
-  expect(tick(9 * RETRY_MS)).toEqual([]);
+  expect(tick(9 * MIN_RETRY_MS)).toEqual([]);
 });
 
 test("abandoned requests and failed registrations are withdrawn once when their node returns", () => {
@@ -55,12 +65,12 @@ test("abandoned requests and failed registrations are withdrawn once when their 
   remote.request(b, register(b), 0, vi.fn());
   remote.request(b, { kind: "unregister", name: "x" } as Command, 0, vi.fn());
   remote.peerDown(b);
-  expect(tick(RETRY_MS)).toEqual([]);
+  expect(tick(MIN_RETRY_MS)).toEqual([]);
   remote.peerUp(b);
   expect(tick(0)).toEqual(["requestAbandoned 1", "requestAbandoned 2"]);
   for (const request of [1, 2]) tell(b, "requestWithdrawn", { request });
   remote.peerUp(b);
-  expect(tick(RETRY_MS)).toEqual([]);
+  expect(tick(MIN_RETRY_MS)).toEqual([]);
 });
 
 test("withdrawals are kept only for the nodes that went down last", () => {

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { MAX_CACHED_REPLIES, MAX_RESEND_BYTES, RETRY_MS } from "../../../src/global/limits.ts";
+import { CLAIMS_PER_TIMEOUT, MAX_CACHED_REPLIES, MAX_RESEND_BYTES } from "../../../src/global/limits.ts";
+import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
 import { NameCluster, TICK_MS } from "./name-cluster.ts";
 import { ARBITER_TIMEOUT_MS } from "./name-node.ts";
 
@@ -11,7 +12,7 @@ describe("lost messages", () => {
       const { a, b, c } = cluster;
       cluster.loseNext(kind);
       const request = b.register(cluster.nameAt(c), a.spawn());
-      cluster.run(RETRY_MS - 1);
+      cluster.run(MIN_RETRY_MS - 1);
       expect(request.outcome).toBe("pending");
       cluster.run(1);
       expect([request.outcome, a.scope.position]).toEqual(["registration", 1]);
@@ -25,7 +26,7 @@ describe("lost messages", () => {
     const holder = a.hold(name);
     cluster.loseNext(kind);
     const request = b.register(name, b.spawn());
-    cluster.run(RETRY_MS);
+    cluster.run(MIN_RETRY_MS);
     expect(request.answer).toMatchObject({ error: { holder } });
   });
 
@@ -36,7 +37,7 @@ describe("lost messages", () => {
     cluster.loseNext("response");
     const request = b.unregister("x");
     const next = a.hold("x");
-    cluster.run(RETRY_MS);
+    cluster.run(MIN_RETRY_MS);
     expect([request.outcome, a.holder("x")]).toEqual([true, next]);
   });
 
@@ -49,7 +50,7 @@ describe("lost messages", () => {
     cluster.loses = () => false;
     const request = b.register(name, b.spawn());
     expect(request.outcome).toBe("pending");
-    cluster.run(RETRY_MS);
+    cluster.run(MIN_RETRY_MS);
     expect(request.outcome).toBe("registration");
   });
 
@@ -59,7 +60,7 @@ describe("lost messages", () => {
     cluster.loses = ({ message }) => message.kind === "granted" || message.kind === "claimReleased";
     a.register(cluster.nameAt(c), a.spawn()).abandon();
     expect(c.scope.names.sizes.dockets).toBe(1);
-    cluster.run(ARBITER_TIMEOUT_MS + RETRY_MS);
+    cluster.run(ARBITER_TIMEOUT_MS + MIN_RETRY_MS);
     expect(c.scope.names.sizes.dockets).toBe(0);
   });
 
@@ -71,7 +72,7 @@ describe("lost messages", () => {
     for (let index = 0; index < 40; index += 1) b.register(`name${index}`, pid, { meta });
     const resent = () => {
       cluster.sent.length = 0;
-      cluster.run(RETRY_MS, RETRY_MS);
+      cluster.run(MIN_RETRY_MS, MIN_RETRY_MS);
       return cluster.sent.flatMap(({ message }) => (message.kind === "request" ? [message.request] : []));
     };
     const portions = [resent(), resent(), resent()];
@@ -90,7 +91,7 @@ describe("an arbiter that does not answer", () => {
     const requests = [a.register(name, a.spawn()), a.register(name, a.spawn(), { takeover: true })];
     cluster.run(ARBITER_TIMEOUT_MS - 1);
     expect(requests.map(({ outcome }) => outcome)).toEqual(["pending", "pending"]);
-    expect(cluster.count("claim")).toBe(ARBITER_TIMEOUT_MS / RETRY_MS);
+    expect(cluster.count("claim")).toBe(1 + CLAIMS_PER_TIMEOUT);
     cluster.run(1);
     expect(requests.map(({ outcome }) => outcome)).toEqual(["registration", "registration"]);
     expect(a.register(name, a.spawn(), { takeover: true }).outcome).toBe("pending");
@@ -229,7 +230,7 @@ test("a command that is repeated while it runs is executed once", () => {
   const { a, b, c } = cluster;
   cluster.pause(c);
   b.register(cluster.nameAt(c), a.spawn());
-  cluster.run(2 * RETRY_MS);
+  cluster.run(3 * MIN_RETRY_MS);
   cluster.resume();
   expect([cluster.count("request"), cluster.count("response")]).toEqual([3, 1]);
 });

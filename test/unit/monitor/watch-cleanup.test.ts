@@ -53,7 +53,7 @@ test("watches of a peer that had declared this node down end when it rejoins", (
 });
 
 test("a check must match in count, in digest and in the exits that it has seen", () => {
-  const record = new WatcherRecord();
+  const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 0 });
   record.add(1);
   const digest = addToDigest(0, 1);
   const checks = [
@@ -71,7 +71,7 @@ test("a check must match in count, in digest and in the exits that it has seen",
 });
 
 test("a watcher that lags behind the remembered exits must send its full list", () => {
-  const record = new WatcherRecord();
+  const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 0 });
   const serials = Array.from({ length: 2 * MAX_EXITS_IN_FLIGHT + 1 }, (_, index) => index + 1);
   record.recordExits(serials);
   const checkMissing = (count: number) =>
@@ -89,4 +89,23 @@ test("only live processes of this node are alive, also right after a lookup", ()
   ]);
   wired.exit(here, pid);
   expect(here.local.isAlive(pid)).toBe(false);
+});
+
+test("requests for a watch list back off until the list arrives", () => {
+  const wired = new Wired(2);
+  const [watcher, watched] = [wired.side(0), wired.side(1)];
+  wired.loses = ({ kind }) => kind === "watch" || kind === "watchAll";
+  wired.watch(watcher, wired.spawn(watched));
+  wired.run(20_000);
+  expect(watched.monitors.counts.repairs).toBeLessThan(10);
+  wired.loses = () => false;
+  wired.run(5_000);
+  expect(watched.monitors.gauges().watchesHeld).toBe(1);
+});
+
+test("a burst of exits in flight to a distant watcher causes no repair", () => {
+  const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 2_000 });
+  const serials = Array.from({ length: 5 * MAX_EXITS_IN_FLIGHT }, (_, index) => index + 1);
+  record.recordExits(serials);
+  expect(record.check(serials.length, serials.reduce(addToDigest, 0), 0)).toEqual({ kind: "same" });
 });

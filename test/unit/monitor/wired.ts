@@ -16,7 +16,7 @@ export class Side {
 
   constructor(readonly id: NodeId) {
     this.local = new LocalProcesses(id);
-    this.monitors = new Monitors({ self: id, local: this.local, heartbeatMs: 1_000 });
+    this.monitors = new Monitors({ self: id, local: this.local, heartbeatMs: 1_000, roundTripMs: () => 0 });
   }
 }
 

@@ -39,7 +39,7 @@ describe("messages of nodes that are not up yet", () => {
     early.add(silent, { family: USER_FAMILY, content: new Uint8Array([4]) });
     expect(early.take(node).map(({ content }) => content[0])).toEqual([1, 2, 3]);
     expect(early.take(node)).toEqual([]);
-    clock.advanceBy(2_001);
+    clock.advanceBy(5_001);
     expect(early.take(silent)).toEqual([]);
     expect(deadlines.size).toBe(0);
   });

@@ -224,7 +224,7 @@ describe("a stranger", () => {
     await shells.run(1_000);
     expect(good.nodes().some((view) => view.id === node)).toBe(false);
     expect(seen).toEqual([]);
-    await shells.run(3_000);
+    await shells.run(6_000);
     expect(good.stats().messages.tooEarly).toBe(1);
   });
 });

@@ -71,6 +71,7 @@ function setUp(outboundBytes = 1_000_000) {
     stamp: () => hybrid.next(clock.now()),
     takesPieces: (node) => node !== c,
     stalledAfterMs: 3_000,
+    roundTripMs: () => 0,
     isUp: () => true,
     acknowledges: () => false,
     peersOf: () => [b, c],

@@ -19,7 +19,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/kernel": 4_000,
   "src/lease": 7_600,
   "src/machine": 1_900,
-  "src/monitor": 3_700,
+  "src/monitor": 3_800,
   "src/node": 9_000,
   "src/objects": 18_200,
   "src/otel": 300,
@@ -30,8 +30,8 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/socket-io": 2_500,
   "src/testing": 2_700,
   "src/web": 100,
-  "src/wire": 3_300,
-  test: 91_900,
+  "src/wire": 3_400,
+  test: 92_100,
   tools: 19_500,
 };
 

@@ -5,7 +5,7 @@ import type { Hello } from "./protocol.ts";
 /** Records the round trip to a peer, if its hello echoes this node's clock. */
 export function measureRoundTrip(peer: Peer, { echoClockMs }: Hello, nowMs: number): void {
   if (echoClockMs === undefined) return;
-  const roundTripMs = Math.max(0, Math.min(Math.ceil(nowMs) - echoClockMs, MAX_ROUND_TRIP_MS));
+  const roundTripMs = Math.max(1, Math.min(Math.ceil(nowMs) - echoClockMs, MAX_ROUND_TRIP_MS));
   // A long round trip may come from a stall, so it is checked at once. One that repeats is distance, and changes rarely.
   const isConfirmed = roundTripMs <= 2 * peer.roundTripMs;
   peer.remeasureAtMs = nowMs + (isConfirmed ? REMEASURE_AFTER_MS : 0);

@@ -5,6 +5,7 @@ import type { Names } from "../../../src/node/types.ts";
 import type { Clash, Resolver, Verdict } from "../../../src/resolve/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { decide } from "../machine/user-code.ts";
+import { FELT_MS } from "../times.ts";
 import { isWhole } from "../undisturbed.ts";
 import { placeOf, type RunRecord } from "./record.ts";
 
@@ -137,10 +138,12 @@ export class Judge {
     const { plan } = this.#record;
     for (const [name, { atMs, by, meta, winner }] of this.#metas) {
       const found = names.whereis(name);
+      // A write that waited for a link between servers may take effect much later.
+      const writingMs = plan.network === undefined ? 3_000 : FELT_MS;
       const isWritten = plan.operations.some(
         (each) =>
           (("name" in each && each.name === name) || ("of" in each && each.of === name)) &&
-          each.atMs > atMs - 3_000,
+          each.atMs > atMs - writingMs,
       );
       if (
         found?.pid !== winner ||

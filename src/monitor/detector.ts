@@ -321,8 +321,13 @@ export class FailureDetector {
       return peer.askedAtMs + askEveryMs;
     }
     peer.askedAtMs = nowMs;
-    if (nowMs >= (peer.replyDeadline?.askFromMs ?? nowMs)) this.#port.pingSuspect(peer);
-    if (this.#paths.isRemote(peer) && peer.evidence === undefined) this.#paths.testForQueue(peer, nowMs);
+    const isAskDue = nowMs >= (peer.replyDeadline?.askFromMs ?? nowMs);
+    if (isAskDue) this.#port.pingSuspect(peer);
+    if (this.#paths.isRemote(peer) && peer.evidence === undefined) {
+      // Only this node's link to that server may be broken, so the peer's neighbour in the ring reports nothing.
+      if (isAskDue) this.#port.probe(peer);
+      this.#paths.testForQueue(peer, nowMs);
+    }
     return nowMs + askEveryMs;
   }
 

@@ -16,6 +16,7 @@ const TRIED: readonly Tried[] = [
   { name: "machine", folder: "./regressions/", fresh: 70 },
   { name: "leases", folder: "./regressions/leases/", fresh: 40 },
   { name: "shell", folder: "./regressions/shell/", fresh: 8 },
+  { name: "network", folder: "./regressions/network/", fresh: 6 },
   { name: "objects", folder: "./regressions/objects/", fresh: 16 },
   { name: "channels", folder: "./regressions/channels/", fresh: 10 },
 ];

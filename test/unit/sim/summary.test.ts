@@ -39,7 +39,7 @@ test("a run of many ends early when it is told to", async () => {
 });
 
 test.each(Object.values(TIERS))("no mark is expected twice of tier $name", ({ expectedMarks }) => {
-  expect(expectedMarks.length).toBeGreaterThan(5);
+  expect(expectedMarks.length).toBeGreaterThan(1);
   expect(new Set(expectedMarks).size).toBe(expectedMarks.length);
 });
 

@@ -37,6 +37,7 @@ export async function runShellSeed(
   const record = new RunRecord(plan, options.tell);
   const programs = new Programs(record);
   const guard = new DeterminismGuard((problem, cause) => record.fail(problem, stackOf(cause)));
+  const restoreStacks = useFixedStacks();
   guard.install();
   try {
     await carryOut(record, programs);
@@ -46,6 +47,7 @@ export async function runShellSeed(
     else record.violation ??= error;
   } finally {
     guard.remove();
+    restoreStacks();
   }
   record.trace.add(programs.judge.unseed);
   const { events, network } = record.world;
@@ -101,6 +103,30 @@ async function checkOutbound(record: RunRecord, programs: Programs): Promise<voi
   }
 }
 
+/** The real stacks of the errors that were given a fixed one. */
+const realStacks = new WeakMap<Error, string>();
+
+/**
+ * Gives errors a stack without places, and returns a function that ends this. A failed call carries its stack, so a real one would
+ * make the sizes of frames, and with them the run, depend on the path of the checkout.
+ */
+function useFixedStacks(): () => void {
+  const original = Error.prepareStackTrace;
+  Error.prepareStackTrace = (error, sites) => {
+    const real = [String(error), ...sites].join("\n    at ");
+    // The determinism guard captures stacks on plain objects, and needs their places.
+    if (!(error instanceof Error)) return real;
+    realStacks.set(error, real);
+    return `${error}\n    at the simulation`;
+  };
+  return () => {
+    Error.prepareStackTrace = original;
+  };
+}
+
 function stackOf(error: unknown): string {
-  return error instanceof Error ? (error.stack ?? error.message) : String(error);
+  if (!(error instanceof Error)) return String(error);
+  // Read first, because V8 formats a stack only when it is used.
+  const { stack = error.message } = error;
+  return realStacks.get(error) ?? stack;
 }

@@ -38,8 +38,10 @@ test("a run of many ends early when it is told to", async () => {
   expect(summary.seeds).toBe(0);
 });
 
-test.each(Object.values(TIERS))("no mark is expected twice of tier $name", ({ expectedMarks }) => {
-  expect(expectedMarks.length).toBeGreaterThan(1);
+test.each(Object.values(TIERS))("no mark is expected twice of tier $name", ({ expectedMarks, name }) => {
+  // Networks run plans of the shell tier, and list only the marks that they add.
+  if (name === "network") expect(expectedMarks).toHaveLength(2);
+  else expect(expectedMarks.length).toBeGreaterThan(5);
   expect(new Set(expectedMarks).size).toBe(expectedMarks.length);
 });
 

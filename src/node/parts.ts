@@ -82,8 +82,9 @@ export interface NodeDependencies {
 interface NodeHooks {
   checkOpen(): void;
   checkAcceptsWork(pid?: Pid): void;
-  /** Called when the node has joined the cluster and synced its tables. */
+  /** Called when the starting node must subscribe to the cluster's broadcasts. */
   onSubscribe(): void;
+  /** Called when the node has joined the cluster and synced its tables. */
   onReady(): void;
   onFatal(error: RollcallError): void;
   onDown(node: NodeId): void;

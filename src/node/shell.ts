@@ -297,7 +297,7 @@ export class Shell {
     this.#announceServer(epoch, serverId);
     this.#reconnectWait.begin(
       core.machine.nodes().flatMap(({ id }) => (id === core.self ? [] : [id])),
-      this.#longestRoundTripMs(),
+      this.longestRoundTripMs(),
     );
   }
 
@@ -308,11 +308,6 @@ export class Shell {
     if (payloadError !== undefined) core.logger.warn({}, payloadError.message);
     if (this.#isJoined) core.pump.feed({ kind: "busConnected", epoch, serverId });
     else this.#claim?.feed({ kind: "busConnected" });
-  }
-
-  #longestRoundTripMs(): number {
-    const { machine } = this.parts.core;
-    return Math.max(...machine.nodes().map(({ id }) => machine.roundTripMs(id)));
   }
 
   #resumeSending(): void {
@@ -341,7 +336,7 @@ export class Shell {
 
   /** Hands over this node's work as an arbiter. The next arbiter must know every name that this node has just granted. */
   async #handOver(): Promise<void> {
-    const timeoutMs = HAND_OVER_MS + HAND_OVER_ROUND_TRIPS * this.#longestRoundTripMs();
+    const timeoutMs = HAND_OVER_MS + HAND_OVER_ROUND_TRIPS * this.longestRoundTripMs();
     const wait = { operation: "stop", timeoutMs };
     await this.parts.core.requests.submit(wait, (request) => ({ kind: "retire", request })).catch(() => {});
   }

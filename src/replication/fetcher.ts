@@ -6,6 +6,7 @@ import {
   FETCH_SLOTS,
   FIRST_CHUNK_BYTES,
   MESSAGE_TRANSFER_MS,
+  RELEASED_OWNER_RETRY_MS,
   SLOTS_PER_SHORT_REPLY,
 } from "./limits.ts";
 
@@ -22,6 +23,8 @@ interface OpenRequest {
   readonly firstSentAtMs: number;
   /** When the request was last sent, or a part of its reply arrived. */
   activeAtMs: number;
+  /** False if the request was left to the retry. Its peer is then not silent, and keeps its slot. */
+  isSent: boolean;
   retries: number;
   bytesReceived: number;
 }
@@ -72,13 +75,13 @@ export class Fetcher {
   /**
    * Like `request`, after a released owner has abandoned its snapshot for a new one. It does that for each request that names an
    * older snapshot, so two requests in flight would cancel each other for ever. The next one is therefore left to the retry.
-   * If the owner gave up because too many transfers share the link, the feed goes back to the queue.
+   * The owner may have given up because too many transfers share the link, so only one continues.
    */
   restarted(feed: Fetchable, nowMs: number): void {
-    const retries = (this.#open.get(feed)?.retries ?? 0) + 1;
     this.#closeRequest(feed, nowMs);
+    this.#slots = 1;
     if (this.#holders.has(feed) && this.#holders.size <= this.#slots) {
-      this.#open.set(feed, newRequest(true, retries, nowMs));
+      this.#open.set(feed, { ...newRequest(true, 0, nowMs), isSent: false });
       return;
     }
     this.#holders.delete(feed);
@@ -102,7 +105,8 @@ export class Fetcher {
   tick(nowMs: number): void {
     for (const [feed, request] of this.#open) {
       if (!this.#isOverdue(feed, request, nowMs)) continue;
-      this.#holders.delete(feed);
+      if (request.isSent) this.#holders.delete(feed);
+      request.isSent = true;
       request.activeAtMs = nowMs;
       request.retries += 1;
       feed.sendRequest();
@@ -112,7 +116,9 @@ export class Fetcher {
 
   /** A reply is overdue if the link has been idle for the whole wait, or if a request sent after the wait has been answered. */
   #isOverdue({ owner }: Fetchable, { activeAtMs, isLarge, retries }: OpenRequest, nowMs: number): boolean {
-    const waitMs = retryDelayMs(this.roundTripMs(owner), retries);
+    const roundTripMs = this.roundTripMs(owner);
+    const waitMs =
+      roundTripMs === 0 && isLarge ? RELEASED_OWNER_RETRY_MS : retryDelayMs(roundTripMs, retries);
     // Data is noticed only when a whole message has arrived.
     const transferMs = isLarge || this.#holders.size > 0 ? MESSAGE_TRANSFER_MS : 0;
     if (nowMs >= Math.max(activeAtMs, this.#dataAtMs) + waitMs + transferMs) return true;
@@ -158,5 +164,5 @@ export class Fetcher {
 }
 
 function newRequest(isLarge: boolean, retries: number, nowMs: number): OpenRequest {
-  return { isLarge, firstSentAtMs: nowMs, activeAtMs: nowMs, retries, bytesReceived: 0 };
+  return { isLarge, firstSentAtMs: nowMs, activeAtMs: nowMs, isSent: true, retries, bytesReceived: 0 };
 }

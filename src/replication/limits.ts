@@ -31,7 +31,7 @@ export const LOG_SIZES: LogSizes = {
 /** Maximum operations buffered per owner behind a gap or during a snapshot. Later ones are dropped and requested again. */
 export const MAX_BUFFERED_OPERATIONS = 65_536;
 
-/** Maximum snapshots larger than one batch that a node serves at once. Further requests are ignored, and their senders retry. */
+/** Maximum snapshots larger than one batch that a node serves at once. Further readers wait for their turn. */
 export const MAX_CONCURRENT_SNAPSHOTS = 16;
 
 /** Maximum messages in one batch, the reply to one request. This bounds the outbound queue and the time to build a reply. */
@@ -54,6 +54,12 @@ export const SLOTS_PER_SHORT_REPLY = 8;
 
 /** The round trip by which the replies of a released node are judged prompt, since it cannot be measured. */
 export const ASSUMED_ROUND_TRIP_MS = 500;
+
+/**
+ * How long the link must be idle before a batch is requested again from a released node. It sends a batch for each request, so
+ * this must exceed any round trip. There is no backoff, because it forgets a snapshot after 10 s without a request.
+ */
+export const RELEASED_OWNER_RETRY_MS = 2_000;
 
 /** Waits allow for a link of 512 kbit/s from the start. Backoff covers slower and shared links. */
 export const SLOW_LINK_BYTES_PER_MS = 64;

@@ -169,6 +169,7 @@ export class Replication<Op> implements ScopeLog<Op> {
         return;
       case "snapshotMore":
         this.#continueSnapshot(from, message.id, message.next, nowMs);
+        this.#answerWaiting(nowMs);
         return;
     }
     if (feed.position !== before || message.kind === "snapshot" || message.answer) {
@@ -178,6 +179,7 @@ export class Replication<Op> implements ScopeLog<Op> {
 
   tick(nowMs: number): void {
     this.#snapshots.tick(nowMs);
+    this.#answerWaiting(nowMs);
   }
 
   readGauges(gauges: Gauges): void {
@@ -228,6 +230,15 @@ export class Replication<Op> implements ScopeLog<Op> {
   #continueSnapshot(to: NodeId, id: number, next: number, nowMs: number): void {
     if (!this.#snapshots.has(to)) this.#answerWithinLimit(to, 0, true, nowMs);
     else if (!this.#snapshots.sendMore(to, id, next, nowMs)) this.counts.questionsIgnored += 1;
+  }
+
+  #answerWaiting(nowMs: number): void {
+    for (
+      let to = this.#snapshots.takeWaiting(nowMs);
+      to !== undefined;
+      to = this.#snapshots.takeWaiting(nowMs)
+    )
+      this.#answer(to, 0, true, nowMs);
   }
 
   /**

@@ -45,6 +45,8 @@ export class SnapshotServer<Op> {
   readonly #outgoing = new Map<NodeId, OutgoingSnapshot<Op>>();
   /** The receivers of snapshots that hold more entries than one batch can. */
   readonly #large = new Set<NodeId>();
+  /** Peers that asked while `#large` was full, oldest first. Their retries back off, and would leave free places unused. */
+  readonly #waiting = new Set<NodeId>();
   #lastId = 0;
 
   constructor(
@@ -67,7 +69,11 @@ export class SnapshotServer<Op> {
       if (running.upTo === upTo && running.reply.confirmed === 0) return this.#repeat(to, running, nowMs);
       this.drop(to);
     }
-    if (!this.#makeRoom(nowMs)) return false;
+    if (!this.#makeRoom(nowMs)) {
+      this.#waiting.add(to);
+      return false;
+    }
+    this.#waiting.delete(to);
     this.#lastId += 1;
     const served: OutgoingSnapshot<Op> = {
       id: this.#lastId,
@@ -84,6 +90,14 @@ export class SnapshotServer<Op> {
     if (served.entries.length > MESSAGES_PER_REPLY * this.#operationsPerMessage) this.#large.add(to);
     this.#sendBatch(to, served, 1, FIRST_CHUNK_BYTES);
     return true;
+  }
+
+  /** Removes and returns the peer that has waited longest, if there is room for its snapshot now. */
+  takeWaiting(nowMs: number): NodeId | undefined {
+    const [next] = this.#waiting;
+    if (next === undefined || !this.#makeRoom(nowMs)) return undefined;
+    this.#waiting.delete(next);
+    return next;
   }
 
   has(to: NodeId): boolean {
@@ -114,6 +128,7 @@ export class SnapshotServer<Op> {
   drop(to: NodeId): void {
     this.#outgoing.delete(to);
     this.#large.delete(to);
+    this.#waiting.delete(to);
   }
 
   tick(nowMs: number): void {

@@ -24,14 +24,14 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/objects": 18_200,
   "src/otel": 300,
   "src/pubsub": 600,
-  "src/replication": 1_300,
+  "src/replication": 1_400,
   "src/resolve": 200,
   "src/runtime": 5_100,
   "src/socket-io": 2_500,
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_400,
-  test: 92_100,
+  test: 92_200,
   tools: 19_500,
 };
 

@@ -188,3 +188,29 @@ test("a reader asks once, and later, when a released owner starts again", () => 
   reader.tick(10_000);
   expect(asked()).toEqual([1, 3]);
 });
+
+const RELEASED = { roundTripMs: 0, bytesPerMs: 64 };
+
+test("a released owner is asked again every 3 s, however often it was silent", () => {
+  const { reader } = joining(1, 0, RELEASED);
+  const askedAtMs: number[] = [];
+  for (let nowMs = 0; nowMs <= 12_000; nowMs += 100) {
+    reader.tick(nowMs);
+    if (reader.sent.splice(0).length > 0) askedAtMs.push(nowMs);
+  }
+  expect(askedAtMs).toEqual([0, 3_000, 6_000, 9_000, 12_000]);
+});
+
+test("only one transfer continues after released owners have started again", () => {
+  const { owners, reader } = joining(2, 0, RELEASED);
+  for (const id of [1, 2]) {
+    reader.sent.length = 0;
+    for (const owner of owners)
+      for (const index of [0, 1, 2]) {
+        const chunk = { id, upTo: id, index, last: false, pause: index === 2, entries: [] };
+        reader.replication.message(owner.id, { kind: "snapshot", scope: "default", ...chunk }, 0);
+      }
+  }
+  reader.tick(3_000);
+  expect(reader.sent.map(([, { kind }]) => kind)).toEqual(["snapshotMore"]);
+});

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { makeIncarnation, makeNodeId } from "../../../src/kernel/ids.ts";
+import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
 import {
   MAX_CONCURRENT_SNAPSHOTS,
   MESSAGES_PER_REPLY,
@@ -249,12 +249,40 @@ describe("a replicated log", () => {
       return owner.sent.splice(0).some(([, { kind }]) => kind === "snapshot");
     };
     for (let index = 0; index < MAX_CONCURRENT_SNAPSHOTS; index += 1) expect(isServed(index)).toBe(true);
+    expect(isServed(MAX_CONCURRENT_SNAPSHOTS)).toBe(false);
     const served = [SNAPSHOT_IDLE_MS - 1, SNAPSHOT_IDLE_MS].map((atMs) => {
-      nowMs = atMs;
       owner.tick(atMs);
-      return isServed(MAX_CONCURRENT_SNAPSHOTS);
+      return owner.sent.some(([, { kind }]) => kind === "snapshot");
     });
     expect(served).toEqual([false, true]);
+  });
+
+  test("readers beyond the limit are served in turn without asking again", () => {
+    for (let value = 0; value <= MESSAGES_PER_REPLY * OPERATIONS_PER_MESSAGE; value += 1)
+      owner.replication.write({ key: `k${value}`, value });
+    const peers = Array.from({ length: MAX_CONCURRENT_SNAPSHOTS + 3 }, (_, index) =>
+      makeNodeId(`peer${index}`, makeIncarnation(1, [0, 3])),
+    );
+    for (const peer of peers) {
+      owner.replication.peerUp(peer, nowMs);
+      owner.replication.message(peer, { kind: "need", scope: "default", after: 0, snapshot: true }, nowMs);
+    }
+    const [gone] = peers.splice(-2, 1) as [NodeId];
+    owner.replication.peerDown(gone);
+    const finished: string[] = [];
+    for (let sent = owner.sent.shift(); sent !== undefined; sent = owner.sent.shift()) {
+      const [to, message] = sent;
+      if (message.kind !== "snapshot" || to === "all") continue;
+      if (message.last) finished.push(to);
+      const more = {
+        kind: "snapshotMore",
+        scope: "default",
+        id: message.id,
+        next: message.index + 1,
+      } as const;
+      if (message.pause) owner.replication.message(to, more, nowMs);
+    }
+    expect(finished).toEqual(peers);
   });
 
   test("a replicated log starts from nothing with a peer that was down", () => {

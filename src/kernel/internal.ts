@@ -1,5 +1,8 @@
-/** A registered symbol, because an add-on may come from another copy of this package than its node. */
+import type { Pid } from "./ids.ts";
+
+/** Registered symbols, because an add-on may come from another copy of this package than its node. */
 const INTERNAL = Symbol.for("rollcall.internal");
+const FILTER = Symbol.for("rollcall.filter");
 
 /** Each channel server joins the group of this prefix and its name, so that HTTP services know which topics belong to channels. */
 export const CHANNELS_GROUP_PREFIX = "rollcall.channels:";
@@ -14,4 +17,25 @@ export function asInternal<const O extends object>(options: O): O {
 
 export function isInternal(options: unknown): boolean {
   return typeof options === "object" && options !== null && INTERNAL in options;
+}
+
+/**
+ * Decides whether a message may enter a process's mailbox. It runs on arrival, when the tables have all that the sender wrote
+ * before. By the time the handler runs, they may show later changes. It must not throw.
+ *
+ * @param group the group that the message was published to, if any
+ */
+export type MessageFilter = (
+  delivery: { readonly from: Pid | undefined; readonly message: unknown },
+  scope?: string,
+  group?: string,
+) => boolean;
+
+/** Adds a filter to the options of `spawn`. */
+export function withFilter<const O extends object>(options: O, filter: MessageFilter): O {
+  return { ...options, [FILTER]: filter };
+}
+
+export function filterOf(options: object): MessageFilter | undefined {
+  return FILTER in options ? (options[FILTER] as MessageFilter) : undefined;
 }

@@ -1,6 +1,6 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkPid, type Pid } from "../kernel/ids.ts";
-import { isInternal } from "../kernel/internal.ts";
+import { filterOf, isInternal } from "../kernel/internal.ts";
 import { checkFunction, checkMethodOptions, keysOf } from "../runtime/option-checks.ts";
 import { ProcessHandle } from "../runtime/process-handle.ts";
 import type { ProcessSettings } from "../runtime/process-types.ts";
@@ -108,6 +108,7 @@ export function checkSpawnOptions(
     concurrency: checkPositiveInt("concurrency", checked.concurrency ?? 1, MAX_CONCURRENCY),
     mailbox: checkPositiveInt("mailbox", checked.mailbox ?? mailbox, MAX_MAILBOX),
     isPrivate: isInternal(options),
+    filter: filterOf(options ?? {}),
     onError,
     onNotice: checked.onNotice,
   };

@@ -128,7 +128,7 @@ export class GroupMessaging {
         continue;
       }
       delivery ??= Delivery.forMany(message, from, route.locals.length);
-      processes.deliverTo(process, delivery);
+      processes.deliverTo(process, delivery, this.#scope, group);
     }
   }
 

@@ -77,9 +77,15 @@ export class ProcessTable {
     return true;
   }
 
-  /** Puts a message into a process's mailbox. If that is full, the message is dropped and counted, or the call is refused. */
-  deliverTo(process: LocalProcess, delivery: Delivery): void {
-    if (process.deliver(delivery)) this.#counts.messages.delivered += 1;
+  /**
+   * Puts a message into a process's mailbox. If that is full or its filter objects, the message is dropped and counted, or the call
+   * is refused.
+   */
+  deliverTo(process: LocalProcess, delivery: Delivery, scope?: string, group?: string): void {
+    if (process.settings.filter?.(delivery, scope, group) === false) {
+      this.#counts.messages.undelivered += 1;
+      delivery.reply?.fail({ cause: "noSuchProcess" });
+    } else if (process.deliver(delivery)) this.#counts.messages.delivered += 1;
   }
 
   /** Returns the local process. Undefined if the pid belongs to another node or the process has exited. */

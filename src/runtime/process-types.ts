@@ -1,6 +1,7 @@
 import type { Notice } from "../global/types.ts";
 import type { ByteBudget, MemoryLimit } from "../kernel/byte-budget.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
+import type { MessageFilter } from "../kernel/internal.ts";
 import type { CallbackName, Callbacks } from "./callbacks.ts";
 import type { Delivery } from "./delivery.ts";
 import type { RunQueue } from "./run-queue.ts";
@@ -12,6 +13,7 @@ export interface ProcessSettings {
   readonly mailbox: number;
   /** True if the process gets a private pid. */
   readonly isPrivate?: boolean;
+  readonly filter?: MessageFilter | undefined;
   readonly onError: "continue" | "exit";
   readonly onNotice: ((notice: Notice, context: { readonly self: Process }) => void) | undefined;
   /**

@@ -41,7 +41,7 @@ export class LocalProcess implements Process, Runnable {
   readonly handle: Process;
   queued = false;
   readonly #host: ProcessHost<LocalProcess>;
-  readonly #settings: ProcessSettings;
+  readonly settings: ProcessSettings;
   #reason: ExitReason | undefined;
   // These are allocated lazily: a process that only holds a name needs none of them, and there may be a million such processes.
   #mailbox: Mailbox | undefined;
@@ -71,7 +71,7 @@ export class LocalProcess implements Process, Runnable {
     this.#host = host;
     this.pid = pid;
     this.serial = serial;
-    this.#settings = settings;
+    this.settings = settings;
     this.handle = new ProcessHandle(this);
   }
 
@@ -81,7 +81,7 @@ export class LocalProcess implements Process, Runnable {
 
   /** True for Rollcall's own processes. */
   get isInternal(): boolean {
-    return this.#settings.describe === "internal";
+    return this.settings.describe === "internal";
   }
 
   get isHandlingNotice(): boolean {
@@ -143,7 +143,7 @@ export class LocalProcess implements Process, Runnable {
     if (!mailbox.hasAmpleRoom(delivery, mailboxBytes) && !this.#makeRoom(mailbox, delivery)) return false;
     if (delivery.reply === undefined) mailbox.push(delivery);
     else if (!this.#queueCall(mailbox, delivery, delivery.reply)) return false;
-    if (!this.queued && this.#handling < this.#settings.concurrency) this.#schedule();
+    if (!this.queued && this.#handling < this.settings.concurrency) this.#schedule();
     return true;
   }
 
@@ -167,7 +167,7 @@ export class LocalProcess implements Process, Runnable {
 
   /** Runs `onNotice`. Returns a promise, which never rejects, if that is async or has to wait for the time budget. */
   notify(notice: Notice): Promise<unknown> | undefined {
-    if (this.#settings.onNotice === undefined || !this.alive) return undefined;
+    if (this.settings.onNotice === undefined || !this.alive) return undefined;
     const { runQueue } = this.#host;
     if (this.isInternal || (this.#notices === undefined && runQueue.tryTake()))
       return this.#runNotice(notice);
@@ -230,7 +230,7 @@ export class LocalProcess implements Process, Runnable {
   }
 
   #runNotice(notice: Notice): Promise<unknown> | undefined {
-    const { describe, onNotice } = this.#settings;
+    const { describe, onNotice } = this.settings;
     if (!this.alive) return undefined;
     const site = describe === undefined ? { describe: () => this.#nameOf("onNotice") } : undefined;
     const handled = runCaught(
@@ -257,7 +257,7 @@ export class LocalProcess implements Process, Runnable {
   }
 
   #openMailbox(): Mailbox {
-    this.#mailbox = new Mailbox(this.#settings.mailbox, this.#host.inbound);
+    this.#mailbox = new Mailbox(this.settings.mailbox, this.#host.inbound);
     return this.#mailbox;
   }
 
@@ -273,14 +273,14 @@ export class LocalProcess implements Process, Runnable {
   /** Slow path for a mailbox that is filling up. Returns false if it is full: the message is then dropped or the call refused. */
   #makeRoom(mailbox: Mailbox, delivery: Delivery): boolean {
     const { inbound, mailboxBytes } = this.#host;
-    if (this.#handling < this.#settings.concurrency) this.#host.runQueue.extendBudget();
+    if (this.#handling < this.settings.concurrency) this.#host.runQueue.extendBudget();
     if (mailbox.limitReached(delivery, mailboxBytes) === undefined) return true;
     // Calls mostly expire in arrival order, so scan the queue only if the first call has expired.
     if (mailbox.first?.reply?.isAbandoned(this.#host.nowMs()) === true) this.#removeExpired(mailbox);
     const limit = mailbox.limitReached(delivery, mailboxBytes);
     if (limit === undefined) return true;
     const allowed =
-      limit === "mailbox" ? this.#settings.mailbox : { mailboxBytes, inboundBytes: inbound }[limit].bytes;
+      limit === "mailbox" ? this.settings.mailbox : { mailboxBytes, inboundBytes: inbound }[limit].bytes;
     mailbox.noteDropped();
     delivery.reply?.fail({ cause: "mailboxFull", limit, allowed });
     this.#host.mailboxFull(this, limit, allowed, delivery);
@@ -292,7 +292,7 @@ export class LocalProcess implements Process, Runnable {
     // Rollcall's own processes only forward calls. The queues of objects have their own load shedders.
     if (this.isInternal) return true;
     const { calls, length } = mailbox;
-    const isBusy = length > 0 || this.#handling >= this.#settings.concurrency;
+    const isBusy = length > 0 || this.#handling >= this.settings.concurrency;
     if (isBusy) this.#shedder ??= new LoadShedder();
     if (length === 0) this.#shedder?.filled(this.#host.nowMs());
     const isAdmitted =
@@ -364,7 +364,7 @@ export class LocalProcess implements Process, Runnable {
   /** Detects a deadlock: refuses a call that is queued behind the very handler that waits for its reply. */
   #detectCycle(reply: ReplyTo, chain: CallChain): void {
     const message = this.#started;
-    const cycle = this.#settings.concurrency === 1 ? findCallCycle(chain, this.pid, message) : undefined;
+    const cycle = this.settings.concurrency === 1 ? findCallCycle(chain, this.pid, message) : undefined;
     if (cycle === undefined) return;
     const shareMs = (reply.expiresAtMs - this.#host.nowMs()) * CYCLE_GRACE_FRACTION;
     this.#host.after(Math.min(CYCLE_GRACE_MS[chain.isCertain ? "certain" : "uncertain"], shareMs), () => {
@@ -373,14 +373,14 @@ export class LocalProcess implements Process, Runnable {
   }
 
   #canRun(): boolean {
-    if (this.queuedMessages === 0 || this.#handling >= this.#settings.concurrency) return false;
+    if (this.queuedMessages === 0 || this.#handling >= this.settings.concurrency) return false;
     // A deferred mailbox still runs when it is over half full, to leave room for the messages that arrive in this turn.
-    return !this.#isDeferred || this.queuedMessages > this.#settings.mailbox / 2;
+    return !this.#isDeferred || this.queuedMessages > this.settings.mailbox / 2;
   }
 
   /** Runs the handler for one message. Returns true if the handler is still running. */
   #handle(mailbox: Mailbox, delivery: Delivery): boolean {
-    const { handler } = this.#settings;
+    const { handler } = this.settings;
     const { reply } = delivery;
     if (reply !== undefined && !this.#mayBegin(mailbox, delivery, reply)) return false;
     this.#started += 1;
@@ -417,7 +417,7 @@ export class LocalProcess implements Process, Runnable {
   }
 
   #handlerSite(): CallbackSite | undefined {
-    const { describe } = this.#settings;
+    const { describe } = this.settings;
     if (describe === "internal") return undefined;
     this.#site ??= {
       describe: describe ?? (() => this.#nameOf("handler")),
@@ -432,9 +432,9 @@ export class LocalProcess implements Process, Runnable {
 
   *#blockedCalls(): Iterable<BlockedCall> {
     // A singleton's running call may be blocked by its `start`.
-    if (this.#settings.describe !== undefined)
+    if (this.settings.describe !== undefined)
       for (const [{ reply }] of this.#running ?? []) if (reply !== undefined) yield reply;
-    const isBlocked = (this.#mailbox?.calls ?? 0) > 0 && this.#handling >= this.#settings.concurrency;
+    const isBlocked = (this.#mailbox?.calls ?? 0) > 0 && this.#handling >= this.settings.concurrency;
     for (const { reply } of (isBlocked && this.#mailbox) || []) if (reply !== undefined) yield reply;
   }
 
@@ -470,7 +470,7 @@ export class LocalProcess implements Process, Runnable {
     if (!this.alive) delivery.reply?.fail({ cause: "noSuchProcess" });
     else if (delivery.reply === undefined) this.#host.failed(this, error, delivery);
     else delivery.reply.fail({ cause: "threw", error });
-    if (this.#settings.onError === "exit") this.exit({ kind: "error", error });
+    if (this.settings.onError === "exit") this.exit({ kind: "error", error });
   }
 
   /**

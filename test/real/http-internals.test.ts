@@ -1,8 +1,15 @@
 import { Server } from "socket.io";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { z } from "zod";
 import { createChannels } from "../../src/channels.ts";
-import { createPubSub, defineObject, memoryObjects, type Pid } from "../../src/index.ts";
+import {
+  type ClusterNode,
+  createPubSub,
+  defineObject,
+  memoryObjects,
+  type Pid,
+  type Process,
+} from "../../src/index.ts";
 import { SHARDS } from "../../src/objects/shards.ts";
 import { createAdapter, createEmitter } from "../../src/socket-io.ts";
 import { eventually } from "../support/eventually.ts";
@@ -222,6 +229,80 @@ test.each(["here", "there"])(
     await app.close();
   },
 );
+
+describe.each([
+  ["here", "stays"],
+  ["here", "exits at once"],
+  ["there", "stays"],
+  ["there", "exits at once"],
+])("a server of 0.2.0 that starts %s and %s", (place, fate) => {
+  /** Returns what a session receives that has joined the group before `start` runs. */
+  async function receivedIn(
+    group: string,
+    start: (node: ClusterNode, server: Process, session: Pid) => void,
+  ) {
+    const { node } = place === "here" ? here : there;
+    const session = await here.client.openSession();
+    const pid = session.pid as Pid;
+    expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject({ status: 201 });
+    await here.node.settled();
+    const server = node.spawn();
+    start(node, server, pid);
+    if (fate !== "stays") server.exit();
+    node.send(pid, "last");
+    const { body } = await session.ask("GET", "/events?waitMs=10000");
+    server.exit();
+    await node.settled();
+    return (body["events"] as { message: unknown }[]).map(({ message }) => message);
+  }
+
+  test("sends no Socket.IO frame to a session", async () => {
+    const received = await receivedIn("socket.io:first", (node, server, session) => {
+      node.groups.join("socket.io:first", server, { meta: { isServer: true } });
+      node.send(session, "frame", { from: server });
+    });
+    expect(received).toEqual(["last"]);
+  });
+
+  test("sends no Socket.IO frame to a session although its join is not known yet", async () => {
+    const received = await receivedIn("socket.io:unknown", (node, server, session) =>
+      node.send(session, [1, 0, 0, 0, 0, -1, 0.5, 0, '["snapshot"]\n'], { from: server }),
+    );
+    expect(received).toEqual(["last"]);
+  });
+
+  test("sends no broadcast of a channel to a session", async () => {
+    const received = await receivedIn("pubsub:channels-0123456789ab:room", (node, server) => {
+      const pubsub = createPubSub(node, { name: "channels-0123456789ab" });
+      pubsub.subscribe("phoenix", server);
+      pubsub.broadcast("room", ["said", "{}"]);
+    });
+    expect(received).toEqual(["last"]);
+  });
+});
+
+test("a session receives what programs send in groups with Rollcall's names", async () => {
+  const session = await here.client.openSession();
+  const groups = ["socket.io:mine", "pubsub:channels-ba9876543210:room", "pubsub:mine:phoenix"];
+  for (const group of groups) await session.ask("PUT", `/groups/${group}`);
+  await session.ask("PUT", "/groups/pubsub:talk:room?scope=other");
+  const other = await there.node.scope("other");
+  await eventually(() => other.groups.count("pubsub:talk:room") > 0);
+  const from = there.node.spawn();
+  for (const group of groups) {
+    there.node.groups.join(group, from, { meta: {} });
+    there.node.groups.publish(group, group, { from });
+  }
+  other.groups.publish("pubsub:talk:room", "other scope");
+  const numbers = [1, 2, 3, 4, 5, 6, 7, 8];
+  there.node.send(session.pid as Pid, numbers, { from });
+  const expected = [...groups, "other scope", numbers];
+  await there.node.call(here.node.spawn(() => "arrived").pid, 0);
+  expect((await session.ask("GET", "/events")).body).toMatchObject({
+    events: expected.map((message) => ({ message })),
+  });
+  from.exit();
+});
 
 test.each(["rollcall:objects", "rollcall.service"])(
   "clients cannot use names or groups in the scope %s",

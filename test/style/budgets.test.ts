@@ -26,7 +26,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/pubsub": 600,
   "src/replication": 1_400,
   "src/resolve": 200,
-  "src/runtime": 5_100,
+  "src/runtime": 5_200,
   "src/socket-io": 2_500,
   "src/testing": 2_700,
   "src/web": 100,

@@ -1,7 +1,7 @@
 import { SHARD_SCOPE } from "../../global/table-limits.ts";
 import type { Member } from "../../index.ts";
 import { isPid, isPrivatePid, type Pid } from "../../kernel/ids.ts";
-import { CHANNELS_GROUP_PREFIX } from "../../kernel/internal.ts";
+import { CHANNELS_GROUP_PREFIX, type MessageFilter } from "../../kernel/internal.ts";
 import { quote } from "../../kernel/quote.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
 import { isCandidateStatus, singletonOfGroup } from "../../node/singleton.ts";
@@ -69,11 +69,24 @@ export class Internals {
   checkPid(pid: string): void {
     // The node explains what is wrong with an invalid pid.
     if (!isPid(pid)) return;
-    const isOwn =
-      isPrivatePid(pid) ||
-      this.isService(pid) ||
-      this.#node.groups.groupsOf(pid).some((group) => this.#ownMembers(group).some((own) => own.pid === pid));
-    if (isOwn) throw forbidden("process", pid);
+    if (this.#isOwn(pid) || this.isService(pid)) throw forbidden("process", pid);
+  }
+
+  /**
+   * Keeps the first messages of a new server from a session that has not been removed from its group yet. Servers join before they
+   * send. Socket.IO servers send to each member, and channel servers of 0.2.0 publish without a sender.
+   */
+  mayReach(session: Pid, ...[delivery, scope, group]: Parameters<MessageFilter>): boolean {
+    const { from } = delivery;
+    if (from !== undefined && isPrivatePid(from)) return false;
+    if (group !== undefined) return scope !== "default" || !this.#isChannelTopic(group);
+    if (from === undefined) return true;
+    if (this.#isOwn(from)) return false;
+    // After a split or a lost frame, the server's join may still be on its way.
+    return !(
+      isSocketIoFrame(delivery.message) &&
+      this.#node.groups.groupsOf(session).some((joined) => joined.startsWith(SOCKET_IO_PREFIX))
+    );
   }
 
   /** @throws ServiceError if clients may not register or call the names of this scope */
@@ -109,6 +122,13 @@ export class Internals {
     if (kind?.isOwn(meta) || kind?.isTrusted?.(meta)) throw forbidden("metadata for the group", group);
   }
 
+  #isOwn(pid: Pid): boolean {
+    return (
+      isPrivatePid(pid) ||
+      this.#node.groups.groupsOf(pid).some((group) => this.#ownMembers(group).some((own) => own.pid === pid))
+    );
+  }
+
   #isClosed(group: string): boolean {
     return this.#ownMembers(group).length > 0 || this.#isChannelTopic(group);
   }
@@ -128,6 +148,15 @@ export class Internals {
     // Channel servers of 0.2.0 do not join that group, but each subscribes to this topic.
     return DEFAULT_CHANNELS_NAME.test(name) && this.#node.groups.count(`pubsub:${name}:phoenix`) > 0;
   }
+}
+
+/** A frame of the Socket.IO adapter has eight numbers and then its text. */
+function isSocketIoFrame(message: unknown): boolean {
+  return (
+    Array.isArray(message) &&
+    message.length === 9 &&
+    message.every((field, index) => typeof field === (index < 8 ? "number" : "string"))
+  );
 }
 
 function kindOf(group: string): GroupKind | undefined {

@@ -3,7 +3,8 @@ import type { Cancel, Clock } from "../../kernel/clock.ts";
 import { LimitExceededError, TimeoutError } from "../../kernel/errors.ts";
 import type { ExitReason } from "../../kernel/exit-reason.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
-import { isPrivatePid, type Pid } from "../../kernel/ids.ts";
+import type { Pid } from "../../kernel/ids.ts";
+import { withFilter } from "../../kernel/internal.ts";
 import { keyOf } from "../../node/strict/key.ts";
 import type { Lease } from "../../node/strict/types.ts";
 import type { ClusterNode, Monitor, Scope } from "../../node/types.ts";
@@ -12,6 +13,7 @@ import { toJson } from "../json.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { Inbox, type InboxEvent, type SharedBudget } from "./inbox.ts";
+import type { Internals } from "./internals.ts";
 
 interface SessionOptions {
   readonly id: string;
@@ -23,6 +25,7 @@ interface SessionOptions {
   /** How long the session lives without client activity, in milliseconds. */
   readonly ttlMs: number;
   readonly inboxBudget: SharedBudget;
+  readonly internals: Internals;
   readonly onEnd: (session: Session) => void;
 }
 
@@ -70,19 +73,23 @@ export class Session {
   #hasEnded = false;
 
   constructor(options: SessionOptions) {
-    const { clock, id, limits, node, ttlMs } = options;
+    const { clock, id, internals, limits, node, ttlMs } = options;
     this.#options = options;
     this.id = id;
     this.ttlMs = ttlMs;
     const essentialEvents = limits.holdings + limits.inboxEvents;
     this.#inbox = new Inbox({ ...limits, essentialEvents }, options.inboxBudget);
     this.#expiresAtMs = clock.now().monotonicMs + ttlMs;
-    this.process = node.spawn((message, context) => this.#handle(message, context), {
+    const settings = {
       // A call occupies a handler until the client replies. The extra slot keeps later messages from being blocked.
       concurrency: limits.pendingReplies + 1,
       mailbox: limits.inboxEvents,
-      onNotice: (notice) => this.#notice(notice),
-    });
+      onNotice: (notice: Notice) => this.#notice(notice),
+    };
+    this.process = node.spawn(
+      (message, context) => this.#handle(message, context),
+      withFilter(settings, (...arrival) => internals.mayReach(this.pid, ...arrival)),
+    );
     void this.process.exited.then((reason) => this.#ended(reason));
     this.#scheduleExpiry();
   }
@@ -258,8 +265,6 @@ export class Session {
   }
 
   #handle(message: unknown, context: HandlerContext): unknown {
-    // The first broadcasts of a channel server can arrive before the session is removed from their group.
-    if (context.from !== undefined && isPrivatePid(context.from)) return undefined;
     const fields = {
       message: toJson(message),
       from: context.from,

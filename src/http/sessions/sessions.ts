@@ -64,7 +64,7 @@ export class Sessions {
   }
 
   open(ttlMs: number): Session {
-    const { clock, home, limits, node, random, scopes } = this.#options;
+    const { clock, home, internals, limits, node, random, scopes } = this.#options;
     this.checkCanOpen();
     const onEnd = ({ id, pid }: Session): void => {
       this.#sessions.delete(id);
@@ -78,6 +78,7 @@ export class Sessions {
       scopes: [...scopes.values()],
       ttlMs,
       inboxBudget: this.#inboxBudget,
+      internals,
       onEnd,
     });
     this.#sessions.set(session.id, session);

@@ -8,7 +8,7 @@ export const INTERFACE: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "if (!this.queued && this.#handling < this.#settings.concurrency)",
+        find: "if (!this.queued && this.#handling < this.settings.concurrency)",
         replace: "if (!this.queued && this.#handling === 0)",
       },
     ],

@@ -48,8 +48,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "this.#handling >= this.#settings.concurrency) return false;",
-        replace: "this.#handling > this.#settings.concurrency) return false;",
+        find: "this.#handling >= this.settings.concurrency) return false;",
+        replace: "this.#handling > this.settings.concurrency) return false;",
       },
     ],
     by: ["no more handlers at once than `concurrency`"],

@@ -381,8 +381,8 @@ export const SLIPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: 'if (this.#settings.onError === "exit") this.exit(',
-        replace: 'if (this.#settings.onError === "exit" && delivery.reply !== undefined) this.exit(',
+        find: 'if (this.settings.onError === "exit") this.exit(',
+        replace: 'if (this.settings.onError === "exit" && delivery.reply !== undefined) this.exit(',
       },
     ],
     by: ["a process ends when it should", "who has ended begins nothing"],

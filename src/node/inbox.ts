@@ -222,14 +222,14 @@ export class Inbox {
 
   #handleCall(node: NodeId, message: Extract<UserMessage, { kind: "call" }>): void {
     const { clock, processes, tracer } = this.#options.core;
-    const { call, chain, from, hasSignal, holding, payload, sentAtMs, timeoutMs, to } = message;
+    const { call, chain, from, isImpatient, holding, payload, sentAtMs, timeoutMs, to } = message;
     if (isSpoofedSender(node, from))
       throw new MalformedError(`a call of ${node} that claims to be from ${from}`);
     const atMs = monotonicNow(clock);
     const lateMs = sentAtMs === undefined ? 0 : this.#clocks.observe(node, sentAtMs, atMs);
     const decoded = withTrace(readPayload(payload, 0, payload.length), message.span);
     const trace = tracer?.at(decoded.trace?.context);
-    const arrived = { from: node, id: call, timeoutMs, hasSignal, atMs, trace, lateMs: lateMs ?? 0 };
+    const arrived = { from: node, id: call, timeoutMs, isImpatient, atMs, trace, lateMs: lateMs ?? 0 };
     const reply = new RemoteReply(this.#options.replies, arrived, this.#pendingRepliesOf(node));
     const delivery = new Delivery(decoded, from, keyOfHolding(holding), reply, chain);
     delivery.isLate = lateMs === undefined || lateMs > LATE_MS;

@@ -239,7 +239,7 @@ export class Messaging {
       sentAtMs: call.dueAtMs - timeoutMs,
       chain,
       span,
-      hasSignal: call.hasSignal,
+      isImpatient: call.isImpatient,
     });
     call.remote = new RemoteCall(this.#core.outbox, node, call.id, encoded);
     call.remote.send();

@@ -2,6 +2,7 @@ import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { NodeDownError, type RollcallError } from "../kernel/errors.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { isPidOnNode, type NodeId, type Pid } from "../kernel/ids.ts";
+import { AbortHistory } from "./abort-history.ts";
 import type { AbortListeners } from "./abort-listeners.ts";
 import type { Deadlines } from "./deadlines.ts";
 import { markNotStarted } from "./not-started.ts";
@@ -13,18 +14,21 @@ export class PendingCall extends Wait<unknown> {
   readonly id: number;
   readonly callee: Pid;
   readonly timeoutMs: number;
-  readonly hasSignal: boolean;
+  readonly isImpatient: boolean;
   /** Undefined if the callee is on this node. */
   remote: RemoteCall | undefined;
   /** Describes the slow callback that blocks this call, if the callee has reported one. */
   blocker: string | undefined;
   abandonedAtMs: number | undefined;
   readonly #calls: Calls;
+  readonly #signal: AbortSignal | undefined;
 
   constructor(calls: Calls, waits: Waits, id: number, callee: Pid, options: WaitOptions, bytes: number) {
     super(waits, options, bytes);
     this.timeoutMs = options.timeoutMs;
-    this.hasSignal = options.signal !== undefined;
+    const { signal } = options;
+    this.#signal = signal;
+    this.isImpatient = signal !== undefined && calls.history.began(signal, this.dueAtMs - this.timeoutMs);
     this.#calls = calls;
     this.id = id;
     this.callee = callee;
@@ -56,7 +60,9 @@ export class PendingCall extends Wait<unknown> {
   }
 
   protected override onAbandoned(): void {
-    this.abandonedAtMs = this.#calls.nowMs();
+    const { history, nowMs } = this.#calls;
+    this.abandonedAtMs = nowMs();
+    if (this.#signal?.aborted === true) history.aborted(this.#signal, this, this.abandonedAtMs);
     this.remote?.cancel();
   }
 }
@@ -64,6 +70,7 @@ export class PendingCall extends Wait<unknown> {
 /** The pending outgoing calls of one node. */
 export class Calls {
   readonly nowMs: () => number;
+  readonly history = new AbortHistory();
   readonly #waits: Waits;
   readonly #byId = new HashTable<number, PendingCall>();
   #lastId = 0;

@@ -1,3 +1,4 @@
+import { LATE_ABORT_SHARE } from "./abort-history.ts";
 import { type CallDeadline, MissedDeadlines } from "./missed-deadlines.ts";
 
 /** The rate of a queue is measured in windows of at least this length. */
@@ -8,12 +9,12 @@ const MIN_SAMPLES = 8;
 const MIN_QUEUE = 4;
 /** The weight that the mean time per item keeps after each window. */
 const MEAN_DECAY = 0.9;
-/** The part of its timeout that a caller has waited when it gives up. A timeout may seem early, because two nodes' clocks differ. */
-const WAITED_SHARE = { timeout: 0.99, lateAbort: 0.5 } as const;
+/** A call that has waited for this part of its timeout has timed out. That may seem early, because two nodes' clocks differ. */
+const TIMEOUT_SHARE = 0.99;
 /** Late aborts are frequent while there is one for this many calls that start. */
 const STARTS_PER_ABORT = 6;
 
-/** A series of frequent late aborts, during which no call with a signal has waited longer than the aborted ones did. */
+/** A series of frequent late aborts, during which no impatient call has waited longer than the aborted ones did. */
 interface AbortSeries {
   readonly sinceMs: number;
   longestWaitMs: number;
@@ -47,10 +48,10 @@ export class LoadShedder {
   /** When the queue last became non-empty, and when it last ran empty. */
   #busySinceMs = 0;
   #emptiedAtMs = 0;
-  /** The evidence against calls without a signal. Aborts are no part of it: such calls wait for their whole timeout. */
+  /** The evidence against patient calls. Aborts are no part of it: such calls wait for their whole timeout. */
   readonly #missed = new MissedDeadlines();
-  /** The evidence against calls with a signal: all of `#missed`, and the aborts and refusals of calls with a signal. */
-  readonly #missedWithSignal = new MissedDeadlines();
+  /** The evidence against impatient calls: all of `#missed`, late aborts, and the refusals of impatient calls. */
+  readonly #missedByImpatient = new MissedDeadlines();
   #aborts: AbortSeries | undefined;
   /** The last call that ran against the estimate. */
   #trial: { readonly atMs: number; readonly leftMs: number; tookMs: number | undefined } | undefined;
@@ -95,7 +96,7 @@ export class LoadShedder {
     this.#busySinceMs = nowMs;
     if (nowMs - this.#emptiedAtMs <= WINDOW_MS + this.#itemMs) return;
     this.#missed.clear();
-    this.#missedWithSignal.clear();
+    this.#missedByImpatient.clear();
   }
 
   /** Decides whether to queue a call behind `calls` other calls and `others` items that never expire. */
@@ -121,12 +122,12 @@ export class LoadShedder {
     const { expiresAtMs, timeoutMs } = call;
     const aborts = this.#aborts;
     if (aborts !== undefined) {
-      const isMorePatient = call.hasSignal === true && waitedMs(call, nowMs) > aborts.longestWaitMs;
+      const isMorePatient = call.isImpatient === true && waitedMs(call, nowMs) > aborts.longestWaitMs;
       if (--aborts.startsLeft < 0 || isMorePatient) this.#aborts = undefined;
     }
     const missed = this.#evidenceFor(call);
     if (!missed.covers(timeoutMs, nowMs)) {
-      if (!this.#missedWithSignal.covers(timeoutMs, nowMs)) this.#trial = undefined;
+      if (!this.#missedByImpatient.covers(timeoutMs, nowMs)) this.#trial = undefined;
       return true;
     }
     const leftMs = expiresAtMs - nowMs;
@@ -143,13 +144,13 @@ export class LoadShedder {
   }
 
   #evidenceFor(call: CallDeadline): MissedDeadlines {
-    return call.hasSignal === true ? this.#missedWithSignal : this.#missed;
+    return call.isImpatient === true ? this.#missedByImpatient : this.#missed;
   }
 
   #refuse(call: CallDeadline, nowMs: number, wouldBeLate: boolean): false {
-    this.#missedWithSignal.refused(call, nowMs, wouldBeLate);
-    // The refusal of a call with a signal may rest on aborts alone.
-    if (call.hasSignal !== true) this.#missed.refused(call, nowMs, wouldBeLate);
+    this.#missedByImpatient.refused(call, nowMs, wouldBeLate);
+    // The refusal of an impatient call may rest on aborts alone.
+    if (call.isImpatient !== true) this.#missed.refused(call, nowMs, wouldBeLate);
     return false;
   }
 
@@ -169,17 +170,16 @@ export class LoadShedder {
 
   /**
    * Records that the caller of a queued call gave up. Callers often set their real deadline with a signal, but the queue cannot see
-   * when it will abort. So aborts count as timeouts only against calls with a signal, and only if they are late and frequent, and no
+   * when it will abort. So aborts count as timeouts only against impatient calls, and only if they are late and frequent, and no
    * such call proves to be more patient.
    * Early aborts never count: a queue short enough for them would refuse calls that have most of their time left.
    */
   expired(call: CallDeadline, nowMs: number): void {
     const waitMs = waitedMs(call, call.abandonedAtMs ?? nowMs);
-    if (waitMs > WAITED_SHARE.timeout * call.timeoutMs) {
+    if (waitMs > TIMEOUT_SHARE * call.timeoutMs) {
       this.#missed.record(call, nowMs);
-      this.#missedWithSignal.record(call, nowMs);
-    } else if (call.hasSignal === true && waitMs > WAITED_SHARE.lateAbort * call.timeoutMs)
-      this.#abortedLate(call, waitMs, nowMs);
+      this.#missedByImpatient.record(call, nowMs);
+    } else if (waitMs > LATE_ABORT_SHARE * call.timeoutMs) this.#abortedLate(call, waitMs, nowMs);
   }
 
   #abortedLate(call: CallDeadline, waitMs: number, nowMs: number): void {
@@ -188,12 +188,12 @@ export class LoadShedder {
     aborts.longestWaitMs = Math.max(aborts.longestWaitMs, waitMs);
     aborts.startsLeft += STARTS_PER_ABORT;
     // Every call that was queued when the series began has now had the chance to wait longer.
-    if (waitedMs(call, aborts.sinceMs) < 0) this.#missedWithSignal.record(call, nowMs, aborts.sinceMs);
+    if (waitedMs(call, aborts.sinceMs) < 0) this.#missedByImpatient.record(call, nowMs, aborts.sinceMs);
   }
 
   /** True if the queue is overloaded for any calls. */
   isOverloadedAt(nowMs: number): boolean {
-    return this.#missedWithSignal.covers(0, nowMs);
+    return this.#missedByImpatient.covers(0, nowMs);
   }
 
   /** The estimated wait behind this many items. */

@@ -3,8 +3,8 @@ export interface CallDeadline {
   /** When the caller times out, on the monotonic clock. */
   readonly expiresAtMs: number;
   readonly timeoutMs: number;
-  /** True if the caller may give up before its timeout. */
-  readonly hasSignal?: boolean | undefined;
+  /** True if the caller is likely to abort the call, as its `AbortHistory` says. */
+  readonly isImpatient?: boolean | undefined;
   /** When the caller gave up, if it has. */
   readonly abandonedAtMs?: number | undefined;
 }

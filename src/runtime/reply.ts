@@ -57,8 +57,8 @@ export class LocalReply implements ReplyTo {
     return this.#call.dueAtMs;
   }
 
-  get hasSignal(): boolean {
-    return this.#call.hasSignal;
+  get isImpatient(): boolean {
+    return this.#call.isImpatient;
   }
 
   get abandonedAtMs(): number | undefined {
@@ -110,7 +110,7 @@ interface IncomingCall {
   readonly from: NodeId;
   readonly id: number;
   readonly timeoutMs: number;
-  readonly hasSignal: boolean;
+  readonly isImpatient: boolean;
   readonly atMs: number;
   /** The estimated transit delay of the call, or 0 if it is unknown. */
   readonly lateMs: number;
@@ -140,8 +140,8 @@ export class RemoteReply implements ReplyTo {
     return this.#call.timeoutMs;
   }
 
-  get hasSignal(): boolean {
-    return this.#call.hasSignal;
+  get isImpatient(): boolean {
+    return this.#call.isImpatient;
   }
 
   get node(): NodeId {

@@ -62,8 +62,8 @@ export const userMessages = defineMessages({
       sentAtMs: optional(float),
       chain: callChain,
       span: traceContext,
-      /** Set if the caller may abort the call. Nodes that do not know the field never set it. */
-      hasSignal: trailingFlag,
+      /** Set if the caller is likely to abort the call. Nodes that do not know the field never set it. */
+      isImpatient: trailingFlag,
     },
   ],
   reply: [92, { call: nat, payload: bytes }],

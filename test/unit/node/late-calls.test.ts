@@ -134,7 +134,7 @@ describe("a call that its caller gave up", () => {
     const { message, outbox } = b.parts.core;
     const onReplyDropped = (error: unknown): never => expect.fail(String(error));
     const waiting = new HashTable<number, RemoteReply>();
-    const call = { from: a.id, id: 1, timeoutMs: 1_000, atMs: 0, lateMs: 0, hasSignal: false };
+    const call = { from: a.id, id: 1, timeoutMs: 1_000, atMs: 0, lateMs: 0, isImpatient: false };
     const reply = new RemoteReply({ message, outbox, onReplyDropped }, call, waiting);
     expect(waiting.size).toBe(1);
     reply.cancel(0);

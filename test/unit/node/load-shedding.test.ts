@@ -9,27 +9,32 @@ import { useShortStacks } from "../short-stacks.ts";
 useShortStacks();
 
 type Job = (number: number) => unknown;
-type Call = (number: number, timeoutMs: number, signal?: AbortSignal) => Promise<unknown>;
-type Callee = (server: ClusterNode, client: ClusterNode, job: Job) => Call;
+type Call = (
+  client: ClusterNode,
+  number: number,
+  timeoutMs: number,
+  signal?: AbortSignal,
+) => Promise<unknown>;
+type Callee = (server: ClusterNode, job: Job) => Call;
 
 const processes =
   (count: number, concurrency = 1): Callee =>
-  (server, client, job) => {
+  (server, job) => {
     const pids = Array.from({ length: count }, () => server.spawn(job, { concurrency }).pid);
-    return (number, timeoutMs, signal) =>
+    return (client, number, timeoutMs, signal) =>
       client.call(pids[number % count] as never, number, { timeoutMs, signal });
   };
 
 const objects =
   (count: number, method: "call" | "read" = "call"): Callee =>
-  (server, client, job) => {
+  (server, job) => {
     const type = defineObject("worker", {
       state: () => 0,
       calls: { call: (_self, number: number) => job(number) },
       reads: { read: (_state, number: number) => job(number) },
     });
     server.host(type);
-    return (number, timeoutMs, signal) =>
+    return (client, number, timeoutMs, signal) =>
       client.object(type, `${number % count}`, { timeoutMs, signal })[method](number);
   };
 
@@ -38,8 +43,9 @@ async function setUp(callee: Callee, costMs: (number: number) => number, usesCpu
   const cpu = new BusyClock(shells.clock);
   const server = await shells.start("server", {}, cpu);
   const client = await shells.start("client");
+  const other = await shells.start("other");
   const begun: number[] = [];
-  const call = callee(server, client, (number) => {
+  const call = callee(server, (number) => {
     begun.push(number);
     return usesCpu ? cpu.work(costMs(number)) : pause(shells.clock, costMs(number));
   });
@@ -48,11 +54,16 @@ async function setUp(callee: Callee, costMs: (number: number) => number, usesCpu
   const nowMs = () => shells.clock.now().monotonicMs;
   const startMs = nowMs();
   let sent = 0;
-  const send = (count: number, timeoutMs: number, signal?: AbortSignal): Promise<unknown> =>
+  const send = (
+    count: number,
+    timeoutMs: number,
+    signal?: AbortSignal,
+    isElsewhere = false,
+  ): Promise<unknown> =>
     Promise.all(
       Array.from({ length: count }, async () => {
         const [number, sentMs] = [sent++, nowMs()];
-        const error = await call(number, timeoutMs, signal).then(
+        const error = await call(isElsewhere ? other : client, number, timeoutMs, signal).then(
           () => undefined,
           (thrown: unknown) => thrown,
         );
@@ -61,6 +72,15 @@ async function setUp(callee: Callee, costMs: (number: number) => number, usesCpu
     );
   return { begun, ended, send, server, shells };
 }
+
+function abortAfter({ clock }: Shells, delayMs: number): AbortSignal {
+  const controller = new AbortController();
+  clock.after(delayMs, () => controller.abort());
+  return controller.signal;
+}
+
+/** A signal that never aborts. */
+const shutdown = new AbortController().signal;
 
 const isRefusal = (error: unknown) => error instanceof LimitExceededError && error.limit === "timeoutMs";
 
@@ -114,9 +134,7 @@ describe.each([
   test("keeps answering callers that give up by a signal, before their timeout", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     for (let tick = 0; tick < 150; tick += 1) {
-      const controller = new AbortController();
-      shells.clock.after(700, () => controller.abort());
-      void send(3, 1_000, controller.signal);
+      void send(3, 1_000, abortAfter(shells, 700));
       await shells.run(40);
     }
     const answered = ended.filter(({ atMs, error }) => atMs >= 4_000 && error === undefined);
@@ -145,13 +163,16 @@ describe.each([
     expect(ended.filter(({ error }) => isRefusal(error))).toEqual([]);
   });
 
-  test.each([50, 10])("answers every call without a signal, one in %i, among late aborts", async (every) => {
+  test.each([
+    ["no signal", () => undefined, false],
+    ["a shutdown signal", () => shutdown, false],
+    ["a new signal from another node", () => new AbortController().signal, true],
+  ])("answers every call with %s among late aborts", async (_what, signalOf, isElsewhere) => {
     const { ended, send, shells } = await setUp(callee, () => 40);
-    const isPatient = (number: number) => number % every === 0;
+    const isPatient = (number: number) => number % 25 === 0;
     for (let number = 0; number < 600; number += 1) {
-      const controller = new AbortController();
-      shells.clock.after(600, () => controller.abort());
-      void send(1, 1_000, isPatient(number) ? undefined : controller.signal);
+      if (isPatient(number)) void send(1, 1_000, signalOf(), isElsewhere);
+      else void send(1, 1_000, abortAfter(shells, 600));
       await shells.run(13);
     }
     await shells.run(1_000);
@@ -179,9 +200,7 @@ describe.each([
     const { ended, send, shells } = await setUp(callee, () => 40);
     void send(20, 1_000, signal);
     for (let tick = 0; tick < 80; tick += 1) {
-      const controller = new AbortController();
-      shells.clock.after(550, () => controller.abort());
-      void send(1, 1_000, controller.signal);
+      void send(1, 1_000, abortAfter(shells, 550));
       void send(1, 1_000, signal);
       await shells.run(40);
     }
@@ -358,13 +377,47 @@ describe.each([
     const ended = await play(seed, Math.ceil(slowestMs) + slackMs);
     expect(ended.filter(({ error }) => error !== undefined)).toEqual([]);
   });
+
+  /** Returns the outcomes of a few patient calls in a flood of calls that are aborted, alone or in batches with one signal. */
+  async function playAborts(seed: number, timeoutMs: number) {
+    const random = new SeededRandom(`${name} aborts ${seed}`);
+    const upTo = (most: number) => Math.floor(fraction(random) * most);
+    const [abortMs, batch] = [250 + upTo(100), 1 + upTo(3)];
+    const { ended, send, shells } = await setUp(
+      callee,
+      () => (name.includes("concurrency") ? 60 : 20),
+      usesCpu,
+    );
+    const patient = new Set<number>();
+    await shells.until(send(batch, timeoutMs, shutdown));
+    const sent: Promise<unknown>[] = [];
+    for (let number = batch; number < 250; number += batch) {
+      if (upTo(15) === 0) {
+        patient.add(number++);
+        const signals = [undefined, shutdown, new AbortController().signal];
+        const kind = upTo(3);
+        sent.push(send(1, timeoutMs, signals[kind], kind === 2));
+      }
+      sent.push(send(batch, timeoutMs, abortAfter(shells, abortMs)));
+      await shells.run(batch * (2 + upTo(10)));
+    }
+    await shells.until(Promise.all(sent));
+    expect(patient.size).toBeGreaterThan(0);
+    return ended.filter(({ number }) => patient.has(number));
+  }
+
+  test.each([1, 2])("patient calls that are not late are answered among aborts (seed %i)", async (seed) => {
+    const slowestMs = Math.max(...(await playAborts(seed, 3_600_000)).map(({ tookMs }) => tookMs));
+    const ended = await playAborts(seed, Math.ceil(slowestMs) + (usesCpu ? 120 : 20));
+    expect(ended.filter(({ error }) => error !== undefined)).toEqual([]);
+  });
 });
 
 test("calls behind a long queue of plain messages are refused at once", async () => {
-  const flooded: Callee = (server, client, job) => {
+  const flooded: Callee = (server, job) => {
     const { pid } = server.spawn(job);
     for (let sent = 0; sent < 1_000; sent += 1) server.send(pid, -1);
-    return (number, timeoutMs) => client.call(pid, number, { timeoutMs });
+    return (client, number, timeoutMs) => client.call(pid, number, { timeoutMs });
   };
   const { ended, send, shells } = await setUp(flooded, () => 40);
   for (let tick = 0; tick < 45; tick += 1) {

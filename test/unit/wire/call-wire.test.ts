@@ -18,12 +18,12 @@ test.each([
   [undefined, true],
   ["a span", false],
   ["a span", true],
-])("a call keeps its span (%s) and whether it has a signal (%s)", (span, hasSignal) => {
-  const encoded = userMessages.encode({ ...call, span, hasSignal });
-  expect(userMessages.decodeAll(encoded)).toMatchObject([{ span, hasSignal }]);
+])("a call keeps its span (%s) and whether it is impatient (%s)", (span, isImpatient) => {
+  const encoded = userMessages.encode({ ...call, span, isImpatient });
+  expect(userMessages.decodeAll(encoded)).toMatchObject([{ span, isImpatient }]);
 });
 
-test("a call without a signal is encoded as in earlier versions", () => {
-  const encoded = userMessages.encode({ ...call, span: undefined, hasSignal: false });
+test("a patient call is encoded as in earlier versions", () => {
+  const encoded = userMessages.encode({ ...call, span: undefined, isImpatient: false });
   expect(Buffer.from(encoded).toString("hex")).toBe("995b010203c401c0c0c0c0c0");
 });

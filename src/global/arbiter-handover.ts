@@ -1,18 +1,11 @@
-import { hashNumber, hashText, rendezvousWeight } from "../kernel/hash.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import { retryDelayMs } from "../kernel/retry-delay.ts";
 import type { NameContext } from "./context.ts";
 import { MAX_POSITIONS_WITHOUT_DIGEST } from "./limits.ts";
-
-export interface LogPosition {
-  readonly node: NodeId;
-  readonly position: number;
-}
+import { type AppliedLogs, digestTerm, type LogOwner, type LogPosition } from "./log-digest.ts";
 
 /** What the handover needs to know about a peer. */
-interface Successor {
-  readonly id: NodeId;
-  readonly status: "joining" | "active" | "leaving";
+interface Successor extends LogOwner {
   /** True if the peer has asked this node for a name. Only such peers' logs can contain names that this node granted. */
   readonly hasClaimed: boolean;
   /** False for released versions that would ignore a digest. */
@@ -25,22 +18,36 @@ interface Unconfirmed {
   /** When the current request, `leaving` or `leaveSync`, was last sent. Undefined if `leaveSync` is due but not sent yet. */
   askedAtMs: number | undefined;
   retries: number;
-  wantsList: boolean;
+  /** The peer's reply to a digest that differed from its own. */
+  applied: AppliedLogs | undefined;
+}
+
+/** The positions that peers must reach. */
+interface RequiredLogs {
+  readonly claimers: readonly LogPosition[];
+  /** The claimers that `digest` leaves out. */
+  readonly leavingClaimers: readonly LogPosition[];
+  readonly digest: number;
 }
 
 /**
  * The leaving node's side of a leave. It collects each peer's log position, and then has all peers apply the logs that contain
- * its grants. A long list of positions for every peer would cost O(n²) bytes, so peers first get a digest, which is enough unless
- * logs are being written.
+ * its grants. A long list of positions for every peer would cost O(n²) bytes. Therefore:
+ *
+ * 1. A peer first gets a digest of the positions, which is enough unless logs are being written.
+ * 2. If its own digest differs, it lists the logs that have changed during the leave, with a digest of the others.
+ * 3. If that digest matches, it gets only the positions that it has yet to reach. Otherwise it lags on some log, and gets all.
  */
 export class ArbiterHandover {
   readonly #context: NameContext;
   readonly #unacked = new Set<NodeId>();
   readonly #acked = new Map<NodeId, { readonly peer: Successor; readonly position: number }>();
   readonly #unconfirmed = new Map<NodeId, Unconfirmed>();
+  readonly #beganAtMs: number;
 
-  constructor(context: NameContext) {
+  constructor(context: NameContext, nowMs: number) {
     this.#context = context;
+    this.#beganAtMs = nowMs;
   }
 
   get isComplete(): boolean {
@@ -55,7 +62,7 @@ export class ArbiterHandover {
   add(peer: Successor, nowMs: number): void {
     this.#acked.delete(peer.id);
     this.#unacked.add(peer.id);
-    this.#unconfirmed.set(peer.id, { peer, askedAtMs: nowMs, retries: 0, wantsList: false });
+    this.#unconfirmed.set(peer.id, { peer, askedAtMs: nowMs, retries: 0, applied: undefined });
     this.#context.send(peer.id, { kind: "leaving", scope: this.#context.log.scope });
   }
 
@@ -65,15 +72,15 @@ export class ArbiterHandover {
     this.#unconfirmed.delete(node);
   }
 
-  acknowledged(peer: Successor, position: number, wantsList: boolean, nowMs: number): void {
-    const isFirst = !wantsList && this.#unacked.delete(peer.id);
+  acknowledged(peer: Successor, position: number, applied: AppliedLogs | undefined, nowMs: number): void {
+    const isFirst = applied === undefined && this.#unacked.delete(peer.id);
     if (isFirst) this.#acked.set(peer.id, { peer, position });
     const state = this.#unconfirmed.get(peer.id);
     if (state === undefined || this.#unacked.has(peer.id)) return;
-    if (!isFirst && (!wantsList || state.wantsList)) return;
+    if (!isFirst && (applied === undefined || state.applied !== undefined)) return;
     state.askedAtMs = undefined;
     state.retries = 0;
-    state.wantsList = wantsList;
+    state.applied = applied;
     if (this.#areSuspected(this.#unacked))
       this.#askDue(isFirst ? this.#unconfirmed.values() : [state], nowMs);
   }
@@ -89,7 +96,7 @@ export class ArbiterHandover {
   #askDue(states: Iterable<Unconfirmed>, nowMs: number): void {
     const { log, node } = this.#context;
     const maySync = this.#areSuspected(this.#unacked);
-    let requests: ReturnType<typeof syncRequests> | undefined;
+    let required: RequiredLogs | undefined;
     for (const state of states) {
       const { peer, askedAtMs } = state;
       const hasAcked = !this.#unacked.has(peer.id);
@@ -100,38 +107,59 @@ export class ArbiterHandover {
       }
       state.askedAtMs = nowMs;
       if (hasAcked) {
-        requests ??= syncRequests([...this.#acked.values()]);
-        const request = peer.readsDigests && !state.wantsList ? requests.short : requests.full;
-        this.#context.send(peer.id, { kind: "leaveSync", scope: log.scope, ...request });
+        required ??= this.#required();
+        this.#sendSync(state, required, nowMs);
       } else {
         this.#context.send(peer.id, { kind: "leaving", scope: log.scope });
       }
     }
   }
 
+  #required(): RequiredLogs {
+    const claimers: LogPosition[] = [];
+    const leavingClaimers: LogPosition[] = [];
+    let digest = 0;
+    for (const { peer, position } of this.#acked.values()) {
+      digest = (digest + digestTerm(peer, position)) >>> 0;
+      if (!peer.hasClaimed) continue;
+      claimers.push({ node: peer.id, position });
+      if (peer.status === "leaving") leavingClaimers.push({ node: peer.id, position });
+    }
+    return { claimers, leavingClaimers, digest };
+  }
+
+  #sendSync({ applied, peer }: Unconfirmed, required: RequiredLogs, nowMs: number): void {
+    const sync = { kind: "leaveSync", scope: this.#context.log.scope, elapsedMs: undefined } as const;
+    const { claimers, digest, leavingClaimers } = required;
+    if (applied === undefined && peer.readsDigests && claimers.length > MAX_POSITIONS_WITHOUT_DIGEST) {
+      const elapsedMs = Math.ceil(nowMs - this.#beganAtMs);
+      this.#context.send(peer.id, { ...sync, positions: leavingClaimers, digest, elapsedMs });
+    } else {
+      const positions = applied === undefined ? claimers : this.#missing(applied, required);
+      this.#context.send(peer.id, { ...sync, positions, digest: undefined });
+    }
+  }
+
+  /** Returns the required positions, without those that the peer has shown to have reached. */
+  #missing(
+    applied: AppliedLogs,
+    { claimers, digest, leavingClaimers }: RequiredLogs,
+  ): readonly LogPosition[] {
+    const listed = new Map(applied.positions.map(({ node, position }) => [node, position]));
+    const missing = leavingClaimers.filter(({ node }) => !listed.has(node));
+    let unlisted = digest;
+    for (const [node, reached] of listed) {
+      const acked = this.#acked.get(node);
+      if (acked === undefined) continue;
+      const { peer, position } = acked;
+      unlisted = (unlisted - digestTerm(peer, position)) >>> 0;
+      if (peer.hasClaimed && reached < position) missing.push({ node, position });
+    }
+    return unlisted === applied.digest ? missing : claimers;
+  }
+
   #areSuspected(nodes: Iterable<NodeId>): boolean {
     for (const node of nodes) if (!this.#context.node.isSuspect(node)) return false;
     return true;
   }
-}
-
-/** Returns the two forms of `leaveSync`. The digest leaves out other leaving nodes, because peers may have seen them go. */
-function syncRequests(acked: readonly { readonly peer: Successor; readonly position: number }[]) {
-  const positionsOf = (includes: (peer: Successor) => boolean): LogPosition[] =>
-    acked.filter(({ peer }) => includes(peer)).map(({ peer, position }) => ({ node: peer.id, position }));
-  const full = { positions: positionsOf((peer) => peer.hasClaimed), digest: undefined };
-  if (full.positions.length <= MAX_POSITIONS_WITHOUT_DIGEST) return { full, short: full };
-  const short = {
-    positions: positionsOf((peer) => peer.hasClaimed && peer.status === "leaving"),
-    digest: digestOfPositions(positionsOf((peer) => peer.status !== "leaving")),
-  };
-  return { full, short };
-}
-
-/** Returns a digest that depends neither on the order nor on empty logs. */
-export function digestOfPositions(positions: readonly LogPosition[]): number {
-  let digest = 0;
-  for (const { node, position } of positions)
-    if (position > 0) digest = (digest + rendezvousWeight(hashNumber(position), hashText(node))) >>> 0;
-  return digest;
 }

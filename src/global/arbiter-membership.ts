@@ -1,8 +1,10 @@
 import { hashText, rendezvousWeight } from "../kernel/hash.ts";
 import { compareText, type NodeId } from "../kernel/ids.ts";
 import { retryDelayMs } from "../kernel/retry-delay.ts";
-import { ArbiterHandover, digestOfPositions, type LogPosition } from "./arbiter-handover.ts";
+import { ArbiterHandover } from "./arbiter-handover.ts";
 import type { NameContext } from "./context.ts";
+import { LOST_NODE_NOTICE_MS } from "./limits.ts";
+import { describeLogs, digestOfLogs, type LogPosition } from "./log-digest.ts";
 import type { ArbiterMembershipMessage } from "./messages.ts";
 import { NodeSetCheck } from "./node-set-check.ts";
 
@@ -35,6 +37,10 @@ interface Peer {
   retries: number;
   /** Log positions that the leaving peer asked this node to apply and confirm. */
   leaveSyncPositions: readonly LogPosition[] | undefined;
+  /** When this node learned that the peer is leaving. */
+  leavingAtMs: number;
+  /** When the peer came up, began to leave, or last extended its log, as seen here. */
+  changedAtMs: number;
   hasClaimed: boolean;
   readsDigests: boolean;
 }
@@ -70,8 +76,9 @@ export class ArbiterMembership {
   #session = 0;
   /** Cache for `#digest`. */
   #knownDigest: number | undefined;
-  /** True if a node may have dropped out of the digest since the last tick. */
+  /** True if a node may have dropped out of the digest since joining peers were last told. */
   #hasLostNode = false;
+  #lossToldAtMs = Number.NEGATIVE_INFINITY;
 
   /** @param oldestOpenView returns the oldest view of this node's open claims, or Infinity if there are none */
   constructor(context: NameContext, oldestOpenView: () => number) {
@@ -209,6 +216,8 @@ export class ArbiterMembership {
       askedAtMs: nowMs,
       retries: 0,
       leaveSyncPositions: undefined,
+      leavingAtMs: Number.POSITIVE_INFINITY,
+      changedAtMs: nowMs,
       hasClaimed,
       readsDigests: false,
     };
@@ -237,9 +246,14 @@ export class ArbiterMembership {
     if (peer !== undefined) peer.hasClaimed = true;
   }
 
+  logAdvanced(owner: NodeId, nowMs: number): void {
+    const peer = this.#peers.get(owner);
+    if (peer !== undefined) peer.changedAtMs = nowMs;
+  }
+
   leave(nowMs: number): void {
     if (this.leaving) return;
-    this.#handover = new ArbiterHandover(this.#context);
+    this.#handover = new ArbiterHandover(this.#context, nowMs);
     this.#view += 1;
     this.#nodeSetChanged();
     for (const peer of this.#peers.values()) this.#handover.add(peer, nowMs);
@@ -268,13 +282,13 @@ export class ArbiterMembership {
           this.#context.send(from, { kind: "active", scope, session: message.session });
         break;
       case "leaving":
-        this.#onLeaving(peer);
+        this.#onLeaving(peer, nowMs);
         break;
       case "leaveAck":
-        this.#handover?.acknowledged(peer, message.position, message.wantsList === true, nowMs);
+        this.#handover?.acknowledged(peer, message.position, message.applied, nowMs);
         break;
       case "leaveSync":
-        this.#onLeaveSync(peer, message);
+        this.#onLeaveSync(peer, message, nowMs);
         break;
       case "leaveSynced":
         this.#handover?.confirmed(from);
@@ -293,15 +307,19 @@ export class ArbiterMembership {
   }
 
   tick(nowMs: number): void {
+    const tellsLoss = this.#hasLostNode && nowMs - this.#lossToldAtMs >= LOST_NODE_NOTICE_MS;
+    if (tellsLoss) {
+      this.#hasLostNode = false;
+      this.#lossToldAtMs = nowMs;
+    }
     for (const peer of this.#retried) {
       // A joining peer may be waiting to meet the lost node. It should not have to wait for its next retry to learn better.
-      if (this.#hasLostNode && peer.joinAsk !== undefined && this.#isListed(peer)) {
+      if (tellsLoss && peer.joinAsk !== undefined && this.#isListed(peer)) {
         peer.joinAckDue = true;
         this.#owed.add(peer);
       }
       this.#retryJoin(peer, nowMs);
     }
-    this.#hasLostNode = false;
     if (this.#isAcknowledged) this.#nodeSets.tick(nowMs);
     this.#handover?.tick(nowMs);
     this.review();
@@ -356,7 +374,7 @@ export class ArbiterMembership {
         const position = log.positionOf(node.self);
         if (peer.joinAckDue && peer.joinAsk !== undefined) this.#sendJoinAck(peer, peer.joinAsk, position);
         if (peer.leaveAckDue)
-          this.#context.send(peer.id, { kind: "leaveAck", scope, position, wantsList: undefined });
+          this.#context.send(peer.id, { kind: "leaveAck", scope, position, applied: undefined });
         peer.joinAckDue = false;
         peer.leaveAckDue = false;
       }
@@ -429,32 +447,38 @@ export class ArbiterMembership {
     else this.#nodeSets.report(peer.id, digest, omitsPeers === true ? undefined : peers, nowMs);
   }
 
-  #onLeaving(peer: Peer): void {
+  #onLeaving(peer: Peer, nowMs: number): void {
     if (peer.status !== "leaving") {
       peer.status = "leaving";
       this.#view += 1;
       peer.view = this.#view;
+      peer.leavingAtMs = nowMs;
+      peer.changedAtMs = nowMs;
       this.#nodeSetChanged();
     }
     peer.leaveAckDue = true;
     this.#owed.add(peer);
   }
 
-  #onLeaveSync(peer: Peer, { digest, positions }: MessageOfKind<"leaveSync">): void {
+  #onLeaveSync(peer: Peer, message: MessageOfKind<"leaveSync">, nowMs: number): void {
     const { log, node } = this.#context;
-    if (digest === undefined || digest === this.#digestOfLogs()) {
+    const { digest, elapsedMs = 0, positions } = message;
+    const self = {
+      id: node.self,
+      hash: this.#selfHash,
+      status: this.leaving ? "leaving" : "active",
+    } as const;
+    if (digest === undefined || digest === digestOfLogs(log, [self, ...this.#peers.values()])) {
       peer.leaveSyncPositions = positions;
       this.#owed.add(peer);
-    } else {
-      const position = log.positionOf(node.self);
-      this.#context.send(peer.id, { kind: "leaveAck", scope: log.scope, position, wantsList: true });
+      return;
     }
-  }
-
-  #digestOfLogs(): number {
-    const staying = [...this.#peers.values()].filter((peer) => peer.status !== "leaving").map(({ id }) => id);
-    if (!this.leaving) staying.push(this.#context.node.self);
-    return digestOfPositions(staying.map((node) => ({ node, position: this.#context.log.positionOf(node) })));
+    // Either message may have been delayed, so take the earlier start of the leave.
+    const sinceMs = Math.min(peer.leavingAtMs, nowMs - elapsedMs) - node.roundTripMs(peer.id);
+    const others = [...this.#peers.values()].filter((other) => other !== peer);
+    const applied = describeLogs(this.#context, others, sinceMs);
+    const position = log.positionOf(node.self);
+    this.#context.send(peer.id, { kind: "leaveAck", scope: log.scope, position, applied });
   }
 }
 

@@ -4,6 +4,9 @@ export const MAX_WAITING_CLAIMS = 100_000;
 /** A leaving node sends up to this many log positions as they are. A digest would save little, and may cost a round trip. */
 export const MAX_POSITIONS_WITHOUT_DIGEST = 4;
 
+/** Joining peers are told of lost nodes at most this often. Otherwise, in a deploy, every leave would cost n messages per joiner. */
+export const LOST_NODE_NOTICE_MS = 100;
+
 /** A peer that is not suspected gets at least this many round trips to reply, which is enough for one retry. */
 export const ROUND_TRIPS_TO_TIMEOUT = 4;
 

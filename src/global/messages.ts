@@ -18,6 +18,7 @@ import { MAX_CONTENDERS, supersedes } from "./name-ops.ts";
 const MAX_NODES = 10_000;
 
 const refs = list(tuple({ owner: nodeId, id: nat }), MAX_CONTENDERS);
+const positions = list(tuple({ node: nodeId, position: nat }), MAX_NODES);
 const losers = oneOf({ exit: [0, {}], notify: [1, {}] });
 
 /** Messages that change the set of arbiters when nodes join or leave. See "Nodes that join and leave" in docs/internals/architecture.md. */
@@ -47,20 +48,16 @@ export const arbiterMembershipMessages = {
   /** Asks a joining peer to resend `active` if it has finished joining. */
   activeAsk: [33, { scope: text, session: nat }],
   leaving: [34, { scope: text }],
-  /** With `wantsList`, a reply to a `leaveSync` whose digest differs from the sender's. */
-  leaveAck: [35, { scope: text, position: nat, wantsList: optional(flag) }],
+  /**
+   * With `applied`, a reply to a `leaveSync` whose digest differs from the sender's. It lists the logs that have changed during the
+   * leave, and its digest stands for the other logs of nodes that stay.
+   */
+  leaveAck: [35, { scope: text, position: nat, applied: optional(tuple({ positions, digest: nat })) }],
   /**
    * Asks a peer to apply these logs, which contain the names that the leaving sender granted alone. With `digest`, the list has
-   * only leaving nodes, and the digest stands for the positions of all others.
+   * only leaving nodes, and the digest stands for the positions of all others. The leave began `elapsedMs` ago.
    */
-  leaveSync: [
-    36,
-    {
-      scope: text,
-      positions: list(tuple({ node: nodeId, position: nat }), MAX_NODES),
-      digest: optional(nat),
-    },
-  ],
+  leaveSync: [36, { scope: text, positions, digest: optional(nat), elapsedMs: optional(nat) }],
   leaveSynced: [37, { scope: text }],
 } as const satisfies Variants;
 

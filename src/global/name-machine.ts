@@ -214,6 +214,7 @@ export class NameMachine {
   /** Called after a batch of operations from the log of `owner` has been applied. */
   logAdvanced(owner: NodeId, nowMs: number): void {
     this.#beginStep(nowMs);
+    this.membership.logAdvanced(owner, nowMs);
     this.#arbiter.logAdvanced(owner, this.#context.log.positionOf(owner), nowMs);
     this.#finishStep();
   }

@@ -9,7 +9,13 @@ const [self, a, b] = [nodeNamed("s"), nodeNamed("a"), nodeNamed("b")];
 const NONE: ReadonlySet<NodeId> = new Set();
 const scope = "default";
 /** The fields that released versions do not send. */
-const RELEASED = { digest: undefined, wantsList: undefined, omitsPeers: undefined };
+const RELEASED = {
+  digest: undefined,
+  wantsList: undefined,
+  omitsPeers: undefined,
+  applied: undefined,
+  elapsedMs: undefined,
+};
 
 describe("the hand-over of arbitration", () => {
   let sent: [NodeId, NameMessage][];

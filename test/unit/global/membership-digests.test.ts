@@ -22,7 +22,7 @@ class Mesh {
   lists: number[] = [];
   /** Nodes whose messages lose their digests, in both directions, as in a released version. */
   readonly released = new Set<Member>();
-  #nowMs = 0;
+  nowMs = 0;
 
   /** Adds a node, which meets all nodes but the given ones. Messages flow after each meeting. */
   add(unreachable: readonly Member[] = [], isReleased = false): Member {
@@ -39,15 +39,15 @@ class Mesh {
   }
 
   meet(left: Member, right: Member): void {
-    left.membership.peerUp(right.id, this.#nowMs);
-    right.membership.peerUp(left.id, this.#nowMs);
+    left.membership.peerUp(right.id, this.nowMs);
+    right.membership.peerUp(left.id, this.nowMs);
     this.flow();
   }
 
   run(ms: number): void {
-    for (const endMs = this.#nowMs + ms; this.#nowMs < endMs; ) {
-      this.#nowMs += 100;
-      for (const { membership } of this.members) membership.tick(this.#nowMs);
+    for (const endMs = this.nowMs + ms; this.nowMs < endMs; ) {
+      this.nowMs += 100;
+      for (const { membership } of this.members) membership.tick(this.nowMs);
       this.flow();
     }
   }
@@ -69,7 +69,7 @@ class Mesh {
     receiver.membership.message(
       from.id,
       isStripped ? { ...message, digest: undefined } : message,
-      this.#nowMs,
+      this.nowMs,
     );
   }
 }
@@ -164,3 +164,46 @@ test.each([false, true])(
     expect(leaver.membership.left).toBe(true);
   },
 );
+
+test("a leave sends no list to a peer that is ahead on a log being written", () => {
+  const { mesh, leaver, behind: ahead, writer } = beforeLeave(8);
+  ahead.context.recorded.positions.set(writer.id, 6);
+  ahead.membership.logAdvanced(writer.id, 400);
+  leaver.membership.leave(400);
+  mesh.flow();
+  expect(leaver.membership.left).toBe(true);
+  expect(mesh.lists).toEqual([]);
+});
+
+test("a leave waits for a peer that is behind on a log being written, and names only that log", () => {
+  const { mesh, leaver, behind, writer } = beforeLeave(8);
+  behind.context.recorded.positions.set(writer.id, 4);
+  behind.membership.logAdvanced(writer.id, 400);
+  leaver.membership.leave(400);
+  mesh.flow();
+  expect(leaver.membership.waitingFor()).toEqual([behind.id]);
+  expect(mesh.lists).toEqual([1]);
+  behind.context.recorded.positions.set(writer.id, 5);
+  mesh.run(100);
+  expect(leaver.membership.left).toBe(true);
+});
+
+test("a leave sends no lists because of a suspected node", () => {
+  const { mesh, leaver, writer } = beforeLeave(8);
+  mesh.members.splice(mesh.members.indexOf(writer), 1);
+  for (const { context } of mesh.members) context.suspects.add(writer.id);
+  leaver.membership.leave(400);
+  mesh.flow();
+  expect(leaver.membership.left).toBe(true);
+  expect(mesh.lists).toEqual([]);
+});
+
+test("a joining node is told once of several nodes that are lost in a row", () => {
+  const { mesh, others, joiner } = withUnreachableNode();
+  const [peer, ...lost] = others;
+  for (const [index, { id }] of lost.entries()) {
+    peer?.membership.peerDown(id);
+    peer?.membership.tick(mesh.nowMs + index);
+  }
+  expect(peer?.context.saidTo(joiner.id).filter(({ kind }) => kind === "joinAck")).toHaveLength(1);
+});

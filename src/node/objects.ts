@@ -1,3 +1,4 @@
+import type { MemberList } from "../groups/member-lists.ts";
 import { BusClosedError } from "../kernel/errors.ts";
 import { exposeGauges } from "../kernel/gauges.ts";
 import { nameOfNode } from "../kernel/ids.ts";
@@ -51,7 +52,7 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
     leave: (group, process) => void node.groups.leave(group, process),
     groups: () => machine.groups(DEFAULT_SCOPE)?.list() ?? [],
     // Reads the machine directly, because timers may call this after the node has stopped.
-    hosts: (group) => hostsAmong(machine.groups(DEFAULT_SCOPE)?.members(group) ?? []),
+    hosts: (group) => hostsAmong(machine.groups(DEFAULT_SCOPE)?.memberList(group)),
     watch: (group, changed) => follow((signal) => node.groups.watch(group, { signal }), changed),
     watchNodes: (onChange) =>
       follow(
@@ -99,9 +100,17 @@ function follow<E>(open: (signal: AbortSignal) => AsyncIterable<E>, onEvent: (ev
   return () => controller.abort();
 }
 
+/** Hosts are read several times after each change of their group, and every read of a member's metadata decodes it. */
+const hostsOfLists = new WeakMap<MemberList, readonly HostView[]>();
+
 /** Any process or HTTP session may have joined a group of hosts. Only those with a host's metadata count. */
-function hostsAmong(members: readonly Omit<HostView, "name">[]): readonly HostView[] {
-  return members
-    .filter(hostMetaOf)
-    .map(({ meta, node, pid }) => ({ meta, node, pid, name: nameOfNode(node) }));
+function hostsAmong(members: MemberList | undefined): readonly HostView[] {
+  if (members === undefined) return [];
+  const hosts =
+    hostsOfLists.get(members) ??
+    members.all
+      .map(({ meta, node, pid }) => ({ meta, node, pid, name: nameOfNode(node) }))
+      .filter(hostMetaOf);
+  hostsOfLists.set(members, hosts);
+  return hosts;
 }

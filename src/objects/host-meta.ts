@@ -35,7 +35,7 @@ export interface HostMeta {
   readonly awaitsStore?: true;
   /** Set with `awaitsStore` if the store is one of Rollcall's own. A user's store may work although it fails the probe. */
   readonly isUnready?: true;
-  /** For a type without a store: how many hosts this one has seen go with their states, and the last of them. */
+  /** Set on a few hosts of a type without a store: how many hosts this one has seen go with their states, and the last of them. */
   readonly losses?: number;
   readonly lastLoss?: Pid;
   /** Set once the host has begun to leave. Missing for nodes of earlier versions. */

@@ -92,7 +92,11 @@ export class Membership {
 
   join(): void {
     if (this.#settings.store === undefined) {
-      this.#lostHosts = new LostHosts(this.#host.cluster, this.#settings.type, () => this.#publish());
+      this.#lostHosts = new LostHosts(this.#host.cluster, this.#settings.type, {
+        pid: this.#process.pid,
+        ownsShards: () => this.#host.owned.length > 0,
+        publish: () => this.#publish(),
+      });
       void this.#process.exited.then(this.#lostHosts.unwatch);
     }
     this.#host.cluster.join(this.#group, this.#process, this.#meta());

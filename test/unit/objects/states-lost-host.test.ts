@@ -105,3 +105,22 @@ test("a cursor in the form of 0.2.0 continues a listing, and a damaged one is re
   expect(await restOf(reader, asReadByOldNode)).toEqual({ resolved: KEYS - 5 });
   expect(await restOf(reader, `${asReadByOldNode}=abcd`)).toMatchObject({ code: "INVALID_ARGUMENT" });
 });
+
+test("a cursor notices a host that came and was lost, also after more hosts have joined than publish losses", async () => {
+  const hostNames = Array.from({ length: 12 }, (_, index) => `host${index}`);
+  const { nodes, shells } = await startStage("many hosts", "first", "reader", "lost", ...hostNames);
+  const [first, reader, lost, ...others] = nodes;
+  first.host(Counter);
+  await shells.run(100);
+  await shells.until(Promise.all(["a", "b"].map((key) => first.object(Counter, key).add())));
+  const { next } = await shells.until(first.states(Counter).list({ limit: 1 }));
+  for (const node of [lost, ...others]) node.host(Counter);
+  await shells.run(100);
+  for (let key = 0; lost.stats().objects.active === 0; key += 1)
+    await shells.until(first.object(Counter, `${key}`).add());
+  await shells.run(100);
+  await shells.until(lost.stop());
+  await shells.run(100);
+  const rest = await shells.until(failureOf(reader.states(Counter).list({ after: next })));
+  expect(rest).toMatchObject({ ...INCOMPLETE, node: lost.id });
+});

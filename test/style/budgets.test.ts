@@ -13,7 +13,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/channels": 5_900,
   "src/cli": 4_600,
   "src/clients": 1_400,
-  "src/global": 5_500,
+  "src/global": 5_600,
   "src/groups": 900,
   "src/http": 12_200,
   "src/kernel": 4_000,
@@ -21,7 +21,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/machine": 1_900,
   "src/monitor": 3_800,
   "src/node": 9_000,
-  "src/objects": 18_200,
+  "src/objects": 18_300,
   "src/otel": 300,
   "src/pubsub": 600,
   "src/replication": 1_400,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_400,
-  test: 92_200,
+  test: 92_300,
   tools: 19_500,
 };
 

@@ -11,8 +11,6 @@ import { ServiceError } from "./problem.ts";
 
 /* Collects other nodes' reports on their load and on their objects' calls. */
 
-const REPORT_TIMEOUT_MS = 2_000;
-
 const count = (description: string) => z.number().openapi({ description });
 const usage = (description: string) =>
   z.object({ used: z.number(), limit: z.number() }).openapi({ description });
@@ -129,7 +127,7 @@ export async function callsOfType(node: ClusterNode, type: string): Promise<z.ou
 /** Resolves with undefined if the node's version does not know the request. */
 async function ask(node: ClusterNode, target: NodeId, request: ReportRequest): Promise<unknown> {
   try {
-    return await askNode(node, target, request, REPORT_TIMEOUT_MS);
+    return await askNode(node, target, request);
   } catch (error) {
     if (error instanceof NoSuchProcessError) return undefined;
     throw error;

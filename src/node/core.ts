@@ -19,6 +19,7 @@ import type { ProcessTable } from "../runtime/process-table.ts";
 import type { ProcessSettings } from "../runtime/process-types.ts";
 import type { Pump } from "../runtime/pump.ts";
 import type { ResolverTable } from "../runtime/resolver-table.ts";
+import type { RoundTrips } from "../runtime/round-trips.ts";
 import type { RunQueue } from "../runtime/run-queue.ts";
 import type { Tracer } from "../runtime/tracer.ts";
 import type { Waits } from "../runtime/waits.ts";
@@ -55,6 +56,7 @@ export interface NodeCore {
   readonly runQueue: RunQueue;
   readonly memory: NodeMemory;
   readonly drainDeadline: DrainDeadline;
+  readonly roundTrips: RoundTrips;
   readonly requests: MachineRequests;
   /** All pending operations except calls. */
   readonly waits: Waits;

@@ -16,7 +16,7 @@ import type { NodeParts } from "./parts.ts";
 import type { ClusterNode } from "./types.ts";
 
 /** The timeout of each `settled()` call with which a leaving host waits for the other nodes to apply its changes. */
-const SETTLE_TIMEOUT_MS = 2_000;
+const SETTLE_TIMEOUT = { minMs: 2_000, roundTrips: 2 } as const;
 
 const LOAD_SHED_WARNING =
   "Objects get more calls than they or their store can answer in time. Some are refused before they begin.";
@@ -44,6 +44,7 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
       log.warn({ object: type }, LOAD_SHED_WARNING, trace);
     },
     drainDeadline: core.drainDeadline,
+    roundTrips: core.roundTrips,
     spawn: (handler, options) =>
       spawnProcess(core, { ...checkSpawnOptions(handler, options, limits.mailbox), describe: "internal" }),
     scope: (scope, options) => node.scope(scope, options),
@@ -77,7 +78,7 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
       core.checkOpen();
       return await messaging.call(pid, new Envelope(question), options);
     },
-    settled: () => node.settled({ timeoutMs: SETTLE_TIMEOUT_MS }),
+    settled: () => node.settled({ timeoutMs: core.roundTrips.waitMs(SETTLE_TIMEOUT) }),
     exposeGauges: (read) => exposeGauges(core, read),
   };
   const objects = new Objects(cluster);

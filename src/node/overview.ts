@@ -11,6 +11,7 @@ import {
 } from "../objects/host-report.ts";
 import { REPORT } from "../objects/messages.ts";
 import { hasBit, SHARDS } from "../objects/shards.ts";
+import { reportTimeoutMs } from "./running-node.ts";
 import { type CandidateStatus, singletonOfGroup } from "./singleton.ts";
 import type { ClusterNode } from "./types.ts";
 
@@ -18,9 +19,6 @@ import type { ClusterNode } from "./types.ts";
  * Reports on objects and singletons for operators, used by the command line, the HTTP service and the doctor. Any node can build
  * them.
  */
-
-/** How long to wait for the hosts' reports. */
-const REPORT_TIMEOUT_MS = 2_000;
 
 export interface ObjectTypeView {
   readonly type: string;
@@ -70,7 +68,7 @@ export async function objectTypesOf(
     return type === undefined ? [] : { type, members: node.groups.members(group).filter(hostMetaOf) };
   });
   const pids = groups.flatMap(({ members }) => members.map(({ pid }) => pid));
-  const timeoutMs = REPORT_TIMEOUT_MS + (checkStores ? STORE_CHECK_MS : 0);
+  const timeoutMs = reportTimeoutMs(node) + (checkStores ? STORE_CHECK_MS : 0);
   const { replies } = await node.multicall(pids, [REPORT, checkStores], asInternal({ timeoutMs }));
   const reports = new Map(replies.map(({ pid, value }) => [pid, readReport(value)]));
   const hosted = groups.flatMap(({ members, type }) => {

@@ -29,6 +29,7 @@ import { Pump } from "../runtime/pump.ts";
 import type { ReplyChannel } from "../runtime/reply.ts";
 import { RequestQueue } from "../runtime/request-queue.ts";
 import { ResolverTable } from "../runtime/resolver-table.ts";
+import { RoundTrips } from "../runtime/round-trips.ts";
 import { RunQueue } from "../runtime/run-queue.ts";
 import { Tracer } from "../runtime/tracer.ts";
 import { TurnScheduler } from "../runtime/turn.ts";
@@ -219,7 +220,7 @@ function makeCore(
     ...observers,
     memory,
     ...{ failures: new Failures(clock, logger), lostNodes: new LostNodes(clock) },
-    drainDeadline: new DrainDeadline(clock, deadlines),
+    ...{ drainDeadline: new DrainDeadline(clock, deadlines), roundTrips: new RoundTrips(clock, machine) },
     calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
     requests: new MachineRequests({ clock, waits, machine, pump, queue, limitErrors, registerMs }),
     resolvers: new ResolverTable({ callbacks, metadata, counts, logger, resolverMs: limits.resolverMs }),

@@ -98,20 +98,22 @@ export function tracerOf(node: ClusterNode): Tracer | undefined {
   return partsOfNodes.get(node)?.core.tracer;
 }
 
+const REPORT_TIMEOUT = { minMs: 2_000, roundTrips: 2 } as const;
+
 /**
  * Asks `target`, which may be `node` itself, for a report. Resolves with undefined if `node` is from another copy of this package.
  *
  * @throws NoSuchProcessError if `target` runs an earlier version; NodeDownError, TimeoutError
  */
-export async function askNode(
-  node: ClusterNode,
-  target: NodeId,
-  request: ReportRequest,
-  timeoutMs: number,
-): Promise<unknown> {
+export async function askNode(node: ClusterNode, target: NodeId, request: ReportRequest): Promise<unknown> {
   const parts = partsOfNodes.get(node);
   if (target === node.id) return parts?.inbox.reporter?.report(request);
-  return parts?.messaging.callNode(target, request, timeoutMs);
+  return parts?.messaging.callNode(target, request, reportTimeoutMs(node));
+}
+
+/** Returns how long `node` waits for another node's report. */
+export function reportTimeoutMs(node: ClusterNode): number {
+  return partsOfNodes.get(node)?.core.roundTrips.waitMs(REPORT_TIMEOUT) ?? REPORT_TIMEOUT.minMs;
 }
 
 /** @throws InvalidArgumentError if `node` was not returned by `startNode` */

@@ -214,8 +214,7 @@ export class Shell {
   }
 
   longestRoundTripMs(): number {
-    const { machine } = this.parts.core;
-    return Math.max(0, ...machine.nodes().map(({ id }) => machine.roundTripMs(id)));
+    return this.parts.core.roundTrips.longestMs;
   }
 
   get #isJoined(): boolean {
@@ -461,7 +460,7 @@ export async function drain(
   const { core } = shell.parts;
   const endsAtMs = monotonicNow(core.clock) + deadlineMs;
   shell.beginDrain();
-  core.drainDeadline.set(deadlineMs);
+  core.drainDeadline.set(deadlineMs, core.roundTrips);
   let pendingNotices = 0;
   for (const process of core.processes.all()) {
     const notified = process.notify({ kind: "draining", deadlineMs });

@@ -18,6 +18,7 @@ import { checkText, isText } from "../kernel/text.ts";
 import { looseFields } from "../kernel/unknown-fields.ts";
 import { abortInEmptyContext } from "../kernel/user-code.ts";
 import { Envelope, Value } from "../kernel/value.ts";
+import { SLOW_LINK_BYTES_PER_MS } from "../replication/limits.ts";
 import { checkFunction, checkMethodOptions, keysOf } from "../runtime/option-checks.ts";
 import type { Process } from "../runtime/types.ts";
 import { type Deferred, deferred } from "../runtime/waits.ts";
@@ -38,11 +39,14 @@ const BACKOFF_MS = { first: 1_000, last: 60_000 } as const;
 const HANDLER_GRACE_MS = 10_000;
 /** Without `limits.singletonMs`, how long `start` may keep running after its node began to leave. */
 const START_GRACE_MS = 30_000;
-/** How long a leaving holder waits for all nodes to learn that it has state to hand over, and then for a successor to fetch it. */
+/** How long a leaving holder waits for all nodes to learn that it has state to hand over. */
 const ANNOUNCE_MS = 2_000;
-const AWAIT_SUCCESSOR_MS = 5_000;
+/** How long it then waits for a successor, which must learn that the name is free, claim it, and ask for the state. */
+const AWAIT_SUCCESSOR = { minMs: 5_000, roundTrips: 8 } as const;
 /** How long a new holder waits for the handover. It stops waiting if the sender exits. */
 const FETCH_STATE_MS = 5_000;
+/** It waits longer for a large state, which may cross two slow links: to the bus and from it. */
+const FETCH_MS_PER_BYTE = 2 / SLOW_LINK_BYTES_PER_MS;
 
 const FAILED_WARNING =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";
@@ -65,6 +69,8 @@ export interface CandidateStatus {
   readonly hands: boolean;
   /** The reason why the candidate's last start failed. */
   readonly failed: string | undefined;
+  /** The size of the state, if `hands` is true. Earlier versions do not set it. */
+  readonly stateBytes?: number;
 }
 
 /** Tells candidates from other members of their group, which any process or HTTP session may have joined. */
@@ -392,7 +398,7 @@ class Candidate<T> implements Singleton {
     if (state === undefined) return;
     this.#handover = { state, given: deferred() };
     if (this.#others().length === 0) return;
-    this.#updateStatus({ hands: true });
+    this.#updateStatus({ hands: true, stateBytes: state.bytes.length });
     await this.#core.drainDeadline.wait(
       "handover",
       ANNOUNCE_MS,
@@ -402,8 +408,9 @@ class Candidate<T> implements Singleton {
 
   async #awaitSuccessor(): Promise<void> {
     if (this.#handover === undefined) return;
+    const { clock, roundTrips } = this.#core;
     if (this.#others().length > 0)
-      await waitAtMost(this.#core.clock, AWAIT_SUCCESSOR_MS, this.#handover.given.promise);
+      await waitAtMost(clock, roundTrips.waitMs(AWAIT_SUCCESSOR), this.#handover.given.promise);
     this.#popHandover();
   }
 
@@ -423,9 +430,10 @@ class Candidate<T> implements Singleton {
     // Try every candidate that offers state, because an offer may be stale: the state may have been fetched already.
     for (const { pid, meta } of this.#others()) {
       if (meta?.hands !== true) continue;
+      const bytes = Math.min(Math.max(0, Number(meta.stateBytes) || 0), this.#core.message.bytes);
       try {
         const given = await this.#node.call<{ readonly state: T } | undefined>(pid, "take", {
-          timeoutMs: FETCH_STATE_MS,
+          timeoutMs: FETCH_STATE_MS + Math.ceil(bytes * FETCH_MS_PER_BYTE),
         });
         if (given !== undefined) return Value.encode(given.state, this.#core.message, "handed");
       } catch (error) {

@@ -11,6 +11,7 @@ import type { DrainDeadline } from "../runtime/drain-deadline.ts";
 import type { Failures } from "../runtime/failures.ts";
 import type { TracingLogger } from "../runtime/logger.ts";
 import type { OutgoingCalls } from "../runtime/metrics.ts";
+import type { RoundTrips } from "../runtime/round-trips.ts";
 import type { RunQueue } from "../runtime/run-queue.ts";
 import type { TracePosition } from "../runtime/span-context.ts";
 import type { Tracer } from "../runtime/tracer.ts";
@@ -85,6 +86,7 @@ export interface Cluster {
   /** Counts a call that was refused because it would have been answered too late. */
   onShed(type: string, trace: TracePosition | undefined): void;
   readonly drainDeadline: DrainDeadline;
+  readonly roundTrips: RoundTrips;
   spawn(handler: Handler, options: SpawnOptions): Process;
   scope(
     scope: string,

@@ -4,7 +4,7 @@ import { type CallLink, CYCLE, type CycleSearch, type HostReply } from "./messag
 /** Deadlock detection starts when a call from another object has been queued for this long. */
 const CHECK_MS = 250;
 /** Longest call cycle that is detected. Calls in longer cycles time out. */
-const MAX_CYCLE_LENGTH = 16;
+export const MAX_CYCLE_LENGTH = 16;
 
 /** Continues a cycle search on the node that owns the given object. */
 export type CycleProbe = (

@@ -17,7 +17,7 @@ import { UnhostedTypes } from "./caller/unhosted-types.ts";
 import { Watches } from "./caller/watches.ts";
 import type { Cluster } from "./cluster.ts";
 import type { ObjectStats } from "./counts.ts";
-import type { CycleProbe } from "./deadlock-detector.ts";
+import { type CycleProbe, MAX_CYCLE_LENGTH } from "./deadlock-detector.ts";
 import { readHostGauges } from "./host/gauges.ts";
 import { TypeHost } from "./host/host.ts";
 import { HostHandle } from "./host/host-handle.ts";
@@ -45,8 +45,8 @@ const DEFAULT_OBJECTS = 1_000_000;
 const HOST_OPTIONS = keysOf<HostOptions>({ store: true, maxObjects: true, deployment: true });
 const CALL_OPTIONS = keysOf<ObjectCallOptions>({ timeoutMs: true, signal: true, id: true, ageMs: true });
 const WATCH_OPTIONS = keysOf<ObjectWatchOptions<unknown>>({ args: true, signal: true });
-/** Timeout for one probe of the deadlock detection. */
-const PROBE_MS = 2_000;
+/** Timeout for one probe of the deadlock detection. Its reply waits for the probes of the rest of the cycle. */
+const PROBE_TIMEOUT = { minMs: 2_000, roundTrips: MAX_CYCLE_LENGTH } as const;
 
 /** The entry point for objects on one node. It hosts object types, and makes calls to objects on any node. */
 export class Objects {
@@ -222,7 +222,8 @@ export class Objects {
     for (let tries = 0; tries < 2; tries += 1) {
       const owner = this.#routes.get(type)?.ownerOf(shard);
       if (owner === undefined) return undefined;
-      const answer = await this.#cluster.call(owner, [PROBE, key, search], { timeoutMs: PROBE_MS });
+      const timeoutMs = this.#cluster.roundTrips.waitMs(PROBE_TIMEOUT);
+      const answer = await this.#cluster.call(owner, [PROBE, key, search], { timeoutMs });
       const [kind, payload] = answer as HostReply;
       if (kind === VALUE) return payload as readonly CallLink[] | undefined;
       if (kind !== NOT_OWNER || payload === shard) return undefined;

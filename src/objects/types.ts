@@ -177,7 +177,10 @@ export interface ObjectWatch<T> extends WatchIterator<Seen<T>> {
    * higher ones. Undefined before the first value, and while a node of an earlier release owns the object.
    */
   readonly version: string | undefined;
-  /** Resolves with `current` once it includes all calls that have returned so far, or is not live. Takes at most 2 s. */
+  /**
+   * Resolves with `current` once it includes all calls that have returned so far, or is not live. Takes at most 2 s, or four round
+   * trips to the farthest node if that is longer.
+   */
   refresh(): Promise<Seen<T>>;
 }
 

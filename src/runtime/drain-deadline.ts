@@ -1,8 +1,12 @@
 import type { Clock } from "../kernel/clock.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
+import type { RoundTrips } from "./round-trips.ts";
 
-/** The end of a drain is reserved for stopping and handing over: this long, or half of the drain if that is less. */
-const RESERVE_MS = 2_000;
+/**
+ * The end of a drain is reserved for stopping and handing over: this long, or half of the drain if that is less. A singleton's
+ * handover takes up to four round trips, which must fit behind the stage `stopCallbacks`.
+ */
+const RESERVE = { minMs: 2_000, roundTrips: 10 } as const;
 
 /** The stages of a drain, in order. Each value is the fraction of the reserve that remains when the stage times out. */
 const STAGES = {
@@ -34,9 +38,9 @@ export class DrainDeadline {
   }
 
   /** Starts the drain's stage timers. They also cut short waits that have already started. */
-  set(deadlineMs: number): void {
+  set(deadlineMs: number, roundTrips: RoundTrips): void {
     this.isSet = true;
-    const reserveMs = Math.min(RESERVE_MS, deadlineMs / 2);
+    const reserveMs = Math.min(roundTrips.waitMs(RESERVE), deadlineMs / 2);
     for (const stage of Object.keys(STAGES) as DrainStage[])
       new Deadline(this.#deadlines, () => this.#endStage(stage)).set(deadlineMs - reserveMs * STAGES[stage]);
   }

@@ -8,7 +8,7 @@ import { isPlainObject } from "../json.ts";
 import { errorReply, isForClient, okReply, type Reply } from "../reply.ts";
 import { type LiveSubscriber, LiveValue } from "./live-value.ts";
 
-/** With the refresh that follows, which takes at most 2 s, a call is answered within the client's 10 s. */
+/** With the refresh that follows, which takes at most 2 s between nearby nodes, a call is answered within the client's 10 s. */
 const CALL_MS = 7_500;
 const MAX_ID_LENGTH = 128;
 const ARGS_LIMIT = { name: "args", bytes: 65_536 } as const;

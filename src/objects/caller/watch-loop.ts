@@ -23,8 +23,11 @@ import { isOlder, type Version } from "../version.ts";
 /** How long the owner holds a request while nothing changes, and when the request counts as lost. */
 const WAIT_MS = 10_000;
 const TIMEOUT_MS = 15_000;
-/** A watch turns stale if no owner has confirmed its value for this long after a move, a reconnect or a refresh. */
-const STALE_MS = 2_000;
+/**
+ * A watch turns stale if no owner has confirmed its value for this long after a move, a reconnect or a refresh. A refresh may have
+ * to wait for the request in flight, and a new owner must claim the shard first.
+ */
+const STALE = { minMs: 2_000, roundTrips: 4 } as const;
 const RETRY_MS = { first: 25, last: 1_000 } as const;
 /** Retry interval while the object is moving. */
 const MOVING_MS = { first: 10, last: 100 } as const;
@@ -135,7 +138,7 @@ export class WatchLoop {
     // Without this, the object would stay active until the request expires.
     if (request?.isWaiting === true)
       cluster
-        .call(request.owner, [UNWATCH, this.target.key, id], { timeoutMs: STALE_MS })
+        .call(request.owner, [UNWATCH, this.target.key, id], { timeoutMs: cluster.roundTrips.waitMs(STALE) })
         .catch(() => undefined);
   }
 
@@ -256,9 +259,9 @@ export class WatchLoop {
 
   #confirmSoon(): void {
     this.#mayWait = false;
-    const { clock } = this.#parts.cluster;
+    const { clock, roundTrips } = this.#parts.cluster;
     const waitedMs = this.#queued.length === 0 ? 0 : monotonicNow(clock) - this.#queuedAtMs;
-    this.#cancelStale ??= clock.after(Math.max(0, STALE_MS - waitedMs), () => {
+    this.#cancelStale ??= clock.after(Math.max(0, roundTrips.waitMs(STALE) - waitedMs), () => {
       // The request in flight is older than the queued refreshes, so its answer must not make the watch live again.
       if (this.#queued.length > 0) this.#request?.controller.abort();
       const { cluster, ownerOf } = this.#parts;

@@ -8,7 +8,7 @@ import type { ObjectTable } from "./object-table.ts";
 import { SERVE_MS, STOP_PAUSE_MS, STOP_ROUNDS } from "./shard-closer.ts";
 
 /** How long a leaving host waits for other nodes to learn of a change, and for itself to learn of theirs. */
-const NOTICE_MS = 500;
+const NOTICE = { minMs: 500, roundTrips: 2 } as const;
 /** A signal that is sent to all nodes does not reach them at the same time. A last host waits this long for others to drain too. */
 const TOGETHER_MS = 250;
 /**
@@ -17,7 +17,7 @@ const TOGETHER_MS = 250;
  */
 const LAST_ROUNDS = 8;
 /** How long a host waits for the messages that its `onStop` hooks sent. Their target may hold them back for `STOP_PAUSE_MS`. */
-const SENDS_MS = 2 * STOP_PAUSE_MS;
+const SENDS = { minMs: 2 * STOP_PAUSE_MS, roundTrips: 6 } as const;
 /** How often a leaving host checks its stage and that of others, and how many shards it stops in one turn of the event loop. */
 const POLL_MS = 20;
 const SHARDS_PER_TURN = 16;
@@ -109,7 +109,8 @@ export class Departure {
   async finishSends(): Promise<void> {
     const sends = [...this.#sends];
     if (sends.length === 0) return;
-    await this.#host.cluster.drainDeadline.wait("stopCallbacks", SENDS_MS, Promise.allSettled(sends));
+    const { drainDeadline, roundTrips } = this.#host.cluster;
+    await drainDeadline.wait("stopCallbacks", roundTrips.waitMs(SENDS), Promise.allSettled(sends));
     for (const send of sends) this.#sends.delete(send);
   }
 
@@ -121,7 +122,7 @@ export class Departure {
   /** Resolves when the other nodes know this host's changes, or have taken too long. */
   async notifyPeers(): Promise<void> {
     const { cluster } = this.#host;
-    await cluster.drainDeadline.wait("calls", NOTICE_MS, cluster.settled());
+    await cluster.drainDeadline.wait("calls", cluster.roundTrips.waitMs(NOTICE), cluster.settled());
   }
 
   get #stage(): LeaveStage {

@@ -1,4 +1,4 @@
-import { pause } from "../../kernel/clock.ts";
+import { MAX_TIMER_MS, pause } from "../../kernel/clock.ts";
 import { LimitExceededError, messageOf } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import type { Cluster } from "../cluster.ts";
@@ -119,8 +119,8 @@ export class Handover {
 
   /** An overloaded node refuses the message without taking the states, so retry until `callMs` has passed. */
   async #send(to: Pid, question: HostRequest): Promise<void> {
-    const { cluster } = this.#options;
-    for (let leftMs = cluster.callMs; ; leftMs -= RETRY_MS) {
+    const { cluster, ownership } = this.#options;
+    for (let leftMs = Math.min(cluster.callMs * ownership.moveScale, MAX_TIMER_MS); ; leftMs -= RETRY_MS) {
       try {
         await cluster.call(to, question, { timeoutMs: leftMs });
         return;

@@ -18,6 +18,11 @@ const REBALANCE_DELAY_MS = 5_000;
 const MAX_MOVES = 16;
 /** A move that takes longer than this, because its store is not replying, frees its slot for the next move. */
 const SLOW_MOVE_MS = 1_000;
+/**
+ * A handover takes a round trip, so a leaving host starts `MAX_MOVES` for each `roundTripMs` that it takes, up to `max` times as
+ * many. Otherwise it would still own shards at the end of its drain, and lose their states.
+ */
+const LEAVE_SCALE = { roundTripMs: 50, max: 16 } as const;
 /** A move still waiting for user code after this long lets two more start: waiting is free, and all shards may be just as slow. */
 const BUSY_MS = 100;
 
@@ -79,6 +84,8 @@ export interface OwnershipOptions {
  * assigned elsewhere. The assignment only says which node tries: the owner is the holder of the shard's name.
  */
 export class Ownership {
+  /** The factor on the number of concurrent moves. They may queue on one link, so it also applies to their timeouts. */
+  moveScale = 1;
   readonly #options: OwnershipOptions;
   readonly #shards = new Map<number, RequestedShard | HeldShard>();
   readonly #leaving = new AbortController();
@@ -177,6 +184,8 @@ export class Ownership {
   /** Releases all shards. Resolves when none is left. */
   async leave(why: StopReason): Promise<void> {
     this.#stopReason = why;
+    const scale = Math.ceil(this.#options.cluster.roundTrips.longestMs / LEAVE_SCALE.roundTripMs);
+    this.moveScale = Math.min(Math.max(1, scale), LEAVE_SCALE.max);
     this.#leaving.abort();
     this.#assigned = new Set();
     const empty = new Promise<void>((resolve) => {
@@ -211,12 +220,13 @@ export class Ownership {
     const steadyInMs = this.#leaving.signal.aborted
       ? 0
       : this.#assignedAtMs + REBALANCE_DELAY_MS - this.#nowMs;
+    const maxMoves = MAX_MOVES * this.moveScale;
     let isLate = false;
     for (const [shard, held] of this.#shards) {
       if (this.#assigned.has(shard)) continue;
       if (held.phase === "asked") held.controller.abort();
       else if (held.phase === "held" && steadyInMs > 0) isLate = true;
-      else if (held.phase === "held" && (this.#isUrgent || this.#moves < MAX_MOVES + this.#extraMoves))
+      else if (held.phase === "held" && (this.#isUrgent || this.#moves < maxMoves + this.#extraMoves))
         void this.#close(shard, true);
     }
     this.#cancelReconcile?.();
@@ -273,7 +283,7 @@ export class Ownership {
     let cancel = clock.after(BUSY_MS, () => {
       isBusy = this.#options.isBusy(shard);
       if (isBusy) this.#extraMoves += 1;
-      cancel = clock.after(isBusy ? 0 : SLOW_MOVE_MS - BUSY_MS, freeSlot);
+      cancel = clock.after(isBusy ? 0 : SLOW_MOVE_MS * this.moveScale - BUSY_MS, freeSlot);
     });
     this.#shards.set(shard, { phase: "closing", lease: held.lease });
     await this.#options.close(shard, this.#stopReason, isVoluntary, winner);

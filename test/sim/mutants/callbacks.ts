@@ -70,7 +70,7 @@ export const CALLBACKS: readonly Mutant[] = [
     [KEPT, READS_LAST, SMOOTH],
     2_500,
     "src/node/shell.ts",
-    "core.drainDeadline.set(deadlineMs);",
+    "core.drainDeadline.set(deadlineMs, core.roundTrips);",
     "",
   ),
   planted(
@@ -126,7 +126,7 @@ export const CALLBACKS: readonly Mutant[] = [
     [HANDED],
     140,
     SINGLETON,
-    "this.#updateStatus({ hands: true });",
+    "this.#updateStatus({ hands: true, stateBytes: state.bytes.length });",
     "",
   ),
   planted(

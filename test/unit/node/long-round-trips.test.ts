@@ -1,29 +1,8 @@
 import { expect, test } from "vitest";
 import type { ClusterNode } from "../../../src/index.ts";
-import { type SimulateOptions, type Simulation, simulate } from "../../../src/testing.ts";
-
-type Nodes = [ClusterNode, ClusterNode, ClusterNode];
-type Workload = (sim: Simulation, nodes: Nodes) => Promise<unknown>;
+import { FAR, type Nodes, run, times, type Workload } from "../../support/distant-nodes.ts";
 
 const NEAR = [1, 2] as const;
-const FAR = [900, 1_000] as const;
-
-/** Runs a workload on three idle nodes, by default with round trips of almost 2 s. */
-async function run(workload: Workload, options: Partial<SimulateOptions> = {}): Promise<void> {
-  await simulate({
-    seeds: 1,
-    delayMs: FAR,
-    ...options,
-    async workload(sim) {
-      await sim.sleep(5_000);
-      await workload(sim, sim.nodes as Nodes);
-    },
-  });
-}
-
-function times<T>(count: number, make: (index: number) => T): T[] {
-  return Array.from({ length: count }, (_, index) => make(index));
-}
 
 /** Lets all nodes register the name, and returns how many of them succeeded. */
 async function race(nodes: readonly ClusterNode[], name: string, before = async () => {}): Promise<number> {

@@ -32,6 +32,7 @@ function setUp(strict = false) {
       wake: ({ key }: { key: string }) => events.push(`wake ${key}`),
     },
     ownership: {
+      moveScale: 1,
       isClosing: () => true,
       acquire: (_: number, waiter: { notify(isOwned: boolean): void }) => {
         if (world.canOwn) waiter.notify(true);

@@ -25,6 +25,7 @@ function setUp({ closeMs = 0, isBusy = false } = {}) {
     clock,
     logger,
     mailbox: 2,
+    roundTrips: { longestMs: 0 },
     scope: async () => ({ names }),
     exposeGauges: () => undefined,
   };

@@ -1,12 +1,18 @@
 export interface WindowSettings {
   readonly minBytes: number;
   readonly startBytes: number;
-  /** The queueing delay, on top of the shortest round trip, above which the window shrinks. */
+  /** The queueing delay, on top of the shortest round trip, above which the window shrinks. See `QUEUE_SHARE`. */
   readonly delayMs: number;
 }
 
 /** A large window that goes unused for this long returns to its initial size, because the path may have become slower. */
 const UNUSED_MS = 2_000;
+
+/**
+ * On a long path, data may queue for this share of the round trip. A window is sent in bursts, so with a shorter queue it could
+ * never grow enough to fill the path.
+ */
+const QUEUE_SHARE = 0.5;
 
 /**
  * Limits the bytes that are sent but not yet confirmed, like TCP's congestion window. It grows while confirmations keep up, and
@@ -102,7 +108,9 @@ export class SendWindow {
    * @param ownDelayMs delay to ignore because this node was busy
    */
   resize(nowMs: number, maxBytes: number, ownDelayMs = 0): void {
-    const { delayMs, minBytes, startBytes } = this.#settings;
+    const { minBytes, startBytes } = this.#settings;
+    const pathMs = Number.isFinite(this.#roundTripMs) ? this.#roundTripMs : 0;
+    const delayMs = Math.max(this.#settings.delayMs, QUEUE_SHARE * pathMs);
     const queuedMs = nowMs - (this.oldestRequestAtMs ?? nowMs) - this.#roundTripMs - ownDelayMs;
     if (queuedMs > delayMs) {
       this.#size = Math.max(minBytes, this.#size / 2);

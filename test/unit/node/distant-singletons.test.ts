@@ -26,7 +26,7 @@ test("a drain hands a singleton's state to a distant node", () =>
       await sim.sleep(10_000);
       expect(handedOver).toEqual([undefined, 1]);
     },
-    { seeds: 2, delayMs: [950, 1_020] },
+    { seeds: 4, delayMs: [950, 1_020] },
   ));
 
 test("a large state is handed over on a slow link", () =>

@@ -69,7 +69,7 @@ test("messages that onStop sends reach distant hosts that drain too", () =>
       });
       for (const node of nodes) {
         const onStop = ({ key }: { key: Key }): void =>
-          void node.send({ object: "total", key }, { call: "add" });
+          void node.send({ object: "total", key: `${key}x` }, { call: "add" });
         node.host(Total);
         node.host(defineObject("counter", { ...Counter.definition, onStop }));
       }

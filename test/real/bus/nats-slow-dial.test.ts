@@ -28,7 +28,7 @@ test.each([
     const link = await Link.open({
       address: "127.0.0.1",
       port: (server.address() as AddressInfo).port,
-      certificateNames: [],
+      certificateNames: ["127.0.0.1"],
       clientName: "node",
       authenticator: undefined,
       tls: undefined,

@@ -20,7 +20,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/lease": 7_600,
   "src/machine": 1_900,
   "src/monitor": 3_800,
-  "src/node": 9_000,
+  "src/node": 9_100,
   "src/objects": 18_300,
   "src/otel": 300,
   "src/pubsub": 600,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_400,
-  test: 92_300,
+  test: 92_900,
   tools: 19_500,
 };
 

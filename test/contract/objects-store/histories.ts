@@ -1,5 +1,6 @@
 import { expect } from "vitest";
 import type { ObjectId, ObjectStore } from "../../../src/objects/store.ts";
+import { deferred } from "../../../src/runtime/waits.ts";
 import { idOf, read, recordOf, type StoreTest, take } from "./stage.ts";
 
 /** More than the 64 operations that the file store runs at once, and the 50 connections of an S3 client. */
@@ -13,13 +14,35 @@ interface History {
   readonly superseded: string[];
 }
 
-/** Takes the object again and again, and adds entries to the list that is its state. */
-async function addEntries(store: ObjectStore, id: ObjectId, who: string, history: History): Promise<void> {
+/** Returns a function whose promises resolve once it has been called `count` times. */
+function barrier(count: number): () => Promise<void> {
+  const allArrived = deferred<void>();
+  let arrived = 0;
+  return () => {
+    arrived += 1;
+    if (arrived === count) allArrived.resolve();
+    return allArrived.promise;
+  };
+}
+
+/**
+ * Takes the object again and again, and adds entries to the list that is its state.
+ *
+ * @param meet awaited between the first claim and its first save
+ */
+async function addEntries(
+  store: ObjectStore,
+  id: ObjectId,
+  who: string,
+  history: History,
+  meet?: () => Promise<void>,
+): Promise<void> {
   for (let round = 0; round < TURNS; round += 1) {
     const savedBefore = [...history.saved];
     const { record, turn } = await take(store, id);
     const entries = entriesOf(record && Buffer.from(record.state).toString());
     expect(entries).toEqual(expect.arrayContaining(savedBefore));
+    if (round === 0) await meet?.();
     for (let seq = 1; seq <= SAVES; seq += 1) {
       const entry = `${who}/${round}/${seq}`;
       entries.push(entry);
@@ -41,7 +64,11 @@ export function describeHistories(test: StoreTest): void {
     const histories = await Promise.all(
       ["one", "two", "three"].map(async (key) => {
         const history: History = { saved: [], superseded: [] };
-        await Promise.all(clients.map((client, who) => addEntries(client, idOf(key), `${who}`, history)));
+        // All clients hold a turn before any of them saves, whatever the timing. From then on they race.
+        const meet = barrier(clients.length);
+        await Promise.all(
+          clients.map((client, who) => addEntries(client, idOf(key), `${who}`, history, meet)),
+        );
         // On a slow store, the clients may have superseded each other every time.
         await addEntries(clients[0], idOf(key), "last", history);
         const entries = entriesOf(await read(clients[0], idOf(key)));
@@ -50,8 +77,11 @@ export function describeHistories(test: StoreTest): void {
       }),
     );
     for (const { saved } of histories) expect(saved.length).toBeGreaterThan(0);
-    // Else they did not meet, and nothing was tested.
-    expect(histories.flatMap(({ superseded }) => superseded).length).toBeGreaterThan(0);
+    // Only one of the turns that met can be the latest.
+    for (const { superseded } of histories)
+      expect(superseded.filter((entry) => entry.endsWith("/0/1")).length).toBeGreaterThanOrEqual(
+        clients.length - 1,
+      );
   });
 
   test("many objects are claimed and saved at once, and none gets the state of another", async ({

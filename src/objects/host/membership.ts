@@ -52,9 +52,12 @@ export class Membership {
       this.#standsBy = this.#mustStandBy;
       this.#publish();
     };
-    const hasWorkingPeer = (): boolean => this.#hasWorkingPeer;
+    const peers = {
+      hasPeer: () => cluster.hosts(this.#group).some(({ pid }) => pid !== process.pid),
+      hasWorkingPeer: () => this.#hasWorkingPeer,
+    };
     this.storeProbe =
-      client && new StoreProbe({ cluster, type, client, signal: this.closing, hasWorkingPeer, onChanged });
+      client && new StoreProbe({ cluster, type, client, signal: this.closing, onChanged, ...peers });
     this.#standsBy = this.#mustStandBy;
     // The node may stop without draining first.
     void process.exited.then(() => this.#closing.abort());
@@ -105,6 +108,7 @@ export class Membership {
   }
 
   onHostsChanged(): void {
+    this.storeProbe?.onHostsChanged();
     if (this.#standsBy === this.#mustStandBy) return;
     this.#standsBy = !this.#standsBy;
     this.#publish();

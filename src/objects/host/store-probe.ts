@@ -31,6 +31,8 @@ interface StoreProbeOptions {
   readonly client: StoreClient;
   /** Aborts when the host has left. */
   readonly signal: AbortSignal;
+  /** True if the type has another host. */
+  hasPeer(): boolean;
   /** True if another host, whose store has answered, can take the shards. */
   hasWorkingPeer(): boolean;
   onChanged(): void;
@@ -40,9 +42,9 @@ interface StoreProbeOptions {
  * Finds out whether a new host's store works, by asking it until it answers.
  *
  * Only a claim shows that objects can be loaded: a search also succeeds without the right to write, and a user's `due` may be a
- * stub. But a user's store may not expect a foreign key. So it is trusted after a search, and gets a claim only once a search has
- * failed, or the first load has failed while another host could serve. If it refuses that claim, it may only dislike the key. Unless
- * the error shows an outage, it gets a trial: it counts as working until a load fails.
+ * stub. But a user's store may not expect a foreign key. So a sole host, which takes objects from no other, trusts it after a search.
+ * If it refuses the claim, it may only dislike the key. Unless the error shows an outage, it gets a trial: it counts as working until
+ * a load fails.
  */
 export class StoreProbe {
   /** `silent`: the store has failed, or has kept the host waiting. */
@@ -63,10 +65,10 @@ export class StoreProbe {
   constructor(options: StoreProbeOptions) {
     this.#options = options;
     this.isConclusive = TAKES_ANY_KEY in options.client.store;
-    this.#needsClaim = this.isConclusive;
+    this.#needsClaim = this.isConclusive || options.hasPeer();
   }
 
-  /** Resolves when the store has answered or has refused a claim, but not when it hangs. Undefined from then on. */
+  /** Resolves when the store has answered or has refused a claim, but not while all its requests hang. Undefined from then on. */
   get outcome(): Promise<void> | undefined {
     return this.#outcome?.promise;
   }
@@ -75,6 +77,16 @@ export class StoreProbe {
     if (this.#running !== undefined) return;
     this.#running = new AbortController();
     void this.#run(this.#running.signal);
+  }
+
+  /** Ends the trust in a search, if another host has appeared before the first load. */
+  onHostsChanged(): void {
+    if (this.#needsClaim || this.#hasClaimed || !this.#options.hasPeer()) return;
+    this.#needsClaim = true;
+    if (this.status !== "answered") return;
+    this.#outcome = deferred<void>();
+    this.start();
+    this.#setStatus("asked");
   }
 
   onLoaded(): void {
@@ -106,14 +118,15 @@ export class StoreProbe {
     const cancel = cluster.clock.after(PATIENCE_MS, () => this.#setStatus("silent"));
     answered.addEventListener("abort", cancel);
     for (let failures = 0; !isOver(); failures += 1) {
-      const search = this.#needsClaim ? undefined : await this.#search();
+      const search = this.isConclusive ? undefined : await this.#search();
       if (isOver()) break;
       const result = await this.#claim(STORE_MS);
       if (isOver()) break;
       if ("failure" in result) {
         const isRefused = result.late === undefined;
         if (isRefused && this.#deservesTrial(result.failure, search)) return this.#onAnswered();
-        if (isRefused) this.#endWait();
+        // A store that can search may hang only for the probe's key, so it must be able to serve if no other host does.
+        if (isRefused || (search !== undefined && "answer" in search)) this.#endWait();
         this.#onFailed(result.failure);
       }
       await pause(cluster.clock, client.backoffMs(RETRY_MS, failures), signal);
@@ -122,12 +135,8 @@ export class StoreProbe {
   }
 
   #search(): Promise<StoreResult<unknown>> {
-    const { client, hasWorkingPeer, type } = this.#options;
-    const search = async (request: StoreRequest): Promise<void> => {
-      await client.store.due(type, 0, 0, 1, request);
-      // In case `due` is a stub.
-      if (hasWorkingPeer()) await client.store.list?.(type, { prefix: "", limit: 1 }, request);
-    };
+    const { client, type } = this.#options;
+    const search = (request: StoreRequest): unknown => client.store.due(type, 0, 0, 1, request);
     return this.#ask(PATIENCE_MS, search, () => this.#needsClaim || this.#onAnswered());
   }
 
@@ -135,7 +144,8 @@ export class StoreProbe {
     const reason = reasonOf(refusal);
     // A search names no key, so an error that it shares with the claim is not about the key.
     const isShared = search !== undefined && "failure" in search && reasonOf(search.failure) === reason;
-    return !this.isConclusive && !isShared && !OUTAGE.test(reason) && this.#nowMs >= this.#trialAtMs;
+    const isOutage = isShared || (OUTAGE.test(reason) && !reason.includes(PROBE_KEY));
+    return !this.isConclusive && !isOutage && this.#nowMs >= this.#trialAtMs;
   }
 
   #claim(timeoutMs: number): Promise<StoreResult<unknown>> {

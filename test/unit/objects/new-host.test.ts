@@ -105,13 +105,50 @@ test("an export moves on from a host whose store fails, and stays with the next"
   expect([lines.length, fail.mock.calls.length]).toEqual([8, 1]);
 });
 
-test("a hanging store behind a stub due() takes no shards if it can list", async () => {
-  const { added, addToAll, broken, old, shells, store } = await setUp("hangs");
-  old.host(Counter, { store });
-  await shells.run(100);
-  added.host(Counter, { store: { ...broken, due: async () => [], list: FAULTS.hangs }, deployment: 1 });
-  await shells.run(100);
+test.each([
+  ["after a working host", 100, {}],
+  ["with a working host", 0, {}],
+  ["before a working host", -100, {}],
+  ["with a list() that hangs", 100, { list: FAULTS.hangs }],
+  ["with a stub list()", 100, { list: async () => ({ keys: [] }) }],
+])("a hanging store behind a stub due() takes no shards if it starts %s", async (_, afterMs, methods) => {
+  const { added, addToAll, broken, link, old, shells, store } = await setUp("hangs");
+  shells.clock.after(100, () => old.host(Counter, { store }));
+  shells.clock.after(100 + afterMs, () =>
+    added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 }),
+  );
+  await shells.run(300);
   expect(await addToAll(old)).toEqual(all(1));
+  await shells.run(12_000);
+  expect([await addToAll(added), added.stats().objects.shards]).toEqual([all(2), 0]);
+  link.isBroken = false;
+  await shells.run(13_000);
+  expect([await addToAll(old), added.stats().objects.active]).toEqual([all(3), 8]);
+});
+
+test("probing a user's store saves nothing, and takes no object from its host", async () => {
+  const { added, addToAll, broken, link, old, shells, store } = await setUp();
+  link.isBroken = false;
+  old.host(Counter, { store, deployment: 1 });
+  await addToAll(old);
+  const [claim, save] = [vi.fn(broken.claim), vi.fn(broken.save)];
+  added.host(Counter, { store: { claim, save, due: async () => [] } });
+  await shells.run(20_000);
+  expect([claim.mock.calls.map(([{ key }]) => key), save.mock.calls]).toEqual([["rollcall.store-probe"], []]);
+  expect((await store.list?.("counter", { prefix: "", limit: 100 }))?.keys).toHaveLength(8);
+});
+
+test.each([
+  ["denies it by name", (key: unknown) => Promise.reject(new Error(`access denied to tenant ${key}`)), 100],
+  ["hangs for it", FAULTS.hangs, 6_000],
+])("hosts serve with a store that takes all keys but the probe's, and %s", async (_, refuse, afterMs) => {
+  const { added, addToAll, old, picky, shells, store } = await setUp();
+  const claim: ObjectStore["claim"] = (id, token) =>
+    String(id.key).startsWith("key ") ? store.claim(id, token) : refuse(id.key);
+  for (const node of [old, added]) node.host(Counter, { store: { ...picky, claim, due: async () => [] } });
+  await shells.run(afterMs);
+  expect(await addToAll(old)).toEqual(all(1));
+  if (refuse !== FAULTS.hangs) expect(shells.log).toEqual([]);
 });
 
 test("a user's store that fails its probes does not make the node unready", async () => {
@@ -193,7 +230,7 @@ test.each([
   expect([added.stats().objects.active, shells.log]).toEqual([8, []]);
 });
 
-test("a user's store that works is asked for no foreign key", async () => {
+test("a sole host's store that works is asked for no foreign key", async () => {
   const { added, broken, link, shells } = await setUp();
   link.isBroken = false;
   const claim = vi.fn(broken.claim);
@@ -214,10 +251,11 @@ test("a sole host's store is asked for no foreign key after a failed load", asyn
   );
 });
 
-test("a broken store behind a stub due() loses its shards at the first load", async () => {
+test("a broken store whose error shows no outage loses its shards at the first load", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
-  added.host(Counter, { store: { ...broken, due: async () => [] }, deployment: 1 });
+  const claim = () => Promise.reject(new Error("no such table"));
+  added.host(Counter, { store: { ...broken, claim, due: async () => [] }, deployment: 1 });
   await shells.run(100);
   expect(await addToAll(old, 2_000)).toEqual(all(1));
 });

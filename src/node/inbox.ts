@@ -233,6 +233,7 @@ export class Inbox {
     const reply = new RemoteReply(this.#options.replies, arrived, this.#pendingRepliesOf(node));
     const delivery = new Delivery(decoded, from, keyOfHolding(holding), reply, chain);
     delivery.isLate = lateMs === undefined || lateMs > LATE_MS;
+    delivery.isForOnStop = message.isForOnStop;
     if (to === NODE_SERIAL && this.reporter !== undefined) this.reporter.answer(delivery.message, reply);
     else processes.deliver(to, delivery);
   }

@@ -8,6 +8,7 @@ import type { Counts } from "../runtime/counts.ts";
 import { Deadline, type Deadlines } from "../runtime/deadlines.ts";
 import type { Delivery } from "../runtime/delivery.ts";
 import type { LogLimiter } from "../runtime/log-limiter.ts";
+import { runForOnStop } from "../runtime/on-stop-context.ts";
 import type { LocalProcess } from "../runtime/process.ts";
 import type { ProcessTable } from "../runtime/process-table.ts";
 import type { ProcessHost } from "../runtime/process-types.ts";
@@ -103,9 +104,12 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     this.#options.leases()?.beforeHandler();
   }
 
-  traced(handler: Handler, delivery: Delivery): Handler {
-    const { tracer } = this.#options;
-    return tracer === undefined ? handler : tracedHandler(tracer, handler, delivery);
+  wrap(handler: Handler, delivery: Delivery): Handler {
+    const { clock, tracer } = this.#options;
+    const isTraced = tracer !== undefined && delivery.trace !== undefined;
+    const traced = isTraced ? tracedHandler(tracer, handler, delivery) : handler;
+    if (!delivery.isForOnStop) return traced;
+    return (message, context) => runForOnStop(clock, () => traced(message, context));
   }
 
   tokenOf(process: LocalProcess, strictKey: string): bigint | undefined {

@@ -1,5 +1,5 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
-import type { Cancel, Clock } from "../kernel/clock.ts";
+import { type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
 import type { Gauges } from "../kernel/gauges.ts";
 import type { ObjectCounts } from "./counts.ts";
 import { type LruEntry, LruList } from "./lru-list.ts";
@@ -22,12 +22,18 @@ const FIXED_SHARE = {
   backlog: 1 / 16,
   /** Limit for the states that are being loaded from one store. */
   loads: 1 / 4,
+  /** How much a full node may grow while an `onStop` is stuck in a call. */
+  loan: 1 / 4,
+  /** The same for starts that other objects wait for. A backlog of new callers cannot use it up. */
+  nestedLoan: 1 / 2,
 } as const;
 
 /** Each eviction runs an `onStop`, so one turn of the event loop looks at only this many objects. */
 const EVICTIONS_PER_PASS = 128;
 /** While objects have to be evicted or starts are waiting, a pass comes at least this often. */
 const RETRY_MS = 50;
+/** After this long, a wait may be one for a start that has no room. */
+export const STUCK_MS = 250;
 
 /** An object with a store. */
 export interface Evictable extends LruEntry<Evictable> {
@@ -45,6 +51,8 @@ export interface ObjectStart {
    * hold their memory until it returns.
    */
   mayBorrow(): boolean;
+  /** True if another object waits for the start. */
+  isNested(): boolean;
   /** True if a caller is about to be refused. */
   isUrgent(): boolean;
 }
@@ -66,6 +74,10 @@ export class ObjectMemory {
   readonly #recent = new LruList<Evictable>();
   /** Objects that were due for eviction, but have names or groups. They go last. */
   readonly #spared = new LruList<Evictable>();
+  /** Stopping objects whose `onStop` waits for a call, and since when. Oldest first. */
+  readonly #waitingStops = new Map<Evictable, number>();
+  /** The used bytes at the first loan since the node was last within its limit. A burst may have taken it far beyond that. */
+  #loanBaseBytes: number | undefined;
   #hasUrgentStart = false;
   #waitingStarts: WaitingStart[] = [];
   readonly #paused = new Set<() => void>();
@@ -113,12 +125,20 @@ export class ObjectMemory {
   /** @param bytes negative to release them */
   add(bytes: number): void {
     this.#budget.take(bytes);
+    if (this.#loanBaseBytes !== undefined && !this.#exceeds(0, 1)) this.#loanBaseBytes = undefined;
     if (this.#waitingStarts.length > 0 || this.#paused.size > 0 || this.#mustEvict) this.#passSoon();
     else if (this.#hasGrown) this.#retryLater();
   }
 
   hasRoomFor(start: ObjectStart): boolean {
-    return !this.#exceeds(0, 1) || (!this.#exceeds(this.stoppingBytes, 1) && start.mayBorrow());
+    if (!this.#exceeds(0, 1)) return true;
+    return !this.#exceeds(this.stoppingBytes, 1) && (start.mayBorrow() || this.#grantsLoan(start));
+  }
+
+  /** Records whether the `onStop` of an object waits for a call. */
+  markWaiting(entry: Evictable, isWaiting: boolean): void {
+    if (isWaiting) this.#waitingStops.set(entry, monotonicNow(this.#clock));
+    else this.#waitingStops.delete(entry);
   }
 
   /** Resolves to true when there is room for the start, and to false once it is no longer awaited. */
@@ -143,6 +163,7 @@ export class ObjectMemory {
   readGauges(gauges: Gauges): void {
     const { stoppingBytes, storelessBytes, unsavedBytes, used } = this;
     gauges.releases({ objectBytes: used, stoppingBytes, storelessBytes, unsavedBytes });
+    gauges.releases({ waitingStops: this.#waitingStops.size });
     for (const list of [this.#recent, this.#spared]) {
       gauges.counts({ evictableBytes: list.bytes });
       for (let entry = list.oldest; entry !== undefined; entry = entry.newer)
@@ -159,6 +180,17 @@ export class ObjectMemory {
     const { allowed } = budget;
     // Handed-over states may exceed their share, but must not crowd out objects with a store.
     return usedBytes - Math.max(0, this.storelessBytes - allowed * SHARE.storelessStart) > allowed * share;
+  }
+
+  /**
+   * A call of `onStop` may be queued behind work that began earlier. Nothing identifies the starts that such work needs, so while an
+   * `onStop` is stuck in a call, any start may have a limited amount of memory.
+   */
+  #grantsLoan(start: ObjectStart): boolean {
+    const [sinceMs] = this.#waitingStops.values();
+    if (sinceMs === undefined || monotonicNow(this.#clock) - sinceMs < STUCK_MS) return false;
+    this.#loanBaseBytes ??= this.used;
+    return this.used - this.#loanBaseBytes < this.share(start.isNested() ? "nestedLoan" : "loan");
   }
 
   get #mustEvict(): boolean {
@@ -230,11 +262,14 @@ export class ObjectMemory {
   #retry(): void {
     this.#cancelRetry = undefined;
     // Only here, and not in every pass, because thousands of starts may be waiting.
+    const admitted: WaitingStart[] = [];
     for (const waiting of this.#waitingStarts.splice(0)) {
       if (!waiting.start.isAwaited()) waiting.resolve(false);
-      else if (this.hasRoomFor(waiting.start)) waiting.resolve(true);
-      else this.#waitingStarts.push(waiting);
+      else (this.hasRoomFor(waiting.start) ? admitted : this.#waitingStarts).push(waiting);
     }
+    // A loan may not suffice for all. The start that running work needs is usually newer than a backlog of new callers.
+    if (this.#exceeds(0, 1)) admitted.reverse();
+    for (const { resolve } of admitted) resolve(true);
     this.#hasUrgentStart = this.#waitingStarts.some(({ start }) => start.isUrgent());
     this.#pass();
   }

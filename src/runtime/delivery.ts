@@ -21,6 +21,8 @@ export class Delivery {
   bytes: number;
   /** True if the call arrived so late that its cancellation may already be waiting, unread, in the socket. */
   isLate = false;
+  /** True if the `onStop` of an object waits for the reply. */
+  isForOnStop = false;
   /** How many mailboxes and handlers reference this delivery. Its memory is counted once. */
   holders = 0;
   #content: unknown;

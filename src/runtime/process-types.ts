@@ -45,8 +45,8 @@ export interface ProcessHost<P> {
   checkReason(reason: ExitReason): ExitReason;
   /** Reports expired leases before a handler runs. This may run user code, and may end this process. */
   beforeHandler(): void;
-  /** Wraps the handler in a span, for a message that belongs to a trace. */
-  traced(handler: Handler, delivery: Delivery): Handler;
+  /** Runs the handler in the contexts that the message carries: its trace, and that of an `onStop` which waits for it. */
+  wrap(handler: Handler, delivery: Delivery): Handler;
   /** Returns the fencing token if the process currently holds the strict name. */
   tokenOf(process: P, strictKey: string): bigint | undefined;
 }

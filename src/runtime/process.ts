@@ -401,7 +401,7 @@ export class LocalProcess implements Process, Runnable {
       const context = new MessageContext(this, delivery, token, mailbox.takeMissed());
       const result = this.#host.callbacks.runHandler(
         this.#site ?? this.#handlerSite(),
-        delivery.trace === undefined ? handler : this.#host.traced(handler, delivery),
+        delivery.trace === undefined && !delivery.isForOnStop ? handler : this.#host.wrap(handler, delivery),
         delivery.message,
         context,
       );

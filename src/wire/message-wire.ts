@@ -64,6 +64,8 @@ export const userMessages = defineMessages({
       span: traceContext,
       /** Set if the caller is likely to abort the call. Nodes that do not know the field never set it. */
       isImpatient: trailingFlag,
+      /** Set if the `onStop` of an object waits for the reply, so that objects may start for the handler on a full node. */
+      isForOnStop: trailingFlag,
     },
   ],
   reply: [92, { call: nat, payload: bytes }],

@@ -26,12 +26,12 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/pubsub": 600,
   "src/replication": 1_400,
   "src/resolve": 200,
-  "src/runtime": 5_200,
+  "src/runtime": 5_300,
   "src/socket-io": 2_500,
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_400,
-  test: 92_900,
+  test: 93_100,
   tools: 19_500,
 };
 

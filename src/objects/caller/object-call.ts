@@ -14,6 +14,7 @@ import {
 import type { Pid } from "../../kernel/ids.ts";
 import { quote } from "../../kernel/quote.ts";
 import { Value } from "../../kernel/value.ts";
+import { currentOnStopContext } from "../../runtime/on-stop-context.ts";
 import { isUnsentAnswer } from "../../runtime/reply.ts";
 import type { Cluster } from "../cluster.ts";
 import { TOGETHER_DIFFERS } from "../host-meta.ts";
@@ -31,7 +32,6 @@ import {
   RETURNED,
   VALUE,
 } from "../messages.ts";
-import { isInOnStopContext } from "../on-stop-context.ts";
 import type { Key } from "../store.ts";
 import type { AnyObjectType } from "../types.ts";
 import type { CallRouter, RoutedCall } from "./call-router.ts";
@@ -70,7 +70,7 @@ export class ObjectCall implements RoutedCall {
   shard: number;
   corrections = 0;
   request: HostRequest;
-  readonly isForOnStop = isInOnStopContext();
+  readonly isForOnStop: boolean;
   readonly promise: Promise<unknown>;
   readonly signal: AbortSignal | undefined;
   readonly span: string | undefined;
@@ -115,6 +115,9 @@ export class ObjectCall implements RoutedCall {
       this.#resolve = resolve;
       this.#reject = reject;
     });
+    const onStop = currentOnStopContext();
+    onStop?.track(this.promise);
+    this.isForOnStop = onStop !== undefined;
     this.#traced = traced;
     this.span = traced?.span.context;
     traced?.span.endWith(this.promise);

@@ -3,6 +3,7 @@ import { plainView } from "../../kernel/msgpack.ts";
 import { Envelope, Value } from "../../kernel/value.ts";
 import type { BlockedCall } from "../../runtime/callbacks.ts";
 import { callerOf, discardMessage } from "../../runtime/handler-context.ts";
+import { runForOnStop } from "../../runtime/on-stop-context.ts";
 import { attachSpan } from "../../runtime/span-context.ts";
 import type { Span } from "../../runtime/tracer.ts";
 import type { HandlerContext } from "../../runtime/types.ts";
@@ -26,7 +27,7 @@ import {
 } from "../messages.ts";
 import type { TypeMetrics } from "../metrics.ts";
 import { textOfKey } from "../shards.ts";
-import type { Turn } from "../turn.ts";
+import { isForOnStop, type Turn } from "../turn.ts";
 import type { AnyDefinition, Self } from "../types.ts";
 import type { Activation } from "./activation/activation.ts";
 import { refusalOf, timeoutRefusal } from "./activation/turn-backlog.ts";
@@ -76,7 +77,7 @@ export class IncomingCall implements PendingRequest, Turn {
 
   constructor(
     { cluster, definition, observer }: CallHost,
-    [, key, method, args, id, chain, , , ageMs, watch, parent, isForOnStop]: CallRequest,
+    [, key, method, args, id, chain, , , ageMs, watch, parent, isMarked]: CallRequest,
     context: HandlerContext,
     type: string,
     onSentBack: () => void,
@@ -86,7 +87,7 @@ export class IncomingCall implements PendingRequest, Turn {
     this.firstSentMs = typeof ageMs === "number" ? cluster.clock.now().wallMs - ageMs : undefined;
     this.#watch = watch;
     this.chain = chain;
-    this.isForOnStop = isForOnStop === true;
+    this.isForOnStop = isMarked === true;
     const caller = callerOf(context);
     this.#context = context;
     this.isAwaited = context.isAwaited;
@@ -306,9 +307,10 @@ export class IncomingCall implements PendingRequest, Turn {
       const args = readArguments(this.#args) as never[];
       const { span } = this;
       const run = (): unknown => read?.(state.forReads() as never, ...args);
+      const traced = span === undefined ? run : () => span.enter(run);
       const result = activation.runUnqueued(
         this.name,
-        span === undefined ? run : () => span.enter(run),
+        isForOnStop(this) ? () => runForOnStop(this.#cluster.clock, traced) : traced,
         this.caller,
       );
       if (result instanceof Promise) result.then(answer).catch((error) => this.#failRead(error));

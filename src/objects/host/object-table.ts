@@ -170,7 +170,7 @@ export class ObjectTable {
     const { store } = this.#host;
     const isMoving = why === "drained" || (why === "moved" && this.#host.isClosing(id.shard));
     const retained = store === undefined ? (isMoving && saver.latest) || undefined : saver.saved;
-    this.#loader?.noteStopped(retained?.state.length ?? 0);
+    this.#loader?.noteSize(retained?.state.length ?? 0);
     // Keep the state for the shard's next owner, or for the next activation on this node.
     if (store === undefined && retained !== undefined) this.receiveState(id, retained);
     // Skip entries that are not awaited, such as an alarm's. The object would not start for them, and would refuse the calls
@@ -339,6 +339,7 @@ export class ObjectTable {
       } else if (claimed === undefined || !loaded || !isWanted()) refusal = [NOT_OWNER, id.shard];
       else {
         included.push(claimed.record);
+        this.#loader?.noteSize(loaded.state.length);
         activation = new Activation(this.#host, id, token, claimed, loaded);
         starting.activation = activation;
         starting.enterHook("onStart");
@@ -429,8 +430,11 @@ export class ObjectTable {
       const loading = this.#loader.load(id, token, {
         span: this.#host.observer.startLoad(id),
         isAwaited: () => starting.turns.some((request) => request.isAwaited()),
-        mayBorrow: () => starting.mayBorrow(this.#stopping > 0),
-        isUrgent: () => starting.isUrgent,
+        priority: {
+          mayBorrow: () => starting.mayBorrow(this.#stopping > 0),
+          isNested: () => starting.turns.some(({ chain }) => chain.length > 0),
+          isUrgent: () => starting.isUrgent,
+        },
         onFull: (isFull) => {
           starting.noRoom = isFull ? this.#host.cluster.memory.refusal : undefined;
         },

@@ -7,6 +7,7 @@ import {
   type QueuedCall,
   type WaitGraphNode,
 } from "../deadlock-detector.ts";
+import { STUCK_MS } from "../memory.ts";
 import { type HostReply, NOT_STARTED } from "../messages.ts";
 import type { ObjectId } from "../store.ts";
 import { callbackName, isForOnStop } from "../turn.ts";
@@ -19,8 +20,6 @@ import type { Activation } from "./activation/activation.ts";
 const REPLY_MARGIN_MS = 500;
 const REPLY_MARGIN_SHARE = 0.2;
 
-/** After waiting for memory this long, a start may be one that an `onStop` needs without saying so. */
-const BORROW_AFTER_MS = 250;
 /** The time that a start needs after it has found room. It counts as at most a quarter of the time that the start can wait. */
 const URGENT_MS = 500;
 
@@ -87,13 +86,13 @@ export class StartingObject implements WaitGraphNode {
   }
 
   /**
-   * True if a stopping object may be waiting for this start. A call that a process makes for an `onStop` does not say so. Unmarked
+   * True if a stopping object may be waiting for this start. A call that a timer makes for an `onStop` does not say so. Unmarked
    * calls borrow only while no object of their own type is stopping, or slow stops would take the node far beyond its limit.
    */
   mayBorrow(isTypeStopping: boolean): boolean {
     if (this.isForOnStop) return true;
     this.#fullSinceMs ??= this.#nowMs;
-    return !isTypeStopping && this.#nowMs - this.#fullSinceMs >= BORROW_AFTER_MS;
+    return !isTypeStopping && this.#nowMs - this.#fullSinceMs >= STUCK_MS;
   }
 
   /** True if a waiting call is about to be refused. */

@@ -53,7 +53,13 @@ describe("a member that has gone bad", () => {
         USER,
         userMessages.encode({
           ...{ kind: "call", to, call: 1, timeoutMs: 100, payload, from, holding },
-          ...{ sentAtMs: undefined, chain: undefined, span: undefined, isImpatient: false },
+          ...{
+            sentAtMs: undefined,
+            chain: undefined,
+            span: undefined,
+            isImpatient: false,
+            isForOnStop: false,
+          },
         }),
       );
     }

@@ -74,7 +74,7 @@ function setUp() {
     },
     checkReason,
     beforeHandler: () => {},
-    traced: (handler) => handler,
+    wrap: (handler) => handler,
     tokenOf: () => undefined,
   };
   let serial = 0;

@@ -11,6 +11,7 @@ const call = {
   holding: undefined,
   sentAtMs: undefined,
   chain: undefined,
+  isForOnStop: false,
 } as const;
 
 test.each([
@@ -21,6 +22,11 @@ test.each([
 ])("a call keeps its span (%s) and whether it is impatient (%s)", (span, isImpatient) => {
   const encoded = userMessages.encode({ ...call, span, isImpatient });
   expect(userMessages.decodeAll(encoded)).toMatchObject([{ span, isImpatient }]);
+});
+
+test("a call keeps its mark for onStop, also without the fields before it", () => {
+  const marked = { span: undefined, isImpatient: false, isForOnStop: true };
+  expect(userMessages.decodeAll(userMessages.encode({ ...call, ...marked }))).toMatchObject([marked]);
 });
 
 test("a patient call is encoded as in earlier versions", () => {

@@ -2,6 +2,7 @@ import { InvalidArgumentError, messageOf } from "../../../kernel/errors.ts";
 import { evictOldest } from "../../../kernel/evict-oldest.ts";
 import type { Span } from "../../../runtime/tracer.ts";
 import type { Cluster } from "../../cluster.ts";
+import type { ObjectStart } from "../../memory.ts";
 import { textOfKey } from "../../shards.ts";
 import type { Claimed, ObjectId } from "../../store.ts";
 import { LateReply } from "../../stores/client/late-reply.ts";
@@ -20,13 +21,14 @@ const MAX_SLOW_OBJECTS = 10_000;
 
 const NOT_LOADED = "An object could not be loaded. Loading is retried while a caller is waiting.";
 
+const NO_PRIORITY = { mayBorrow: () => false, isNested: () => false, isUrgent: () => false } as const;
+
 interface LoadCallbacks {
   /** The span of the load, which the loader ends. */
   readonly span?: Span | undefined;
   isAwaited(): boolean;
-  /** See `ObjectStart` for these two. Default: never. */
-  readonly mayBorrow?: () => boolean;
-  readonly isUrgent?: () => boolean;
+  /** How the load competes for memory. Default: it only waits. */
+  readonly priority?: Omit<ObjectStart, "isAwaited">;
   /** Called when a wait for memory begins, and when it ends with room. */
   readonly onFull?: (isFull: boolean) => void;
   /** Called when an attempt fails. A retry may follow. */
@@ -74,13 +76,13 @@ export class Loader {
   async #load(
     id: ObjectId,
     token: bigint | undefined,
-    { isAwaited, isUrgent = () => false, mayBorrow = () => false, onFailed, onFull, span }: LoadCallbacks,
+    { isAwaited, onFailed, onFull, priority = NO_PRIORITY, span }: LoadCallbacks,
   ): Promise<Claimed | undefined> {
     const { clock, logger, memory } = this.#cluster;
     const client = this.#client;
     const text = textOfKey(id.key);
     const late = new LateReply<Claimed | "superseded">();
-    const start = { isAwaited, isUrgent, mayBorrow };
+    const start = { isAwaited, ...priority };
     let sent = 0;
     let failures = 0;
     while (isAwaited()) {
@@ -125,8 +127,8 @@ export class Loader {
     return undefined;
   }
 
-  /** Records the size of an object that has stopped. It may have grown since its load, and may be loaded again. */
-  noteStopped(bytes: number): void {
+  /** Records a size that no load shows: that of an initial state, or of a state that has grown and may be loaded again. */
+  noteSize(bytes: number): void {
     this.#estimateBytes = Math.max(this.#estimateBytes, bytes);
   }
 

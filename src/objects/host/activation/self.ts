@@ -3,7 +3,7 @@ import { InvalidArgumentError } from "../../../kernel/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { printAs } from "../../../kernel/print.ts";
 import type { CallbackSite } from "../../../runtime/callbacks.ts";
-import { OnStopContext } from "../../on-stop-context.ts";
+import { OnStopContext } from "../../../runtime/on-stop-context.ts";
 import type { Key } from "../../store.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";
 import type { AnyObjectType, EndOptions, ObjectCallOptions, Remote, Self } from "../../types.ts";
@@ -114,7 +114,7 @@ export class ObjectSelf implements Self<unknown> {
   /** Runs the call or hook that this `self` belongs to. */
   open(turn: Turn): unknown {
     if (!isForOnStop(turn)) return turn.run(this);
-    this.#context = new OnStopContext();
+    this.#context = new OnStopContext((isWaiting) => this.#activation.account.markWaiting(isWaiting));
     return this.#context.run(() => turn.run(this));
   }
 

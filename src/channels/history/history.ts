@@ -1,5 +1,6 @@
 import type { ObjectHost, ObjectStore, ObjectWatch } from "../../index.ts";
 import { pause } from "../../kernel/clock.ts";
+import { TimeoutError } from "../../kernel/errors.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { asInternal } from "../../kernel/internal.ts";
@@ -13,7 +14,8 @@ import { type Joiner, Mirror } from "./mirror.ts";
 const JOIN_MS = 5_000;
 /** How often a replay to a congested client is continued. */
 const REPLAY_PAUSE_MS = 50;
-const READ_MS = 3_000;
+/** The timeout of a read doubles with each timeout, because a page can take seconds on a slow link, and repeats queue behind it. */
+const READ_MS = { first: 3_000, last: 24_000 } as const;
 const RETRY_MS = { first: 25, last: 500 } as const;
 /** No cursor is longer. */
 const MAX_CURSOR_LENGTH = 100;
@@ -170,23 +172,27 @@ class LogReader {
     const { clock, logger, node } = this.#parts;
     const { signal } = this.#closing;
     this.#isReading = true;
+    let timeouts = 0;
     for (let failures = 0; this.#needsRead && !signal.aborted; ) {
       this.#needsRead = false;
       this.reads += 1;
       try {
-        const log = node.object(this.#type, this.#topic, asInternal({ signal, timeoutMs: READ_MS }));
+        const timeoutMs = exponentialBackoff(READ_MS, timeouts);
+        const log = node.object(this.#type, this.#topic, asInternal({ signal, timeoutMs }));
         const page = await log.after(this.mirror.head);
         this.mirror.apply({ ...page, batches: page.batches.map(parseBatch) }, this.reads);
         void this.#continueReplays();
         // While messages keep coming, reading on saves the round trip of the watch.
         this.#needsRead ||= page.hasMore || page.batches.length > 1;
         failures = 0;
+        if (!page.hasMore) timeouts = 0;
         for (const [joiner, done] of this.#joins) if (this.mirror.canServe(joiner)) done();
       } catch (error) {
         logger.debug(
           { topic: this.#topic, error },
           "The history of a topic could not be read. The read will be retried.",
         );
+        if (error instanceof TimeoutError && error.outcome === "unknown") timeouts += 1;
         this.#needsRead = true;
         await pause(clock, exponentialBackoff(RETRY_MS, failures++), signal);
       }

@@ -29,9 +29,15 @@ export interface BusConnectOptions {
   /** Called when a probe has reached the server and no other client subscribes to its subject. */
   onNoResponders(subject: string): void;
   onStatus(status: BusStatus): void;
-  /** Returns the round trip to the farthest node, which tells how long a move to another server must take. */
-  readonly longestRoundTripMs?: () => number;
+  /** Tells a move to another server when the old connection is no longer needed. */
+  readonly pingServers?: PingServers;
 }
+
+/**
+ * Pings one peer on each server that has any. Resolves to the subjects on which they have replied, or to undefined if a reply is
+ * missing or the signal aborts. Never rejects.
+ */
+export type PingServers = (signal: AbortSignal) => Promise<readonly string[] | undefined>;
 
 export type BusStatus =
   /** Reconnected, with a higher `epoch`. Anything sent since the disconnect may be lost, in both directions. */

@@ -135,6 +135,8 @@ export class NodeMachine implements NodeMachinePort {
     return [self, ...peers].sort((left, right) => (left.id < right.id ? -1 : 1));
   }
 
+  readonly peers: NodeMachinePort["peers"] = () => this.#membership.peers();
+
   get rejoins(): number {
     return this.#membership.counts.rejoins;
   }
@@ -232,7 +234,7 @@ export class NodeMachine implements NodeMachinePort {
         this.#scopes.open(input.scope, input.request, input.resolver, this.#now);
         return;
       case "settle":
-        this.#scopes.settle(input.request);
+        this.#scopes.settle(input.request, input.only);
         return;
       case "flush":
         this.#flush();

@@ -143,8 +143,8 @@ export class ScopeSet {
     for (const { log } of this.#scopes.values()) log.flush();
   }
 
-  settle(request: number): void {
-    this.#settleTracker.begin(request);
+  settle(request: number, only?: readonly NodeId[]): void {
+    this.#settleTracker.begin(request, only);
   }
 
   /** Hands this node's arbiter role over to its peers, in every scope. */

@@ -21,6 +21,8 @@ interface SettleRequest {
   /** The log positions that peers must reach. Undefined until earlier commands have finished. */
   wants: readonly RequiredPosition[] | undefined;
   readonly waiting: Map<NodeId, Resendable>;
+  /** Set for a ping, which asks only these peers, and for no position. */
+  readonly only: readonly NodeId[] | undefined;
 }
 
 /**
@@ -35,8 +37,8 @@ export class SettleTracker {
     this.#port = port;
   }
 
-  begin(request: number): void {
-    this.#requests.set(request, { wants: undefined, waiting: new Map() });
+  begin(request: number, only?: readonly NodeId[]): void {
+    this.#requests.set(request, { wants: undefined, waiting: new Map(), only });
   }
 
   abandon(request: number): void {
@@ -49,7 +51,7 @@ export class SettleTracker {
 
   peerUp(node: NodeId, nowMs: number): void {
     for (const [request, settling] of this.#requests) {
-      if (settling.wants === undefined) continue;
+      if (settling.wants === undefined || settling.only?.includes(node) === false) continue;
       settling.waiting.set(node, { sentAtMs: nowMs, retries: 0 });
       this.#ask(request, settling, node);
     }
@@ -77,9 +79,10 @@ export class SettleTracker {
 
   review(nowMs: number): void {
     for (const [request, settling] of this.#requests) {
-      if (settling.wants === undefined && !this.#port.hasPendingBefore(request)) {
-        settling.wants = this.#port.requiredPositions();
-        for (const peer of this.#port.peers()) {
+      const { only } = settling;
+      if (settling.wants === undefined && (only !== undefined || !this.#port.hasPendingBefore(request))) {
+        settling.wants = only === undefined ? this.#port.requiredPositions() : [];
+        for (const peer of only ?? this.#port.peers()) {
           settling.waiting.set(peer, { sentAtMs: nowMs, retries: 0 });
           this.#ask(request, settling, peer);
         }
@@ -98,9 +101,9 @@ export class SettleTracker {
     }
   }
 
-  #ask(request: number, { wants = [], waiting }: SettleRequest, peer: NodeId): void {
+  #ask(request: number, { only, wants = [], waiting }: SettleRequest, peer: NodeId): void {
     const relevant = wants.filter((want) => this.#port.hasOpen(peer, want.scope));
-    if (relevant.length === 0) waiting.delete(peer);
+    if (relevant.length === 0 && only === undefined) waiting.delete(peer);
     else this.#port.send(peer, { kind: "settleAsk", request, wants: relevant });
   }
 }

@@ -11,7 +11,7 @@ import type { Gauges } from "../kernel/gauges.ts";
 import type { Stamp } from "../kernel/hlc.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Value } from "../kernel/value.ts";
-import type { MembershipEffect, MembershipInput } from "../monitor/membership-types.ts";
+import type { MembershipEffect, MembershipInput, PeerView } from "../monitor/membership-types.ts";
 import type { DetectionTimes } from "../monitor/settings.ts";
 import type { Down, NodeEvent, NodeView } from "../monitor/types.ts";
 import type { Registration } from "../resolve/types.ts";
@@ -75,7 +75,8 @@ export type NodeInput =
   | { readonly kind: "monitor"; readonly monitor: number; readonly pid: Pid }
   | { readonly kind: "monitorNode"; readonly monitor: number; readonly node: NodeId }
   | { readonly kind: "demonitor"; readonly monitor: number }
-  | { readonly kind: "settle"; readonly request: RequestId }
+  /** With `only`, it is a ping: it waits for a reply from these peers, and for no write. */
+  | { readonly kind: "settle"; readonly request: RequestId; readonly only?: readonly NodeId[] }
   /** Broadcasts unsent log entries. Fed at the end of an event-loop turn with a `wrote` effect, and before a user's message. */
   | { readonly kind: "flush" }
   /** A resolver has finished. Clash ids are unique only within their scope. */
@@ -133,6 +134,7 @@ export interface NodeMachinePort {
   groups(scope: string): GroupReader | undefined;
   /** Returns the live nodes, including this one. */
   nodes(): readonly NodeView[];
+  peers(): readonly PeerView[];
   /** Number of times that a peer reconnected after it had declared this node down. */
   readonly rejoins: number;
   /** True if this incarnation is up or suspected. Frames from other nodes affect no table, and nothing is sent to them. */

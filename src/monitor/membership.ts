@@ -20,7 +20,7 @@ import { ObservedClock } from "./observed-clock.ts";
 import { newPeer, type Peer } from "./peer.ts";
 import { Peers } from "./peers.ts";
 import type { Hello, MembershipMessage } from "./protocol.ts";
-import { measureRoundTrip, nextToRemeasure } from "./round-trips.ts";
+import { markRoundTripStale, measureRoundTrip, nextToRemeasure } from "./round-trips.ts";
 import type { DetectionTimes } from "./settings.ts";
 
 interface MembershipOptions {
@@ -244,6 +244,7 @@ export class Membership {
     this.#disconnectedAtMs = undefined;
     if (cutOffMs >= this.#times.deadAfterMs) this.#markLongAbsence(nowMs);
     this.#discovery.restart(nowMs);
+    if (serverId !== this.#serverId) for (const peer of this.#detector.peers) markRoundTripStale(peer, nowMs);
     this.#connected(serverId, nowMs);
   }
 
@@ -278,7 +279,7 @@ export class Membership {
       case "pulse":
         if (peer === undefined) break;
         peer.beatMs = message.beatMs;
-        peer.server = message.server ?? peer.server;
+        this.#setServer(peer, message.server ?? peer.server, nowMs);
         // The heartbeats of earlier releases do not name the server, and the peer may have reconnected before this node did.
         if (message.server === undefined && peer.helloOnConnection !== this.#detector.connection)
           this.#admission.requestHello(peer, nowMs);
@@ -385,13 +386,18 @@ export class Membership {
 
   #refresh(peer: Peer, hello: Hello, nowMs: number): void {
     peer.serverId = hello.serverId;
-    peer.server = hashText(hello.serverId);
+    this.#setServer(peer, hashText(hello.serverId), nowMs);
     peer.helloOnConnection = this.#detector.connection;
     peer.beatMs = hello.beatMs;
     this.#setScopes(peer, hello.scopesRevision, hello.scopes);
     measureRoundTrip(peer, hello, nowMs);
     const isPingReply = !hello.wantReply && hello.echo === 0;
     if (isPingReply) this.#detector.answered(peer, hello.echoClockMs, nowMs);
+  }
+
+  #setServer(peer: Peer, server: number, nowMs: number): void {
+    if (server !== peer.server) markRoundTripStale(peer, nowMs);
+    peer.server = server;
   }
 
   #setScopes(peer: Peer, revision: number, scopes: readonly string[]): void {

@@ -25,6 +25,8 @@ export interface Peer {
   /** The last measured round trip to the peer. 0 for earlier releases, with which it cannot be measured. */
   roundTripMs: number;
   remeasureAtMs: number;
+  /** True if this node or the peer has changed its server since the round trip was measured. */
+  isRoundTripStale: boolean;
   /** The peer's nonce that this node last echoed, and when. */
   echoedNonce: number;
   echoedAtMs: number;
@@ -65,6 +67,7 @@ export function newPeer(id: NodeId, hello: Hello, version: number, connection: n
     beatMs: hello.beatMs,
     roundTripMs: 0,
     remeasureAtMs: nowMs,
+    isRoundTripStale: false,
     echoedNonce: hello.wantReply ? hello.nonce : 0,
     echoedAtMs: nowMs,
     heardAtMs: nowMs,

@@ -10,11 +10,23 @@ export function measureRoundTrip(peer: Peer, { echoClockMs }: Hello, nowMs: numb
   const isConfirmed = roundTripMs <= 2 * peer.roundTripMs;
   peer.remeasureAtMs = nowMs + (isConfirmed ? REMEASURE_AFTER_MS : 0);
   peer.roundTripMs = roundTripMs;
+  peer.isRoundTripStale = false;
 }
 
-/** Returns a peer whose round trip is long and should be measured again, and postpones its next turn. */
+/** Called when this node or the peer has changed its server. The round trip to an earlier release cannot be measured. */
+export function markRoundTripStale(peer: Peer, nowMs: number): void {
+  peer.isRoundTripStale = peer.roundTripMs > 0;
+  peer.remeasureAtMs = nowMs;
+}
+
+/**
+ * Returns a peer whose round trip is long or stale and should be measured again, and postpones its next turn. It is one peer for
+ * each heartbeat, so that a restart of a server does not make all pairs of nodes measure at once.
+ */
 export function nextToRemeasure(peers: readonly Peer[], nowMs: number): Peer | undefined {
-  const due = peers.find((peer) => peer.roundTripMs > REMEASURE_FROM_MS && nowMs >= peer.remeasureAtMs);
+  const due = peers.find(
+    (peer) => (peer.isRoundTripStale || peer.roundTripMs > REMEASURE_FROM_MS) && nowMs >= peer.remeasureAtMs,
+  );
   if (due !== undefined) due.remeasureAtMs = nowMs + REMEASURE_AFTER_MS;
   return due;
 }

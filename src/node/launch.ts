@@ -2,7 +2,7 @@ import { existsSync } from "node:fs";
 import { hostname } from "node:os";
 import { isEmbeddedBus } from "../bus/embedded/bus.ts";
 import { defaultBus, isDefaultBus } from "../bus/from-environment.ts";
-import type { Bus, BusConnection, BusConnectOptions, BusStatus } from "../bus/port.ts";
+import type { Bus, BusConnection, BusConnectOptions, BusStatus, PingServers } from "../bus/port.ts";
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { InvariantError, TimeoutError } from "../kernel/errors.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../kernel/ids.ts";
@@ -97,7 +97,7 @@ async function connect(
       onMessage: callbacks.onMessage,
       onNoResponders: callbacks.onNoResponders,
       onStatus: callbacks.onStatus,
-      longestRoundTripMs: callbacks.longestRoundTripMs,
+      pingServers: callbacks.pingServers,
     });
   } finally {
     cancel();
@@ -106,7 +106,7 @@ async function connect(
 }
 
 type Callbacks = Required<
-  Pick<BusConnectOptions, "onMessage" | "onNoResponders" | "onStatus" | "longestRoundTripMs">
+  Pick<BusConnectOptions, "onMessage" | "onNoResponders" | "onStatus" | "pingServers">
 >;
 
 /** Forwards bus callbacks to a target that is attached later: the connection needs its callbacks before the shell exists. */
@@ -124,7 +124,7 @@ class DeferredBusCallbacks {
 
   readonly onNoResponders = (subject: string): void => this.#target?.onNoResponders(subject);
 
-  readonly longestRoundTripMs = (): number => this.#target?.longestRoundTripMs() ?? 0;
+  readonly pingServers: PingServers = async (signal) => this.#target?.pingServers(signal);
 
   readonly onStatus = (status: BusStatus): void => {
     if (this.#target === undefined) this.#bufferedStatuses.push(status);

@@ -1,4 +1,4 @@
-import type { BusConnection, BusStatus } from "../bus/port.ts";
+import type { BusConnection, BusStatus, PingServers } from "../bus/port.ts";
 import { monotonicNow } from "../kernel/clock.ts";
 import {
   BusClosedError,
@@ -25,6 +25,7 @@ import { assembleNode, type NodeDependencies, type NodeParts } from "./parts.ts"
 import { ReadThrottle } from "./read-throttle.ts";
 import { SubscriberCheck, type Subscribers } from "./subscriber-check.ts";
 import type { NodeClosed } from "./types.ts";
+import { pingWitnesses } from "./witnesses.ts";
 
 type Phase = "claiming" | "joining" | "running" | "draining" | "stopping" | "stopped";
 
@@ -213,8 +214,11 @@ export class Shell {
     }
   }
 
-  longestRoundTripMs(): number {
-    return this.parts.core.roundTrips.longestMs;
+  async pingServers(signal: AbortSignal): ReturnType<PingServers> {
+    if (!this.#isJoined) return [];
+    const timeoutMs =
+      this.#deps.settings.failureDetection.suspectAfterMs + 2 * this.parts.core.roundTrips.longestMs;
+    return pingWitnesses(this.parts.core, { operation: "move", timeoutMs, signal });
   }
 
   get #isJoined(): boolean {
@@ -296,7 +300,7 @@ export class Shell {
     this.#announceServer(epoch, serverId);
     this.#reconnectWait.begin(
       core.machine.nodes().flatMap(({ id }) => (id === core.self ? [] : [id])),
-      this.longestRoundTripMs(),
+      core.roundTrips.longestMs,
     );
   }
 
@@ -335,7 +339,7 @@ export class Shell {
 
   /** Hands over this node's work as an arbiter. The next arbiter must know every name that this node has just granted. */
   async #handOver(): Promise<void> {
-    const timeoutMs = HAND_OVER_MS + HAND_OVER_ROUND_TRIPS * this.longestRoundTripMs();
+    const timeoutMs = HAND_OVER_MS + HAND_OVER_ROUND_TRIPS * this.parts.core.roundTrips.longestMs;
     const wait = { operation: "stop", timeoutMs };
     await this.parts.core.requests.submit(wait, (request) => ({ kind: "retire", request })).catch(() => {});
   }

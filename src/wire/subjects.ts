@@ -65,7 +65,12 @@ export class Subjects {
 
   /** Turns a subject that this node would publish to into a pattern that matches it for every sender. */
   static withAnySender(own: string): string {
-    return `${own.slice(0, own.lastIndexOf(".") + 1)}*`;
+    return Subjects.withSender(own, "*");
+  }
+
+  /** Turns a subject that this node would publish to into the one that another sender uses. */
+  static withSender(own: string, token: string): string {
+    return `${own.slice(0, own.lastIndexOf(".") + 1)}${token}`;
   }
 
   /** Returns undefined if the subject does not belong to this cluster. */

@@ -17,6 +17,7 @@ import { type Cancel, type Clock, pause } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
+import type { PingServers } from "../port.ts";
 import { type Attempt, firstSuccessful } from "./first-successful.ts";
 import { HostResolver } from "./host-resolver.ts";
 import { Link } from "./link.ts";
@@ -37,7 +38,9 @@ interface ClientOptions {
   readonly clientName: string;
   readonly clock: Clock;
   readonly random: Random;
-  readonly longestRoundTripMs?: (() => number) | undefined;
+  /** The client's user subscribes to all subjects one level below this one, and ignores empty messages there. */
+  readonly inbox: string;
+  readonly pingServers?: PingServers | undefined;
   readonly redialDelayMs?: (() => number) | undefined;
   /** Ping interval for tests, which cannot wait 15 s for a silent server to time out. */
   readonly pingMs?: number | undefined;
@@ -87,6 +90,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
   #resolveClosed: (reason: unknown) => void = () => undefined;
   #emit: (event: NatsEvent) => void = () => undefined;
   #lastSid = 0;
+  #moves = 0;
   #link: Link | undefined;
   /** The next connection, while it overlaps with the current one. */
   #next: (Dialed & { readonly move: ServerMove }) | undefined;
@@ -266,7 +270,10 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     if (problem !== undefined) this.#emit({ kind: "troubled", words: problem });
     this.#link = link;
     link.attach({
-      onMessage: (sid, message) => this.#subscriptions.get(sid)?.callback(null, message),
+      onMessage: (sid, message) => {
+        this.#next?.move.receivedOnOld(message.subject);
+        this.#subscriptions.get(sid)?.callback(null, message);
+      },
       onInfo,
       onRefusal: (error) => this.#refused(error),
       onEnd: () => {
@@ -282,21 +289,37 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
 
   /** Tries to move to another server, for as long as this link is the current one. */
   async #leave(current: Link): Promise<void> {
-    const { clock, longestRoundTripMs } = this.#options;
     while (this.#link === current) {
       // A server in lame duck mode accepts no connections, so its own address works only if it leads to another server.
       const dialed = await this.#dial(this.#ending.signal).catch(() => undefined);
       if (dialed !== undefined && this.#link === current) {
-        const move = new ServerMove(current, dialed.link);
-        this.#next = { ...dialed, move };
-        this.#subscribeAll(dialed.link);
-        await move.overlap(clock, longestRoundTripMs?.() ?? 0);
+        await this.#beginMove(current, dialed).overlap();
         if (this.#link === current) this.#finishMove();
       } else {
         dialed?.link.destroy();
       }
       if (this.#link === current) await this.#pause();
     }
+  }
+
+  #beginMove(current: Link, next: Dialed): ServerMove {
+    const { clock, inbox, pingServers } = this.#options;
+    this.#moves += 1;
+    const move = new ServerMove(current, next.link, {
+      clock,
+      markerSubject: `${inbox}.move-${this.#moves}`,
+      pingServers,
+      onRefusal: ({ message }) =>
+        this.#emit({
+          kind: "troubled",
+          words: `Cannot move to the NATS server ${next.server.label}: ${message}`,
+        }),
+    });
+    this.#next = { ...next, move };
+    // If this server cannot take over, the next attempt begins with another.
+    this.#servers.connected(next.server, undefined);
+    this.#subscribeAll(next.link);
+    return move;
   }
 
   /** Switches to the next connection, or gives it up if it cannot take over. Returns true if it switched. */

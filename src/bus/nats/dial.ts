@@ -19,10 +19,11 @@ interface DialOptions {
 /** Opens the first connection. Releases all resources if it fails or is aborted. */
 export async function dial(plan: DialOptions, options: BusConnectOptions): Promise<NatsBusConnection> {
   const { settings, redialDelayMs, pingMs } = plan;
-  const { clientName, clock, longestRoundTripMs, random, signal = new AbortController().signal } = options;
+  const { clientName, clock, pingServers, random, signal = new AbortController().signal } = options;
   signal.throwIfAborted();
+  const inbox = `${settings.inboxPrefix}.${randomId(random)}`;
   const client = await BuiltInNatsClient.connect(
-    { settings, clientName, clock, random: random.fork("dials"), longestRoundTripMs, redialDelayMs, pingMs },
+    { settings, clientName, clock, random: random.fork("dials"), inbox, pingServers, redialDelayMs, pingMs },
     signal,
   ).catch((cause: unknown) => {
     signal.throwIfAborted();
@@ -33,7 +34,7 @@ export async function dial(plan: DialOptions, options: BusConnectOptions): Promi
   return new NatsBusConnection(client, info, options, {
     ownsClient: true,
     follow: (take) => client.follow(take),
-    inbox: `${settings.inboxPrefix}.${randomId(random)}`,
+    inbox,
     advisories: settings.advisories,
     ...plan.link,
   });

@@ -1,20 +1,35 @@
-import type { NatsMessage, NatsServerInfo } from "../../clients/nats/client.ts";
+import type { NatsMessage, NatsServerInfo, ServerRefusal } from "../../clients/nats/client.ts";
 import { type Clock, pause } from "../../kernel/clock.ts";
-import { retryDelayMs } from "../../kernel/retry-delay.ts";
+import { MIN_RETRY_MS, retryDelayMs } from "../../kernel/retry-delay.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
+import type { PingServers } from "../port.ts";
 import type { Link } from "./link.ts";
 
-/** The shortest overlap. Far more than a message needs between nearby servers, and far less than NATS's grace period of 10 s. */
-const MIN_OVERLAP_MS = 1_000;
+/** How often a marker is sent before the new server counts as cut off from the old one. That takes 4.5 s. */
+const MAX_MARKERS = 4;
 
 /**
- * How much of the overlap's traffic is kept in each direction. This is twice the largest window of flow control, so older
- * messages are no longer in transit on the old connection.
+ * The shortest overlap. It covers what no reply can show: a gateway of the new server that connects a little after the others,
+ * and a peer that moves at the same time.
  */
-const MAX_KEPT_BYTES = 8 * 1024 * 1024;
+export const MIN_OVERLAP_MS = 1_000;
+
+/** Twice what flow control lets this node send to one peer. The switch sends all of it at once, so it must not be much more. */
+const MAX_PUBLISHED_BYTES = 8 * 1024 * 1024;
+
+/** Twice what flow control lets all peers together send to this node. */
+const MAX_RECEIVED_BYTES = 32 * 1024 * 1024;
 
 /** Added to the size of each kept message, so that the limit also holds for many tiny ones. */
 const MESSAGE_OVERHEAD_BYTES = 128;
+
+interface MoveOptions {
+  readonly clock: Clock;
+  /** A subject that both connections subscribe to, and that nothing but this move publishes to. */
+  readonly markerSubject: string;
+  readonly pingServers: PingServers | undefined;
+  onRefusal(error: ServerRefusal): void;
+}
 
 interface Received extends NatsMessage {
   readonly sid: string;
@@ -30,29 +45,42 @@ export function isLameDuck(info: NatsServerInfo | undefined): boolean {
  * receiver drops a frame that a later one has overtaken. So traffic stays on the old connection, and the new one repeats it:
  *
  * 1. The new connection subscribes. What it receives is kept, and so is what the old one publishes.
- * 2. Both stay open until the subscriptions have reached all servers, and earlier messages have reached their receivers.
- * 3. The client switches. It publishes and delivers the kept messages before any newer ones.
+ * 2. A marker goes from the new connection to the old one and back. The two servers are thus connected.
+ * 3. A peer on each server is heard on the new connection, and then replies to a ping on the old one. So the old connection has
+ *    carried all messages to and from that server that are not kept.
+ * 4. The client switches. It publishes and delivers the kept messages before any newer ones.
  *
  * In each direction, the new stream thus begins before the old one ends. Receivers drop the duplicates, and nothing has to wait.
  */
 export class ServerMove {
   readonly #from: Link;
   readonly #to: Link;
-  readonly #published = new RecentMessages<NatsMessage>();
-  readonly #received = new RecentMessages<Received>();
+  readonly #options: MoveOptions;
+  readonly #published = new RecentMessages<NatsMessage>(MAX_PUBLISHED_BYTES);
+  readonly #received = new RecentMessages<Received>(MAX_RECEIVED_BYTES);
   readonly #ended = new AbortController();
-  #hasOverlap = false;
+  /** Aborts when a marker has returned, or the move has ended. */
+  readonly #markersDone = new AbortController();
+  #hasMarkerArrived = false;
+  #hasMarkerReturned = false;
 
-  constructor(from: Link, to: Link) {
+  constructor(from: Link, to: Link, options: MoveOptions) {
     this.#from = from;
     this.#to = to;
+    this.#options = options;
     to.attach({
-      onMessage: (sid, { data, subject }) => this.#received.add({ sid, subject, data }),
+      onMessage: (sid, { data, subject }) => {
+        if (subject === options.markerSubject) this.#markerReturned();
+        else this.#received.add({ sid, subject, data });
+      },
       onInfo: (info) => {
         if (isLameDuck(info)) to.destroy();
       },
-      onRefusal: () => to.destroy(),
-      onEnd: () => this.#ended.abort(),
+      onRefusal: (error) => {
+        options.onRefusal(error);
+        to.destroy();
+      },
+      onEnd: () => this.#end(),
     });
     if (isLameDuck(to.info)) to.destroy();
   }
@@ -66,54 +94,102 @@ export class ServerMove {
     this.#published.add({ subject, data });
   }
 
-  /**
-   * Resolves when it is time to switch, or a connection has ended.
-   *
-   * @param roundTripMs the round trip to the farthest node
-   */
-  async overlap(clock: Clock, roundTripMs: number): Promise<void> {
-    try {
-      const confirmed = this.#from.ping().then(() => {
-        this.#hasOverlap = true;
-      });
-      await Promise.all([confirmed, this.#to.ping()]);
-      await pause(clock, Math.max(MIN_OVERLAP_MS, retryDelayMs(roundTripMs, 1)), this.#ended.signal);
-      // The reply comes after all messages that the old server still has for this client.
-      await this.#from.ping();
-    } catch {
-      // A connection has ended. Its handlers deal with that.
-    }
+  /** Called for each message on the old connection. */
+  receivedOnOld(subject: string): void {
+    if (subject !== this.#options.markerSubject) return;
+    this.#hasMarkerArrived = true;
+    this.#sendMarker(this.#from);
   }
 
-  /** True if the new connection can take over: the old server has confirmed every message that is not kept here. */
+  /** Resolves when it is time to switch, the new server proves to be cut off, or a connection has ended. */
+  async overlap(): Promise<void> {
+    await this.#exchangeMarkers();
+    if (!this.canSwitch) return;
+    // The first replies make sure that the new connection hears from every server.
+    await Promise.all([this.#pingServers(), this.#pause(MIN_OVERLAP_MS)]);
+    while (!this.#ended.signal.aborted && !(await this.#confirmOverlap())) await this.#pause(MIN_RETRY_MS);
+    // The reply comes after all messages that the old server still has for this client.
+    if (!this.#ended.signal.aborted) await this.#from.ping().catch(() => undefined);
+  }
+
+  /** True if the new connection can take over. If the old one ends first, that saves more messages than a reconnect. */
   get canSwitch(): boolean {
-    return this.#hasOverlap && !this.#to.hasEnded;
+    return this.#hasMarkerReturned && !this.#to.hasEnded;
   }
 
   /** Ends the overlap, and returns the kept messages, oldest first. */
   finish(): { readonly published: readonly NatsMessage[]; readonly received: readonly Received[] } {
-    this.#ended.abort();
+    this.#end();
     return { published: this.#published.all(), received: this.#received.all() };
   }
 
   abandon(): void {
     this.#to.destroy();
   }
+
+  async #exchangeMarkers(): Promise<void> {
+    const done = this.#markersDone.signal;
+    for (let sent = 0; !done.aborted && (sent < MAX_MARKERS || this.#hasMarkerArrived); sent += 1) {
+      this.#sendMarker(this.#to);
+      await pause(this.#options.clock, retryDelayMs(0, sent), done);
+    }
+  }
+
+  #markerReturned(): void {
+    this.#hasMarkerReturned = true;
+    this.#markersDone.abort();
+  }
+
+  #end(): void {
+    this.#ended.abort();
+    this.#markersDone.abort();
+  }
+
+  #sendMarker(link: Link): void {
+    link.command(`PUB ${this.#options.markerSubject} 0\r\n`, new Uint8Array(0));
+  }
+
+  /** Runs step 3 once. It proves nothing if so much traffic passes meanwhile that some of that is not kept. */
+  async #confirmOverlap(): Promise<boolean> {
+    const heard = new Set(this.#received.all().map(({ subject }) => subject));
+    const checks = [this.#published.watch(), this.#received.watch()];
+    const replies = await this.#pingServers();
+    return replies?.every((subject) => heard.has(subject)) === true && checks.every((isKept) => isKept());
+  }
+
+  #pingServers(): ReturnType<PingServers> {
+    return this.#options.pingServers?.(this.#ended.signal) ?? Promise.resolve([]);
+  }
+
+  #pause(ms: number): Promise<void> {
+    return pause(this.#options.clock, ms, this.#ended.signal);
+  }
 }
 
-/** The latest messages, up to `MAX_KEPT_BYTES`. */
+/** The latest messages, up to a total size. */
 class RecentMessages<T extends NatsMessage> {
   readonly #messages = new Map<number, T>();
+  readonly #maxBytes: number;
   #oldest = 0;
   #bytes = 0;
+
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
+  }
 
   add(message: T): void {
     this.#messages.set(this.#oldest + this.#messages.size, message);
     this.#bytes += sizeOf(message);
-    for (; this.#bytes > MAX_KEPT_BYTES; this.#oldest += 1) {
+    for (; this.#bytes > this.#maxBytes; this.#oldest += 1) {
       this.#bytes -= sizeOf(this.#messages.get(this.#oldest));
       this.#messages.delete(this.#oldest);
     }
+  }
+
+  /** Returns a function that tells whether all messages added from now on are still kept. */
+  watch(): () => boolean {
+    const next = this.#oldest + this.#messages.size;
+    return () => this.#oldest <= next;
   }
 
   all(): readonly T[] {

@@ -1,7 +1,9 @@
 import { describe, expect, test } from "vitest";
+import { MIN_OVERLAP_MS } from "../../../src/bus/nats/server-move.ts";
 import { type ClusterNode, natsBus, startNode } from "../../../src/index.ts";
 import type { Clock } from "../../../src/kernel/clock.ts";
 import { retryDelayMs } from "../../../src/kernel/retry-delay.ts";
+import { deferred } from "../../../src/runtime/waits.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
 import { eventually, pause } from "../../support/eventually.ts";
 import { type NatsServer, startNatsCluster } from "../../support/nats-server.ts";
@@ -13,7 +15,6 @@ const keep = ownedPerTest();
 
 /** No server cuts a client off by itself, however slow the machine is. */
 const config = 'lame_duck_grace_period: "200s"\nlame_duck_duration: "300s"';
-const ROUND_TRIP_MS = 777;
 const logger = { debug() {}, info() {}, warn() {}, error() {} };
 
 function closeAfterTest(peer: BusPeer): BusPeer {
@@ -52,19 +53,24 @@ async function startPair() {
 /** Connects a client to the first server and a peer to the second. The test decides when the overlap of a move ends. */
 async function startMover() {
   const pair = await startPair();
-  const overlaps: (() => void)[] = [];
   const real = new RealClock();
+  const waitsMs: number[] = [];
   const clock: Clock = {
     now: () => real.now(),
     endOfTurn: (run) => real.endOfTurn(run),
     after: (ms, run) => {
-      if (ms !== retryDelayMs(ROUND_TRIP_MS, 1)) return real.after(ms, run);
-      overlaps.push(run);
-      return () => undefined;
+      waitsMs.push(ms);
+      return real.after(ms === MIN_OVERLAP_MS ? 0 : ms, run);
     },
   };
+  const replies = deferred<readonly string[]>();
+  let pings = 0;
+  const pingServers = () => {
+    pings += 1;
+    return replies.promise;
+  };
   const mover = new BusPeer("mover");
-  const options = { ...mover.options({ clock }), longestRoundTripMs: () => ROUND_TRIP_MS };
+  const options = { ...mover.options({ clock }), pingServers };
   closeAfterTest(mover.attach(await pair.bus.connect(options)));
   const peer = await connectPeer(pair.second);
   await Promise.all([mover.listen("in"), peer.listen("out")]);
@@ -77,10 +83,13 @@ async function startMover() {
     ...pair,
     mover,
     peer,
-    endOverlap: () => overlaps.shift()?.(),
+    pings: () => pings,
+    untilSecondMarker: () => eventually(() => waitsMs.includes(retryDelayMs(0, 1))),
+    /** @param subjects the subjects on which peers have replied to the pings */
+    endOverlap: (...subjects: string[]) => replies.resolve(subjects),
     beginOverlap: async () => {
       pair.retire();
-      await eventually(() => overlaps.length > 0);
+      await eventually(() => pings > 0);
     },
     exchange: async (text: string) => {
       mover.publish("out", text);
@@ -93,19 +102,40 @@ async function startMover() {
 
 describe("a connection to a server in lame duck mode", () => {
   test("the new path does not overtake a slow old one", async () => {
-    const { beginOverlap, cluster, endOverlap, exchange, mover, peer, proxy, received } = await startMover();
+    const { cluster, endOverlap, exchange, mover, peer, proxy, received, retire, untilSecondMarker } =
+      await startMover();
     cluster.cut(0, 1, "stall");
     await exchange("before");
-    await beginOverlap();
+    endOverlap();
+    retire();
+    await untilSecondMarker();
     await exchange("during");
     cluster.heal(0, 1);
-    await eventually(() => received().every((texts) => texts.includes("during")));
-    endOverlap();
     await eventually(() => mover.statusKinds.includes("moved") && proxy.open === 1);
     await exchange("after");
     await eventually(() => received().every((texts) => texts.includes("after")));
     expect(received()).toEqual(["before during during after", "before during during after"]);
     expect(mover.connection).toMatchObject({ epoch: 1, serverId: peer.connection.serverId });
+  });
+
+  test("the client reconnects if the old server ends before a marker has crossed", async () => {
+    const { cluster, first, mover, retire, untilSecondMarker } = await startMover();
+    cluster.cut(0, 1, "stall");
+    retire();
+    await untilSecondMarker();
+    await first.kill();
+    await eventually(() => mover.statusKinds.length > 1 && mover.connection.connected);
+    expect(mover.statusKinds).toEqual(["warning", "disconnected", "connected"]);
+  });
+
+  test("the client stays until the new connection has heard the peers that replied", async () => {
+    const { beginOverlap, endOverlap, exchange, mover, pings } = await startMover();
+    await beginOverlap();
+    endOverlap("in");
+    await eventually(() => pings() > 2 || mover.statusKinds.includes("moved"));
+    expect(mover.statusKinds).toEqual(["warning"]);
+    await exchange("heard");
+    await eventually(() => mover.statusKinds.includes("moved"));
   });
 
   test("nothing is lost if the old server ends during the overlap", async () => {
@@ -206,6 +236,30 @@ describe("nodes on a server in lame duck mode", () => {
     }
     await checkTraffic();
     expect(nodes.map((node) => node.stats().reconnects)).toEqual([0, 0, 0]);
+  });
+
+  test.each([
+    ["old", 0],
+    ["new", 1],
+  ])("a stall between the %s server and a third one loses no message", async (_, stalled) => {
+    const cluster = keep(await startNatsCluster({ size: 3, proxied: true, config }));
+    const [first = expect.unreachable(), second = expect.unreachable(), third = expect.unreachable()] =
+      cluster.servers;
+    await untilRouted(cluster.servers);
+    const proxy = keep(await TcpProxy.start(first.port));
+    const start = async (name: string, { port }: { port: number }) =>
+      keep(
+        await startNode({ cluster: "duck", name, bus: natsBus({ servers: `127.0.0.1:${port}` }), logger }),
+      );
+    const checkTraffic = await beginTraffic(await Promise.all([start("a", proxy), start("b", third)]));
+    cluster.cut(stalled, 2, "stall");
+    await pause(50);
+    proxy.redirect(second.port);
+    first.signal("SIGUSR2");
+    await pause(1.5 * MIN_OVERLAP_MS);
+    cluster.heal(stalled, 2);
+    await eventually(() => proxy.openTo(first.port) === 0);
+    await checkTraffic();
   });
 
   test("a node announces its new server", async () => {

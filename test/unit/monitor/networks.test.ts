@@ -126,6 +126,20 @@ describe("long round trips", () => {
     expect(second.membership.roundTripMs(node("s1").id)).toBeLessThan(10);
   });
 
+  test("round trips are measured again after a change of server, one with each heartbeat", () => {
+    const { cluster, nodes, node } = onServers({ near: 10 }, 200);
+    const mover = node("near");
+    const others = nodes.filter((each) => each !== mover);
+    const measuredByMover = () => others.filter(({ id }) => mover.membership.roundTripMs(id) >= 400);
+    cluster.disconnect(mover);
+    cluster.reconnect(mover, "far");
+    cluster.run(2_500);
+    expect(others.filter(({ membership }) => membership.roundTripMs(mover.id) < 400)).toEqual([]);
+    expect(measuredByMover().length).toBeLessThan(others.length);
+    cluster.run(20_000);
+    expect(measuredByMover()).toHaveLength(others.length);
+  });
+
   test("a node that is far from its server still detects a kill by probes", () => {
     const cluster = new Cluster();
     cluster.link = { delayMs: [700, 700], loss: 0 };

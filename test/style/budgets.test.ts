@@ -9,7 +9,7 @@ import { expect, test } from "vitest";
  */
 const BUDGETS: Readonly<Record<string, number>> = {
   src: 300,
-  "src/bus": 3_700,
+  "src/bus": 3_800,
   "src/channels": 5_900,
   "src/cli": 4_600,
   "src/clients": 1_400,

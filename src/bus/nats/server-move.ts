@@ -83,6 +83,7 @@ export class ServerMove {
       onEnd: () => this.#end(),
     });
     if (isLameDuck(to.info)) to.destroy();
+    if (to.hasEnded) this.#end();
   }
 
   /** Sends a change of subscriptions on the new connection too. */

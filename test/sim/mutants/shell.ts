@@ -273,8 +273,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/settle-tracker.ts",
-        find: "settling.wants === undefined && !this.#port.hasPendingBefore(request)",
-        replace: "settling.wants === undefined",
+        find: "!this.#port.hasPendingBefore(request)",
+        replace: "true",
       },
     ],
     by: ["who settles waits for what was asked before", "who has settled is known everywhere"],

@@ -2,10 +2,12 @@ import type { NodeId } from "../kernel/ids.ts";
 import { retryDelayMs } from "../kernel/retry-delay.ts";
 import type { NameContext } from "./context.ts";
 import { MAX_POSITIONS_WITHOUT_DIGEST } from "./limits.ts";
-import { type AppliedLogs, digestTerm, type LogOwner, type LogPosition } from "./log-digest.ts";
+import { type AppliedLogs, digestTerm, type LogPosition } from "./log-digest.ts";
 
 /** What the handover needs to know about a peer. */
-interface Successor extends LogOwner {
+interface Successor {
+  readonly id: NodeId;
+  readonly hash: number;
   /** True if the peer has asked this node for a name. Only such peers' logs can contain names that this node granted. */
   readonly hasClaimed: boolean;
   /** False for released versions that would ignore a digest. */
@@ -25,8 +27,7 @@ interface Unconfirmed {
 /** The positions that peers must reach. */
 interface RequiredLogs {
   readonly claimers: readonly LogPosition[];
-  /** The claimers that `digest` leaves out. */
-  readonly leavingClaimers: readonly LogPosition[];
+  /** Stands for all acknowledged positions. */
   readonly digest: number;
 }
 
@@ -41,6 +42,7 @@ interface RequiredLogs {
 export class ArbiterHandover {
   readonly #context: NameContext;
   readonly #unacked = new Set<NodeId>();
+  /** A node that is down stays in here, because peers may not have seen it go yet. */
   readonly #acked = new Map<NodeId, { readonly peer: Successor; readonly position: number }>();
   readonly #unconfirmed = new Map<NodeId, Unconfirmed>();
   readonly #beganAtMs: number;
@@ -68,7 +70,6 @@ export class ArbiterHandover {
 
   remove(node: NodeId): void {
     this.#unacked.delete(node);
-    this.#acked.delete(node);
     this.#unconfirmed.delete(node);
   }
 
@@ -117,43 +118,40 @@ export class ArbiterHandover {
 
   #required(): RequiredLogs {
     const claimers: LogPosition[] = [];
-    const leavingClaimers: LogPosition[] = [];
     let digest = 0;
     for (const { peer, position } of this.#acked.values()) {
-      digest = (digest + digestTerm(peer, position)) >>> 0;
-      if (!peer.hasClaimed) continue;
-      claimers.push({ node: peer.id, position });
-      if (peer.status === "leaving") leavingClaimers.push({ node: peer.id, position });
+      digest = (digest + digestTerm(peer.hash, position)) >>> 0;
+      if (this.#isClaimer(peer)) claimers.push({ node: peer.id, position });
     }
-    return { claimers, leavingClaimers, digest };
+    return { claimers, digest };
+  }
+
+  #isClaimer({ hasClaimed, id }: Successor): boolean {
+    return hasClaimed && this.#context.log.follows(id);
   }
 
   #sendSync({ applied, peer }: Unconfirmed, required: RequiredLogs, nowMs: number): void {
-    const sync = { kind: "leaveSync", scope: this.#context.log.scope, elapsedMs: undefined } as const;
-    const { claimers, digest, leavingClaimers } = required;
+    const sync = { kind: "leaveSync", scope: this.#context.log.scope } as const;
+    const { claimers, digest } = required;
     if (applied === undefined && peer.readsDigests && claimers.length > MAX_POSITIONS_WITHOUT_DIGEST) {
-      const elapsedMs = Math.ceil(nowMs - this.#beganAtMs);
-      this.#context.send(peer.id, { ...sync, positions: leavingClaimers, digest, elapsedMs });
+      const summary = { digest, needed: claimers.length, elapsedMs: Math.ceil(nowMs - this.#beganAtMs) };
+      this.#context.send(peer.id, { ...sync, positions: [], summary });
     } else {
       const positions = applied === undefined ? claimers : this.#missing(applied, required);
-      this.#context.send(peer.id, { ...sync, positions, digest: undefined });
+      this.#context.send(peer.id, { ...sync, positions, summary: undefined });
     }
   }
 
   /** Returns the required positions, without those that the peer has shown to have reached. */
-  #missing(
-    applied: AppliedLogs,
-    { claimers, digest, leavingClaimers }: RequiredLogs,
-  ): readonly LogPosition[] {
-    const listed = new Map(applied.positions.map(({ node, position }) => [node, position]));
-    const missing = leavingClaimers.filter(({ node }) => !listed.has(node));
+  #missing(applied: AppliedLogs, { claimers, digest }: RequiredLogs): readonly LogPosition[] {
+    const missing: LogPosition[] = [];
     let unlisted = digest;
-    for (const [node, reached] of listed) {
+    for (const { node, position: reached } of applied.positions) {
       const acked = this.#acked.get(node);
       if (acked === undefined) continue;
       const { peer, position } = acked;
-      unlisted = (unlisted - digestTerm(peer, position)) >>> 0;
-      if (peer.hasClaimed && reached < position) missing.push({ node, position });
+      unlisted = (unlisted - digestTerm(peer.hash, position)) >>> 0;
+      if (reached < position && this.#isClaimer(peer)) missing.push({ node, position });
     }
     return unlisted === applied.digest ? missing : claimers;
   }

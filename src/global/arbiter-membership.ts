@@ -4,7 +4,7 @@ import { retryDelayMs } from "../kernel/retry-delay.ts";
 import { ArbiterHandover } from "./arbiter-handover.ts";
 import type { NameContext } from "./context.ts";
 import { LOST_NODE_NOTICE_MS } from "./limits.ts";
-import { describeLogs, digestOfLogs, type LogPosition } from "./log-digest.ts";
+import { LogComparison, type LogPosition } from "./log-digest.ts";
 import type { ArbiterMembershipMessage } from "./messages.ts";
 import { NodeSetCheck } from "./node-set-check.ts";
 
@@ -39,7 +39,7 @@ interface Peer {
   leaveSyncPositions: readonly LogPosition[] | undefined;
   /** When this node learned that the peer is leaving. */
   leavingAtMs: number;
-  /** When the peer came up, began to leave, or last extended its log, as seen here. */
+  /** When the peer came up or last extended its log, as seen here. */
   changedAtMs: number;
   hasClaimed: boolean;
   readsDigests: boolean;
@@ -70,6 +70,7 @@ export class ArbiterMembership {
   /** Peers to which this node owes a reply. */
   readonly #owed = new Set<Peer>();
   readonly #nodeSets: NodeSetCheck;
+  readonly #logs: LogComparison;
   readonly #selfHash: number;
   #handover: ArbiterHandover | undefined;
   #view = 0;
@@ -86,6 +87,7 @@ export class ArbiterMembership {
     this.#context = context;
     this.#oldestOpenView = oldestOpenView;
     this.#selfHash = hashText(node.self);
+    this.#logs = new LogComparison(context);
     this.#nodeSets = new NodeSetCheck({
       digest: () => this.#digest,
       isKnown: (id) => id === node.self || this.#peers.has(id) || node.isGone(id),
@@ -200,6 +202,7 @@ export class ArbiterMembership {
   peerUp(node: NodeId, nowMs: number): void {
     const hasClaimed = this.#peers.get(node)?.hasClaimed === true;
     this.#forget(node);
+    this.#logs.peerUp(node);
     this.#view += 1;
     const peer: Peer = {
       id: node,
@@ -232,6 +235,7 @@ export class ArbiterMembership {
 
   peerDown(node: NodeId): void {
     this.#forget(node);
+    this.#logs.peerDown(node);
     this.review();
   }
 
@@ -453,32 +457,27 @@ export class ArbiterMembership {
       this.#view += 1;
       peer.view = this.#view;
       peer.leavingAtMs = nowMs;
-      peer.changedAtMs = nowMs;
       this.#nodeSetChanged();
     }
     peer.leaveAckDue = true;
     this.#owed.add(peer);
   }
 
-  #onLeaveSync(peer: Peer, message: MessageOfKind<"leaveSync">, nowMs: number): void {
+  #onLeaveSync(peer: Peer, { positions, summary }: MessageOfKind<"leaveSync">, nowMs: number): void {
     const { log, node } = this.#context;
-    const { digest, elapsedMs = 0, positions } = message;
-    const self = {
-      id: node.self,
-      hash: this.#selfHash,
-      status: this.leaving ? "leaving" : "active",
-    } as const;
-    if (digest === undefined || digest === digestOfLogs(log, [self, ...this.#peers.values()])) {
-      peer.leaveSyncPositions = positions;
-      this.#owed.add(peer);
-      return;
+    if (summary !== undefined) {
+      // Either message may have been delayed, so take the earlier start of the leave.
+      const sinceMs = Math.min(peer.leavingAtMs, nowMs - summary.elapsedMs) - node.roundTripMs(peer.id);
+      const others = [...this.#peers.values()].filter((other) => other !== peer);
+      const applied = this.#logs.compare(others, summary, sinceMs);
+      if (applied !== undefined) {
+        const position = log.positionOf(node.self);
+        this.#context.send(peer.id, { kind: "leaveAck", scope: log.scope, position, applied });
+        return;
+      }
     }
-    // Either message may have been delayed, so take the earlier start of the leave.
-    const sinceMs = Math.min(peer.leavingAtMs, nowMs - elapsedMs) - node.roundTripMs(peer.id);
-    const others = [...this.#peers.values()].filter((other) => other !== peer);
-    const applied = describeLogs(this.#context, others, sinceMs);
-    const position = log.positionOf(node.self);
-    this.#context.send(peer.id, { kind: "leaveAck", scope: log.scope, position, applied });
+    peer.leaveSyncPositions = positions;
+    this.#owed.add(peer);
   }
 }
 

@@ -50,14 +50,18 @@ export const arbiterMembershipMessages = {
   leaving: [34, { scope: text }],
   /**
    * With `applied`, a reply to a `leaveSync` whose digest differs from the sender's. It lists the logs that have changed during the
-   * leave, and its digest stands for the other logs of nodes that stay.
+   * leave, and its digest stands for all others.
    */
   leaveAck: [35, { scope: text, position: nat, applied: optional(tuple({ positions, digest: nat })) }],
   /**
-   * Asks a peer to apply these logs, which contain the names that the leaving sender granted alone. With `digest`, the list has
-   * only leaving nodes, and the digest stands for the positions of all others. The leave began `elapsedMs` ago.
+   * Asks a peer to apply these logs, which contain the names that the leaving sender granted alone. With `summary`, the list
+   * is empty. Its digest stands for the positions of all logs but the sender's, of which `needed` would be listed. The leave began
+   * `elapsedMs` ago.
    */
-  leaveSync: [36, { scope: text, positions, digest: optional(nat), elapsedMs: optional(nat) }],
+  leaveSync: [
+    36,
+    { scope: text, positions, summary: optional(tuple({ digest: nat, needed: nat, elapsedMs: nat })) },
+  ],
   leaveSynced: [37, { scope: text }],
 } as const satisfies Variants;
 

@@ -11,7 +11,7 @@ export class Alone implements NameContext {
   readonly suspects = new Set<NodeId>();
   readonly gone = new Set<NodeId>();
   readonly table = this.recorded.table;
-  readonly nowMs = 0;
+  nowMs = 0;
   readonly limits = { arbiterTimeoutMs: 3_000, resolverMs: 1_000, namesPerNode: 1_000 };
   readonly counts = {
     ...{ clashes: 0, resolverRuns: 0, resolverFailures: 0, resolverTimeouts: 0 },

@@ -14,7 +14,7 @@ const RELEASED = {
   wantsList: undefined,
   omitsPeers: undefined,
   applied: undefined,
-  elapsedMs: undefined,
+  summary: undefined,
 };
 
 describe("the hand-over of arbitration", () => {

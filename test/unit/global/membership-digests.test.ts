@@ -188,6 +188,26 @@ test("a leave waits for a peer that is behind on a log being written, and names 
   expect(leaver.membership.left).toBe(true);
 });
 
+test("claimers that leave together send no lists", () => {
+  const { mesh, leaver } = beforeLeave(8);
+  const leavers = [leaver, ...mesh.members.slice(2, 6)];
+  for (const { membership } of leavers) membership.leave(400);
+  mesh.flow();
+  expect(leavers.filter(({ membership }) => !membership.left)).toEqual([]);
+  expect(mesh.lists).toEqual([]);
+});
+
+test("a leave names only the claimer that a peer has just seen go", () => {
+  const { mesh, leaver, behind: peer, writer } = beforeLeave(8);
+  peer.context.nowMs = 400;
+  peer.context.recorded.positions.delete(writer.id);
+  peer.membership.peerDown(writer.id);
+  leaver.membership.leave(400);
+  mesh.flow();
+  expect(leaver.membership.left).toBe(true);
+  expect(mesh.lists).toEqual([1]);
+});
+
 test("a leave sends no lists because of a suspected node", () => {
   const { mesh, leaver, writer } = beforeLeave(8);
   mesh.members.splice(mesh.members.indexOf(writer), 1);

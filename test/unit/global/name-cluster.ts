@@ -17,7 +17,11 @@ const SKIPPED = [
   "RemoteCommands.#incoming[].answered",
 ];
 /** Kept for a down node, in case it returns. */
-const FOR_DOWN_NODES = ["RemoteCommands.#incomingFromDown", "RemoteCommands.#abandonedAtDown"];
+const FOR_DOWN_NODES = [
+  "LogComparison",
+  "RemoteCommands.#incomingFromDown",
+  "RemoteCommands.#abandonedAtDown",
+];
 /** Tables with one row per peer. */
 const PER_PEER = [
   "NameTable.#owners",

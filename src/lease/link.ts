@@ -23,26 +23,39 @@ export function handlersOf(server: number, options: LeaseOpenOptions): LinkHandl
   };
 }
 
+/** While a lease may still be alive, the pause between attempts is at most this fraction of `ttlMs`. */
+const DIALS_PER_TTL = 40;
+
 /** Schedules reconnection attempts: forever, with exponential backoff, and with jitter so that nodes do not all retry at once. */
 export class ReconnectBackoff {
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #delayMs: BackoffRange;
+  readonly #ttlMs: number;
   #attempts = 0;
+  #outageBeganMs = 0;
   #dialedMs = Number.NEGATIVE_INFINITY;
   #cancel: Cancel = () => undefined;
 
-  /** @param delayMs the first and the last cap on the random delay between attempts */
-  constructor({ clock, random }: LinkDependencies, delayMs: BackoffRange) {
+  /**
+   * @param delayMs the first and the last cap on the random delay between attempts
+   * @param ttlMs how long after a disconnect leases can still be saved. Attempts stay frequent for that long.
+   */
+  constructor({ clock, random }: LinkDependencies, delayMs: BackoffRange, ttlMs = 0) {
+    this.#ttlMs = ttlMs;
     this.#clock = clock;
     this.#random = random;
     this.#delayMs = delayMs;
   }
 
   schedule(dial: () => void): void {
+    const nowMs = this.#clock.now().monotonicMs;
+    if (this.#attempts === 0) this.#outageBeganMs = nowMs;
+    let backoffMs = exponentialBackoff(this.#delayMs, this.#attempts);
+    if (nowMs < this.#outageBeganMs + this.#ttlMs)
+      backoffMs = Math.min(backoffMs, this.#ttlMs / DIALS_PER_TTL);
     // An attempt that timed out has waited already. A further pause could outlast a lease after the stall is over.
-    const waitedMs = this.#clock.now().monotonicMs - this.#dialedMs;
-    const capMs = Math.max(this.#delayMs.first, exponentialBackoff(this.#delayMs, this.#attempts) - waitedMs);
+    const capMs = Math.max(this.#delayMs.first, backoffMs - (nowMs - this.#dialedMs));
     this.#cancel = this.#clock.after(capMs * fraction(this.#random), () => {
       this.#dialedMs = this.#clock.now().monotonicMs;
       dial();

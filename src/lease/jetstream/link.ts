@@ -76,7 +76,7 @@ export class JetstreamLink {
   constructor(settings: LinkSettings, needs: LinkDependencies, handlers: LinkHandlers) {
     this.#settings = settings;
     this.#dependencies = needs;
-    this.#redial = new ReconnectBackoff(needs, REDIAL_MS);
+    this.#redial = new ReconnectBackoff(needs, REDIAL_MS, settings.jetstream.lease.ttlMs);
     this.#handlers = handlers;
     const { bucket, maxBytes, nats, replicas } = settings.jetstream;
     const { clock, random } = needs;

@@ -69,7 +69,7 @@ export class RedisLink {
   constructor(settings: LinkSettings, needs: LinkDependencies, handlers: RedisLinkHandlers) {
     this.#settings = settings;
     this.#dependencies = needs;
-    this.#redial = new ReconnectBackoff(needs, REDIAL_MS);
+    this.#redial = new ReconnectBackoff(needs, REDIAL_MS, settings.ttlMs);
     this.#handlers = handlers;
     this.#dial();
   }

@@ -81,6 +81,25 @@ test("connection attempts that time out are repeated without a long pause", () =
   expect(attempts).toBe(21);
 });
 
+test("connection attempts stay frequent until leases have expired, and then back off", () => {
+  const clock = new VirtualClock();
+  const dependencies = { clientName: "a", clock, random: new SeededRandom("redial") };
+  const backoff = new ReconnectBackoff(dependencies, { first: 100, last: 3_000 }, 10_000);
+  const dialedAtMs = [0];
+  const dial = (): void => {
+    dialedAtMs.push(clock.now().monotonicMs);
+    backoff.schedule(dial);
+  };
+  backoff.schedule(dial);
+  clock.runUntil(60_000);
+  const pauses = (fromMs: number, toMs: number) =>
+    dialedAtMs.flatMap((atMs, index) =>
+      atMs >= fromMs && atMs < toMs ? (dialedAtMs[index + 1] ?? atMs) - atMs : [],
+    );
+  expect(Math.max(...pauses(0, 10_000))).toBeLessThanOrEqual(250);
+  expect(Math.max(...pauses(10_000, 60_000))).toBeGreaterThan(2_000);
+});
+
 test("a new server that nodes with other settings took first is reported as refusing", () => {
   const script = new Script(1, false);
   const guard = { guard: "g", waitMs: 5_000, needsFloor: true, empty: true, upMs: 0, ageMs: 0 };

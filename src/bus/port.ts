@@ -43,6 +43,8 @@ export type BusStatus =
   /** Reconnected, with a higher `epoch`. Anything sent since the disconnect may be lost, in both directions. */
   | { readonly kind: "connected"; readonly epoch: number; readonly serverId: string }
   | { readonly kind: "disconnected" }
+  /** The server is about to stop, and will close its connections one after the other. */
+  | { readonly kind: "stopping" }
   /**
    * Changed to another server within the same epoch, because the previous one is about to stop. Nothing is lost, but the latest
    * messages in both directions are repeated, and the node may receive its own.

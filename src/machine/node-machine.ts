@@ -177,7 +177,7 @@ export class NodeMachine implements NodeMachinePort {
     this.#handleInput(input);
     this.#scopes.review(now);
     if (this.#downs.length > 0) this.#emitDowns();
-    if (!this.#ready && this.#discovered && this.#scopes.isJoined(DEFAULT_SCOPE)) {
+    if (!this.#ready && this.#discovered && this.#scopes.isLoaded(DEFAULT_SCOPE)) {
       this.#ready = true;
       this.#emit({ kind: "ready" });
     }
@@ -204,6 +204,7 @@ export class NodeMachine implements NodeMachinePort {
       case "advisory":
       case "goodbye":
       case "busLagging":
+      case "busStopping":
         this.#stepMembership(input);
         return;
       case "frame":

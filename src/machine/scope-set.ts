@@ -47,7 +47,7 @@ export class ScopeSet {
     this.#openings = new ScopeOpener({
       paths: port.node,
       send,
-      joined: (scope) => port.discovered() && this.isJoined(scope),
+      joined: (scope) => port.discovered() && this.isLoaded(scope),
       joinWaitsFor: (scope) => this.joinWaitsFor(scope),
       opened: (requests) => requests.forEach(done),
     });
@@ -82,8 +82,10 @@ export class ScopeSet {
     return false;
   }
 
-  isJoined(scope: string): boolean {
-    return this.#scopes.get(scope)?.names.membership.joined === true;
+  /** True once this node has joined the scope and has all its tables. Those of a suspected peer count until it is down. */
+  isLoaded(scope: string): boolean {
+    const membership = this.#scopes.get(scope)?.names.membership;
+    return membership?.joined === true && (membership.leaving || membership.waitingFor().length === 0);
   }
 
   lagging(request: number): readonly NodeId[] {

@@ -50,7 +50,10 @@ export type ScopeCommand =
 /** All inputs of the node machine. The runtime feeds them one at a time. */
 export type NodeInput =
   | Omit<Extract<MembershipInput, { kind: "start" }>, "scopes">
-  | Extract<MembershipInput, { kind: "busLagging" | "noResponders" | "noSubscribers" | "advisory" }>
+  | Extract<
+      MembershipInput,
+      { kind: "busLagging" | "busStopping" | "noResponders" | "noSubscribers" | "advisory" }
+    >
   | { readonly kind: "tick" }
   /** The messages of one frame. The runtime has checked the frame's cluster, secret, version and order. */
   | {

@@ -117,6 +117,7 @@ export class FailureDetector {
     this.#disconnects.heard(peer);
     if (!peer.suspect) return;
     peer.suspect = false;
+    this.#paths.resumed(peer, nowMs);
     this.#counts.refutations += 1;
     this.#port.alive(peer);
   }
@@ -146,6 +147,10 @@ export class FailureDetector {
     for (const peer of this.#ring.peers) peer.replyDeadline = undefined;
     this.#probeRingAtMs = nowMs;
     this.#silenceCheckAtMs = Number.NEGATIVE_INFINITY;
+  }
+
+  serverStopping(): void {
+    this.#disconnects.serverStopping();
   }
 
   disconnected(nowMs: number): void {
@@ -307,6 +312,8 @@ export class FailureDetector {
     if (peer.evidence !== undefined) return false;
     const { busGraceMs, heartbeatMs } = this.#times;
     if (nowMs < sinceMs + heartbeatMs + busGraceMs && this.#paths.isServerSilent(peer)) return true;
+    if (nowMs < sinceMs + 2 * heartbeatMs + busGraceMs && this.#paths.hasJustResumed(peer, nowMs))
+      return true;
     return this.#paths.mayBeQueued(peer, sinceMs, nowMs);
   }
 

@@ -37,6 +37,7 @@ export class DisconnectTracker {
   readonly #tracked = new Set<Peer>();
   /** When this node's last stall ended. Earlier probe results are older than the observed clock suggests. */
   #freshFromMs = 0;
+  #isServerStopping = false;
 
   constructor(
     times: DetectionTimes,
@@ -50,7 +51,13 @@ export class DisconnectTracker {
     this.#port = port;
   }
 
+  /** The node's own server will cut its clients off one by one. They may have no other server until it has restarted. */
+  serverStopping(): void {
+    this.#isServerStopping = true;
+  }
+
   connected(): void {
+    this.#isServerStopping = false;
     for (const peer of [...this.#tracked]) this.#clear(peer);
   }
 
@@ -137,7 +144,9 @@ export class DisconnectTracker {
   /** Returns the time until which the peer must not be declared down, because the bus seems to be at fault. */
   busFaultEnd(peer: Peer): number {
     const { evidence, excusedUntilMs, roundTripMs } = peer;
-    if (evidence === undefined || !this.#paths.isRemote(peer) || evidence.hasAdvisory) return excusedUntilMs;
+    if (evidence === undefined) return excusedUntilMs;
+    if (!this.#isServerStopping && (!this.#paths.isRemote(peer) || evidence.hasAdvisory))
+      return excusedUntilMs;
     // If the path returns at the last moment, the next heartbeat must still count.
     return this.#graceEnd(peer, evidence) + 2 * this.#times.heartbeatMs + roundTripMs;
   }
@@ -195,7 +204,9 @@ export class DisconnectTracker {
   /** True if the evidence against the peer could also come from a broken path to its server. */
   #isPathInDoubt(peer: Peer): boolean {
     const { evidence } = peer;
-    if (evidence === undefined || evidence.hasAdvisory || !this.#paths.isRemote(peer)) return false;
+    if (evidence === undefined) return false;
+    if (this.#isServerStopping) return true;
+    if (evidence.hasAdvisory || !this.#paths.isRemote(peer)) return false;
     const { witness } = evidence;
     return witness === undefined || witness.peer.refusedAtMs >= witness.repliedAtMs;
   }

@@ -18,13 +18,15 @@ export type MembershipInput =
       readonly replaces: boolean;
       /** True if the startup check found that another client is subscribed to the cluster's broadcasts. */
       readonly hasSubscribers?: boolean;
-      /** The longest wait for a reply from such a client, if that is less than `suspectAfterMs`. */
+      /** The longest wait for a reply from such a client, if that is less than `deadAfterMs`. */
       readonly maxWaitMs?: number;
     }
   /** The complete list of scopes that this node now has open. */
   | { readonly kind: "scopes"; readonly scopes: readonly string[] }
   | { readonly kind: "busConnected"; readonly serverId: string }
   | { readonly kind: "busDisconnected" }
+  /** This node's bus server has announced that it will close its connections. */
+  | { readonly kind: "busStopping" }
   /** Incoming bus messages are delayed by `lagMs` behind other data. */
   | { readonly kind: "busLagging"; readonly lagMs: number }
   /** A valid frame arrived, whatever its content. Fed before the frame's messages. */

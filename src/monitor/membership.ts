@@ -192,6 +192,9 @@ export class Membership {
         this.#disconnectedAtMs ??= nowMs;
         this.#detector.disconnected(nowMs);
         break;
+      case "busStopping":
+        this.#detector.serverStopping();
+        break;
       case "busLagging":
         this.#detector.lagging(input.lagMs, nowMs);
         break;
@@ -235,7 +238,7 @@ export class Membership {
     this.#phase = "running";
     this.#scopes = scopes;
     this.#replaces = replaces;
-    this.#discovery.begin(hasSubscribers, Math.min(this.#times.suspectAfterMs, maxWaitMs), nowMs);
+    this.#discovery.begin(hasSubscribers, Math.min(this.#times.deadAfterMs, maxWaitMs), nowMs);
     this.#connected(serverId, nowMs);
   }
 

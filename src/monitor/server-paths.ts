@@ -21,6 +21,8 @@ interface Path {
   unansweredFromMs: number | undefined;
   /** When the last answered ping was sent. Frames keep their order, so all that the server had received by then has arrived. */
   confirmedMs: number;
+  /** When a suspected peer on the server was last heard again. */
+  resumedAtMs: number;
 }
 
 /**
@@ -118,6 +120,17 @@ export class ServerPaths {
     return onServer.length > 1 && onServer.every(({ suspect }) => suspect);
   }
 
+  /** Called when a suspected peer is heard again. */
+  resumed(peer: Peer, nowMs: number): void {
+    if (this.isRemote(peer)) this.#pathTo(peer.server).resumedAtMs = nowMs;
+  }
+
+  /** True if the path to the peer's server may have returned so recently that the peer's next heartbeat is still to come. */
+  hasJustResumed(peer: Peer, nowMs: number): boolean {
+    const resumedAtMs = this.#paths.get(peer.server)?.resumedAtMs ?? Number.NEGATIVE_INFINITY;
+    return nowMs < resumedAtMs + 2 * this.#times.heartbeatMs + peer.roundTripMs;
+  }
+
   /** The threshold leaves time to find the queue, and to report it, between the suspicion of a peer and its timeout. */
   #measured(lateMs: number, nowMs: number): void {
     const { deadAfterMs, heartbeatMs, suspectAfterMs } = this.#times;
@@ -146,6 +159,7 @@ export class ServerPaths {
       roundTripMs: MAX_ROUND_TRIP_MS,
       unansweredFromMs: undefined,
       confirmedMs: never,
+      resumedAtMs: never,
     };
     this.#paths.set(server, path);
     evictOldest(this.#paths, MAX_SERVER_PATHS);

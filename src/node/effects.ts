@@ -12,6 +12,7 @@ import type { NodeCore } from "./core.ts";
 import type { Inbox } from "./inbox.ts";
 import type { MonitorHandles } from "./monitor-handles.ts";
 import type { Scopes } from "./scopes.ts";
+import type { ServerCheck } from "./server-check.ts";
 import type { Leases } from "./strict/leases.ts";
 
 interface EffectsOptions {
@@ -23,6 +24,7 @@ interface EffectsOptions {
   readonly scopes: Scopes;
   readonly leases: Leases | undefined;
   readonly nodes: EventStreams<NodeEvent>;
+  readonly serverCheck: ServerCheck;
   onSubscribe(): void;
   onReady(): void;
   onFatal(error: RollcallError): void;
@@ -131,6 +133,7 @@ export class Effects {
       core.outbox.flow.silentNodes.delete(event.node.id);
       inbox.nodeUp(event.node.id);
     }
+    if (event.kind === "suspect") this.#options.serverCheck.begin();
     if (event.kind === "down") {
       core.calls.nodeDown(event.node.id);
       core.outbox.forget(event.node.id);

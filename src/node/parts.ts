@@ -50,6 +50,7 @@ import type { NodeSettings } from "./options.ts";
 import { NodeProcessHost } from "./process-host.ts";
 import { Scopes } from "./scopes.ts";
 import { failUnsent, SendFailures } from "./send-failures.ts";
+import { ServerCheck } from "./server-check.ts";
 import { NO_LEASES, type NodeStats } from "./stats.ts";
 import { Leases, type LeasesOptions } from "./strict/leases.ts";
 import { ScopeStrictNames } from "./strict/scope-strict-names.ts";
@@ -140,6 +141,9 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
     scopes,
     leases,
     nodes,
+    serverCheck: new ServerCheck(connection, deadlines, settings.failureDetection, (lagMs) =>
+      core.pump.feed({ kind: "busLagging", lagMs }),
+    ),
     onSubscribe,
     onReady,
     onFatal,

@@ -200,6 +200,9 @@ export class Shell {
         if (this.#isJoined) core.pump.feed({ kind: "busDisconnected" });
         else this.#claim?.feed({ kind: "busDisconnected" });
         return;
+      case "stopping":
+        if (this.#isJoined) core.pump.feed({ kind: "busStopping" });
+        return;
       case "closed":
         this.#fail(closeErrorOf(status));
         return;

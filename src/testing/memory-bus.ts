@@ -256,6 +256,15 @@ export class MemoryNetwork {
     this.#connections.get(name)?.resume();
   }
 
+  /** Holds a node's socket in both directions until the returned function is called. The node needs a `bytesPerSecond`. */
+  stall(name: string): () => void {
+    const pipes = Object.values(this.#connections.get(name)?.socket ?? {}) as Pipe[];
+    for (const pipe of pipes) pipe.stall();
+    return once(() => {
+      for (const pipe of pipes) pipe.resume();
+    });
+  }
+
   /** The number of subscriptions of live connections. */
   get subscriptions(): number {
     return this.#interest.size;

@@ -17,7 +17,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/groups": 900,
   "src/http": 12_200,
   "src/kernel": 4_000,
-  "src/lease": 7_600,
+  "src/lease": 7_700,
   "src/machine": 1_900,
   "src/monitor": 3_800,
   "src/node": 9_100,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_400,
-  test: 93_200,
+  test: 93_300,
   tools: 19_500,
 };
 

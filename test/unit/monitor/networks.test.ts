@@ -47,7 +47,7 @@ describe("discovery", () => {
     const { cluster, node } = onServers({ s1: 1 });
     cluster.freeze(node("s1"));
     const second = cluster.start("second");
-    cluster.run(2_800);
+    cluster.run(7_500);
     cluster.thaw(node("s1"));
     cluster.run(1_000);
     expect(discovered(cluster, second)?.effect.alone).toBe(false);
@@ -81,9 +81,9 @@ describe("discovery", () => {
     cluster.freeze(node("s1"));
     const startMs = cluster.nowMs;
     const starters = ["x", "y"].map((name) => cluster.start(name));
-    cluster.run(5_000);
+    cluster.run(10_000);
     for (const starter of starters) {
-      expect(discovered(cluster, starter)).toMatchObject({ atMs: startMs + 3_300, effect: { alone: false } });
+      expect(discovered(cluster, starter)).toMatchObject({ atMs: startMs + 8_300, effect: { alone: false } });
       expect(cluster.of("log", starter)[0]?.effect.message).toContain("does not reply");
     }
   });
@@ -200,6 +200,34 @@ describe("paths between servers", () => {
     cluster.reaches = () => true;
     cluster.run(12_000);
     expect(cluster.of("down")).toEqual([]);
+  });
+
+  test.each([8_300, 9_000, 9_900])(
+    "the first heartbeat after %i ms of loss does not end the others' grace",
+    (ms) => {
+      const { cluster } = onServers({ a: 2, b: 4 }, 75);
+      cluster.tellsOfCuts = false;
+      cluster.reaches = (from, to) => from.server === to.server;
+      cluster.run(ms);
+      cluster.reaches = () => true;
+      cluster.run(12_000);
+      expect(cluster.of("down")).toEqual([]);
+    },
+  );
+
+  test("a server that is stopping gives the nodes that it cuts off busGraceMs", () => {
+    const { cluster, nodes, node } = onServers({ s1: 5 });
+    for (const each of nodes) cluster.feed(each, { kind: "busStopping" });
+    for (const each of nodes) {
+      cluster.disconnect(each);
+      cluster.run(1_500);
+    }
+    for (const each of nodes) cluster.reconnect(each, "restarted");
+    cluster.run(12_000);
+    expect(cluster.of("down")).toEqual([]);
+    cluster.kill(node("restarted"));
+    cluster.run(900);
+    expect(cluster.of("down")).toHaveLength(4);
   });
 
   test("a link that breaks again after a witness replied leaves the peer its busGraceMs", () => {

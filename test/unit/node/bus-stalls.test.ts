@@ -1,0 +1,68 @@
+import { expect, test } from "vitest";
+import { Shells } from "../../support/shells.ts";
+
+const NAMES = Array.from({ length: 3_000 }, (_, index) => `user-${index}`);
+
+/** A node with many names, and a second bus server behind a link that needs seconds for them. */
+async function behindSlowLink() {
+  const shells = new Shells("slow link");
+  const link = shells.network.linkServers("hub", "leaf", { delayMs: 50, bytesPerSecond: 50_000 });
+  const hub = await shells.start("hub", { bus: shells.network.bus("hub", { serverId: "hub" }) });
+  const holder = hub.spawn();
+  return { shells, link, hub, holder, bus: shells.network.bus("edge", { serverId: "leaf" }) };
+}
+
+test("a start waits for the names of a peer that is suspected during the transfer", async () => {
+  const { bus, holder, hub, link, shells } = await behindSlowLink();
+  await shells.until(Promise.all(NAMES.map((name) => hub.names.register(name, holder))));
+  const counted = shells.begin("edge", { bus }).then((edge) => edge.names.count());
+  await shells.run(700);
+  const resume = link.stall();
+  await shells.run(5_000);
+  resume();
+  expect(await shells.until(counted)).toBe(NAMES.length);
+});
+
+test("a scope waits for the names of a peer that is suspected during the transfer", async () => {
+  const { bus, holder, hub, link, shells } = await behindSlowLink();
+  const edge = await shells.start("edge", { bus });
+  const { names } = await shells.until(hub.scope("users"));
+  await shells.until(Promise.all(NAMES.map((name) => names.register(name, holder))));
+  const counted = edge.scope("users", { timeoutMs: 30_000 }).then((scope) => scope.names.count());
+  await shells.run(700);
+  const resume = link.stall();
+  await shells.run(5_000);
+  resume();
+  expect(await shells.until(counted)).toBe(NAMES.length);
+});
+
+/** Two nodes whose sockets can stall, as they do when their server hangs. */
+async function onStallingServer() {
+  const shells = new Shells("stalled server");
+  const start = (name: string) =>
+    shells.start(name, { bus: shells.network.bus(name, { bytesPerSecond: 1e9 }) });
+  const first = await start("a");
+  await start("b");
+  const downs = () => first.stats().cluster["membership.downSilent"];
+  await shells.run(2_000);
+  return { shells, downs };
+}
+
+test.each([
+  [9_900, 0],
+  [12_500, 1],
+])("after a stall of the bus server for %i ms, %i peers are down", async (stallMs, expected) => {
+  const { downs, shells } = await onStallingServer();
+  const resumes = ["a", "b"].map((name) => shells.network.stall(name));
+  await shells.run(stallMs);
+  for (const resume of resumes) resume();
+  await shells.run(5_000);
+  expect(downs()).toBe(expected);
+});
+
+test("a peer that hangs while the bus server replies is down after deadAfterMs", async () => {
+  const { downs, shells } = await onStallingServer();
+  shells.network.partition([["b"]], { blackHole: true });
+  await shells.run(8_100);
+  expect(downs()).toBe(1);
+});

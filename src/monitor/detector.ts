@@ -117,8 +117,8 @@ export class FailureDetector {
     this.#disconnects.heard(peer);
     if (!peer.suspect) return;
     peer.suspect = false;
-    this.#paths.resumed(peer, nowMs);
     this.#counts.refutations += 1;
+    this.#paths.resumed(peer, nowMs);
     this.#port.alive(peer);
   }
 

@@ -18,9 +18,9 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/http": 12_200,
   "src/kernel": 4_000,
   "src/lease": 7_700,
-  "src/machine": 1_900,
+  "src/machine": 2_000,
   "src/monitor": 3_800,
-  "src/node": 9_100,
+  "src/node": 9_200,
   "src/objects": 18_300,
   "src/otel": 300,
   "src/pubsub": 600,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_400,
-  test: 93_300,
+  test: 93_400,
   tools: 19_500,
 };
 

@@ -16,9 +16,11 @@ function around(above: number, below: number) {
 
 describe("settings for round trips of 2 s", () => {
   test.each(around(1.05 * ROUND_TRIP_MS, 0.8 * ROUND_TRIP_MS))(
-    "suspectAfterMs of $ms lets a starting node find the cluster: $isEnough",
+    "deadAfterMs of $ms lets a starting node find the cluster: $isEnough",
     async ({ isEnough, ms }) => {
-      const { startBoth } = twoRegions({ failureDetection: { heartbeatMs: 500, suspectAfterMs: ms } });
+      const { startBoth } = twoRegions({
+        failureDetection: { heartbeatMs: 500, suspectAfterMs: 1_000, deadAfterMs: ms },
+      });
       const { east, sawEast, west } = await startBoth();
       expect(sawEast).toBe(isEnough);
       expect([east, west].map((node) => node.stats().cluster["membership.suspicions"])).toEqual([0, 0]);

@@ -124,8 +124,8 @@ describe("a connection to a server in lame duck mode", () => {
     retire();
     await untilSecondMarker();
     await first.kill();
-    await eventually(() => mover.statusKinds.length > 1 && mover.connection.connected);
-    expect(mover.statusKinds).toEqual(["warning", "disconnected", "connected"]);
+    await eventually(() => mover.statusKinds.includes("disconnected") && mover.connection.connected);
+    expect(mover.statusKinds).toEqual(["warning", "stopping", "disconnected", "connected"]);
   });
 
   test("the client stays until the new connection has heard the peers that replied", async () => {
@@ -133,7 +133,7 @@ describe("a connection to a server in lame duck mode", () => {
     await beginOverlap();
     endOverlap("in");
     await eventually(() => pings() > 2 || mover.statusKinds.includes("moved"));
-    expect(mover.statusKinds).toEqual(["warning"]);
+    expect(mover.statusKinds).toEqual(["warning", "stopping"]);
     await exchange("heard");
     await eventually(() => mover.statusKinds.includes("moved"));
   });
@@ -148,7 +148,7 @@ describe("a connection to a server in lame duck mode", () => {
     await first.kill();
     await flushed;
     await eventually(() => received().every((texts) => texts === "during"));
-    expect(mover.statusKinds).toEqual(["warning", "moved"]);
+    expect(mover.statusKinds).toEqual(["warning", "stopping", "moved"]);
   });
 
   test("a subscription made during the overlap moves too", async () => {
@@ -169,7 +169,7 @@ describe("a connection to a server in lame duck mode", () => {
     await eventually(() => proxy.open === 1);
     await exchange("stayed");
     await eventually(() => received().every((texts) => texts === "stayed"));
-    expect(mover.statusKinds).toEqual(["warning"]);
+    expect(mover.statusKinds).toEqual(["warning", "stopping"]);
   });
 
   test("closing during the overlap closes both connections", async () => {

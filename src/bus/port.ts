@@ -43,7 +43,7 @@ export type BusStatus =
   /** Reconnected, with a higher `epoch`. Anything sent since the disconnect may be lost, in both directions. */
   | { readonly kind: "connected"; readonly epoch: number; readonly serverId: string }
   | { readonly kind: "disconnected" }
-  /** The server is about to stop, and will close its connections one after the other. */
+  /** The server is about to stop, and will close its connections one after the other. No other server has taken over. */
   | { readonly kind: "stopping" }
   /**
    * Changed to another server within the same epoch, because the previous one is about to stop. Nothing is lost, but the latest

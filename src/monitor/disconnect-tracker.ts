@@ -145,7 +145,7 @@ export class DisconnectTracker {
   busFaultEnd(peer: Peer): number {
     const { evidence, excusedUntilMs, roundTripMs } = peer;
     if (evidence === undefined) return excusedUntilMs;
-    if (!this.#isServerStopping && (!this.#paths.isRemote(peer) || evidence.hasAdvisory))
+    if (!this.#mayBeCutOff(peer) && (!this.#paths.isRemote(peer) || evidence.hasAdvisory))
       return excusedUntilMs;
     // If the path returns at the last moment, the next heartbeat must still count.
     return this.#graceEnd(peer, evidence) + 2 * this.#times.heartbeatMs + roundTripMs;
@@ -205,10 +205,14 @@ export class DisconnectTracker {
   #isPathInDoubt(peer: Peer): boolean {
     const { evidence } = peer;
     if (evidence === undefined) return false;
-    if (this.#isServerStopping) return true;
+    if (this.#mayBeCutOff(peer)) return true;
     if (evidence.hasAdvisory || !this.#paths.isRemote(peer)) return false;
     const { witness } = evidence;
     return witness === undefined || witness.peer.refusedAtMs >= witness.repliedAtMs;
+  }
+
+  #mayBeCutOff(peer: Peer): boolean {
+    return this.#isServerStopping && !this.#paths.isRemote(peer);
   }
 
   #probeEvery(peer: Peer): number {

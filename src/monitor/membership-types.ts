@@ -89,6 +89,8 @@ export type MembershipEffect =
 /** A peer and its current state. */
 export interface PeerView extends NewPeer {
   readonly state: "up" | "suspect";
+  /** True while the bus finds no connection of the peer. */
+  readonly isDisconnected: boolean;
 }
 
 /** Cumulative counters since the node started. */

@@ -447,7 +447,8 @@ const DOWN_COUNT = {
 
 function viewOf(peer: Peer): PeerView {
   const { id, scopes, version, serverId } = peer;
-  return { id, state: peer.suspect ? "suspect" : "up", scopes, version, serverId };
+  const isDisconnected = peer.evidence !== undefined;
+  return { id, state: peer.suspect ? "suspect" : "up", isDisconnected, scopes, version, serverId };
 }
 
 function checkScopes(scopes: readonly string[]): void {

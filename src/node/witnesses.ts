@@ -27,7 +27,9 @@ export async function pingWitnesses(
 /** Prefers peers that are not suspected. The choice is stable, and differs between nodes, so that no peer is pinged by all. */
 function chooseWitnesses({ machine, self }: NodeCore): readonly NodeId[] {
   const best = new Map<string, { readonly id: NodeId; readonly rank: number }>();
-  for (const { id, serverId, state } of machine.peers()) {
+  for (const { id, isDisconnected, serverId, state } of machine.peers()) {
+    // No frame is on its way to or from a peer that the bus does not find.
+    if (isDisconnected) continue;
     const rank = hashText(`${self} ${id}`) + (state === "suspect" ? 2 ** 32 : 0);
     if (rank < (best.get(serverId)?.rank ?? Number.POSITIVE_INFINITY)) best.set(serverId, { id, rank });
   }

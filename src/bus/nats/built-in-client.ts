@@ -262,7 +262,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
       this.#servers.connected(server, looseFields<"connect_urls">(info).connect_urls);
       if (isLeaving || !isLameDuck(info)) return;
       isLeaving = true;
-      this.#emit({ kind: "stopping" });
+      this.#emit({ kind: "stopping", isMoving: true });
       void this.#leave(link);
     };
     this.#authFailures.accepted();
@@ -289,7 +289,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
 
   /** Tries to move to another server, for as long as this link is the current one. */
   async #leave(current: Link): Promise<void> {
-    while (this.#link === current) {
+    for (let attempt = 0; this.#link === current; attempt += 1) {
       // A server in lame duck mode accepts no connections, so its own address works only if it leads to another server.
       const dialed = await this.#dial(this.#ending.signal).catch(() => undefined);
       if (dialed !== undefined && this.#link === current) {
@@ -298,7 +298,9 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
       } else {
         dialed?.link.destroy();
       }
-      if (this.#link === current) await this.#pause();
+      if (this.#link !== current) return;
+      if (attempt === 0) this.#emit({ kind: "stopping", isMoving: false });
+      await this.#pause();
     }
   }
 

@@ -262,7 +262,7 @@ export class NatsBusConnection implements BusConnection {
         this.#warn(
           "The NATS server is shutting down (lame duck mode). This node will connect to another server.",
         );
-        if (!this.#ended) this.#options.onStatus({ kind: "stopping" });
+        if (!event.isMoving && !this.#ended) this.#options.onStatus({ kind: "stopping" });
         return;
       case "refused":
         this.#refused(event.words);

@@ -46,7 +46,8 @@ export type NatsEvent =
   | { readonly kind: "dropped" }
   | { readonly kind: "dialing" }
   | { readonly kind: "reconnected" }
-  | { readonly kind: "stopping" }
+  /** The server is in lame duck mode. `isMoving` is false if the client cannot move to another server, or has failed to. */
+  | { readonly kind: "stopping"; readonly isMoving: boolean }
   /** The client has changed to another server without losing a message. */
   | { readonly kind: "moved" }
   /** The server reported an error. `words` is its message. */
@@ -84,7 +85,7 @@ function readStatus(status: unknown, client: NatsClient): NatsEvent | undefined 
     case "reconnect":
       return { kind: "reconnected" };
     case "ldm":
-      return { kind: "stopping" };
+      return { kind: "stopping", isMoving: false };
     case "error":
       return { kind: "refused", words: readErrorText(status, client) };
     default:

@@ -125,7 +125,7 @@ describe("a connection to a server in lame duck mode", () => {
     await untilSecondMarker();
     await first.kill();
     await eventually(() => mover.statusKinds.includes("disconnected") && mover.connection.connected);
-    expect(mover.statusKinds).toEqual(["warning", "stopping", "disconnected", "connected"]);
+    expect(mover.statusKinds).toEqual(["warning", "disconnected", "connected"]);
   });
 
   test("the client stays until the new connection has heard the peers that replied", async () => {
@@ -133,7 +133,7 @@ describe("a connection to a server in lame duck mode", () => {
     await beginOverlap();
     endOverlap("in");
     await eventually(() => pings() > 2 || mover.statusKinds.includes("moved"));
-    expect(mover.statusKinds).toEqual(["warning", "stopping"]);
+    expect(mover.statusKinds).toEqual(["warning"]);
     await exchange("heard");
     await eventually(() => mover.statusKinds.includes("moved"));
   });
@@ -148,7 +148,7 @@ describe("a connection to a server in lame duck mode", () => {
     await first.kill();
     await flushed;
     await eventually(() => received().every((texts) => texts === "during"));
-    expect(mover.statusKinds).toEqual(["warning", "stopping", "moved"]);
+    expect(mover.statusKinds).toEqual(["warning", "moved"]);
   });
 
   test("a subscription made during the overlap moves too", async () => {
@@ -260,6 +260,35 @@ describe("nodes on a server in lame duck mode", () => {
     cluster.heal(stalled, 2);
     await eventually(() => proxy.openTo(first.port) === 0);
     await checkTraffic();
+  });
+
+  test.each([
+    ["the stopping server, is declared down at once", 0],
+    ["a third server, does not hold up the move", 2],
+  ])("a peer that dies during a move, on %s", async (_, victimAt) => {
+    const cluster = keep(await startNatsCluster({ size: 3, config }));
+    const [first = expect.unreachable(), second = expect.unreachable()] = cluster.servers;
+    await untilRouted(cluster.servers);
+    const proxy = keep(await TcpProxy.start(first.port));
+    const victimProxy = keep(await TcpProxy.start(cluster.servers[victimAt]?.port ?? 0));
+    // No timeout ends the wait for the dead peer.
+    const failureDetection = {
+      heartbeatMs: 200,
+      suspectAfterMs: 600,
+      deadAfterMs: 300_000,
+      busGraceMs: 300_000,
+    };
+    const start = async (name: string, { port }: { port: number }) => {
+      const bus = natsBus({ servers: `127.0.0.1:${port}` });
+      return keep(await startNode({ cluster: "duck", name, bus, logger, failureDetection }));
+    };
+    const mover = await start("mover", proxy);
+    await start("victim", victimProxy);
+    await victimProxy[Symbol.asyncDispose]();
+    proxy.redirect(second.port);
+    first.signal("SIGUSR2");
+    await eventually(() => proxy.openTo(first.port) === 0);
+    expect(mover.nodes()).toHaveLength(victimAt === 0 ? 1 : 2);
   });
 
   test("a node announces its new server", async () => {

@@ -230,6 +230,13 @@ describe("paths between servers", () => {
     expect(cluster.of("down")).toHaveLength(4);
   });
 
+  test("a server that is stopping does not delay the verdict on a node of another server", () => {
+    const { cluster, node } = onServers({ a: 1, b: 2 });
+    cluster.feed(node("a"), { kind: "busStopping" });
+    cluster.kill(node("b"));
+    expect(timesToDown(cluster, node("b"), 1_200)).toHaveLength(2);
+  });
+
   test("a link that breaks again after a witness replied leaves the peer its busGraceMs", () => {
     const { cluster, node } = onServers({ a: 1, b: 2 });
     cluster.disconnect(node("b"));

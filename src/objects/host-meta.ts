@@ -42,6 +42,8 @@ export interface HostMeta {
   readonly leaving?: LeaveStage;
   /** Set while a leaving host runs `onStop` hooks. Missing for nodes of earlier versions. */
   readonly onStop?: OnStopStage;
+  /** Set once the host's store has answered a claim of the probe's key. Missing for nodes of earlier versions. */
+  readonly takesProbeKey?: true;
 }
 
 export const TOGETHER_DIFFERS =
@@ -84,6 +86,7 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     onStop,
     shards,
     strict,
+    takesProbeKey,
   } = meta as Partial<HostMeta>;
   if (!(shards instanceof Uint8Array) || shards.length !== SHARDS / 8) return undefined;
   if (typeof deployment !== "number") return undefined;
@@ -101,5 +104,6 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     ...(isPid(lastLoss) && { lastLoss }),
     ...(leaving !== undefined && LEAVE_STAGES.includes(leaving) && { leaving }),
     ...((onStop === "running" || onStop === "slow") && { onStop }),
+    ...(takesProbeKey === true && { takesProbeKey }),
   };
 }

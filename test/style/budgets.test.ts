@@ -21,7 +21,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/machine": 2_000,
   "src/monitor": 3_800,
   "src/node": 9_200,
-  "src/objects": 18_300,
+  "src/objects": 18_400,
   "src/otel": 300,
   "src/pubsub": 600,
   "src/replication": 1_400,

@@ -55,6 +55,7 @@ export class Membership {
     const peers = {
       hasPeer: () => cluster.hosts(this.#group).some(({ pid }) => pid !== process.pid),
       hasWorkingPeer: () => this.#hasWorkingPeer,
+      peerTakesKey: () => this.#ablePeers.some(({ takesProbeKey }) => takesProbeKey),
     };
     this.storeProbe =
       client && new StoreProbe({ cluster, type, client, signal: this.closing, onChanged, ...peers });
@@ -175,6 +176,7 @@ export class Membership {
       ...(this.awaitsStore && this.storeProbe?.isConclusive === true && { isUnready: true }),
       ...(this.#leaving !== undefined && { leaving: this.#leaving }),
       ...(this.#onStop !== undefined && { onStop: this.#onStop }),
+      ...(this.storeProbe?.takesKey === true && { takesProbeKey: true }),
     };
   }
 

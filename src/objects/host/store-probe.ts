@@ -19,8 +19,6 @@ const RETRY_MS = { first: 100, last: 2_000 } as const;
 const WARN_EVERY_MS = 30_000;
 /** How long a user's store that has failed a load waits for its next trial. Each trial of a broken store moves shards twice. */
 const TRIAL_MS = { first: 10_000, last: 3_600_000 } as const;
-/** How drivers word failures that no key can cause. */
-const OUTAGE = /connect|ECONN|ENOTFOUND|EAI_AGAIN|UNREACH|time[d ]*out|password|authenticat|denied/i;
 
 const NO_ANSWER =
   "The store of an object type has never answered this node, so it leaves the objects to hosts whose store works. Check the store's address, login and permissions.";
@@ -35,6 +33,8 @@ interface StoreProbeOptions {
   hasPeer(): boolean;
   /** True if another host, whose store has answered, can take the shards. */
   hasWorkingPeer(): boolean;
+  /** True if such a host's store has answered a claim of the probe's key. */
+  peerTakesKey(): boolean;
   onChanged(): void;
 }
 
@@ -43,19 +43,24 @@ interface StoreProbeOptions {
  *
  * Only a claim shows that objects can be loaded: a search also succeeds without the right to write, and a user's `due` may be a
  * stub. But a user's store may not expect a foreign key. So a sole host, which takes objects from no other, trusts it after a search.
- * If it refuses the claim, it may only dislike the key. Unless the error shows an outage, it gets a trial: it counts as working until
- * a load fails.
+ * If it refuses the claim or hangs, it may only dislike the key, so it gets a trial: it counts as working until a load fails.
+ * There is no trial if the search fails in the same way, or if the claim hangs although a peer's store takes the key.
  */
 export class StoreProbe {
   /** `silent`: the store has failed, or has kept the host waiting. */
   status: "asked" | "silent" | "answered" = "asked";
   /** False for a user's store, which may fail every probe although it works. */
   readonly isConclusive: boolean;
+  /** True once the store has answered a claim of the probe's key. Loads of other keys do not show that it would. */
+  takesKey = false;
   readonly #options: StoreProbeOptions;
   /** Undefined once the store has answered or refused. */
   #outcome: ReturnType<typeof deferred<void>> | undefined = deferred<void>();
   #needsClaim: boolean;
   #hasClaimed = false;
+  #hasSearchedLate = false;
+  /** True during a trial that the store got although its claim hung. */
+  #isHangExcused = false;
   /** Aborts when the store has answered. Undefined if no probe is running. */
   #running: AbortController | undefined;
   #warnedAtMs = Number.NEGATIVE_INFINITY;
@@ -75,23 +80,31 @@ export class StoreProbe {
 
   start(): void {
     if (this.#running !== undefined) return;
+    this.#isHangExcused = false;
     this.#running = new AbortController();
     void this.#run(this.#running.signal);
   }
 
-  /** Ends the trust in a search, if another host has appeared before the first load. */
+  /** Ends the trust in a search when another host appears, and in a store that hangs when a peer shows that the key is fine. */
   onHostsChanged(): void {
-    if (this.#needsClaim || this.#hasClaimed || !this.#options.hasPeer()) return;
+    const { hasPeer, peerTakesKey } = this.#options;
+    if (this.takesKey) return;
+    const isInDoubt = this.#needsClaim ? this.#isHangExcused && peerTakesKey() : hasPeer();
+    if (!isInDoubt) return;
     this.#needsClaim = true;
-    if (this.status !== "answered") return;
-    this.#outcome = deferred<void>();
-    this.start();
-    this.#setStatus("asked");
+    // This store is known to work. The claim tells the peers whether a hang can be blamed on the key.
+    if (this.#hasClaimed) void this.#claim(STORE_MS);
+    else if (this.status === "answered") {
+      this.#outcome = deferred<void>();
+      this.start();
+      this.#setStatus("asked");
+    }
   }
 
   onLoaded(): void {
     if (this.#hasClaimed) return;
     this.#hasClaimed = true;
+    this.#isHangExcused = false;
     this.#onAnswered();
   }
 
@@ -101,7 +114,10 @@ export class StoreProbe {
     if (this.#running !== undefined) return;
     this.#trialAtMs = this.#nowMs + exponentialBackoff(TRIAL_MS, this.#failedTrials);
     this.#failedTrials += 1;
+    const hangs = this.#isHangExcused;
     this.start();
+    // Otherwise the next claim soon shows whether the failure was a passing one.
+    if (hangs) this.#setStatus("silent");
   }
 
   /** Asks a silent store again. Never rejects. @returns why it still does not answer */
@@ -120,13 +136,18 @@ export class StoreProbe {
     for (let failures = 0; !isOver(); failures += 1) {
       const search = this.isConclusive ? undefined : await this.#search();
       if (isOver()) break;
+      let hangs = false;
+      const cancelHang = cluster.clock.after(PATIENCE_MS, () => {
+        hangs = true;
+        if (!isOver()) this.#onHang(search);
+      });
       const result = await this.#claim(STORE_MS);
+      cancelHang();
       if (isOver()) break;
       if ("failure" in result) {
-        const isRefused = result.late === undefined;
-        if (isRefused && this.#deservesTrial(result.failure, search)) return this.#onAnswered();
-        // A store that can search may hang only for the probe's key, so it must be able to serve if no other host does.
-        if (isRefused || (search !== undefined && "answer" in search)) this.#endWait();
+        // A late refusal is likely a driver's timeout, and has been judged as a hang.
+        if (!hangs && this.#mayTry && !failsAlike(search, result.failure)) return this.#onAnswered();
+        if (result.late === undefined) this.#endWait();
         this.#onFailed(result.failure);
       }
       await pause(cluster.clock, client.backoffMs(RETRY_MS, failures), signal);
@@ -134,25 +155,44 @@ export class StoreProbe {
     cancel();
   }
 
-  #search(): Promise<StoreResult<unknown>> {
-    const { client, type } = this.#options;
-    const search = (request: StoreRequest): unknown => client.store.due(type, 0, 0, 1, request);
-    return this.#ask(PATIENCE_MS, search, () => this.#needsClaim || this.#onAnswered());
+  async #search(): Promise<StoreResult<unknown>> {
+    const { client, hasWorkingPeer, type } = this.#options;
+    const search = async (request: StoreRequest): Promise<void> => {
+      await client.store.due(type, 0, 0, 1, request);
+      // In case `due` is a stub.
+      if (hasWorkingPeer()) await client.store.list?.(type, { prefix: "", limit: 1 }, request);
+    };
+    const result = await this.#ask(PATIENCE_MS, search, () => this.#needsClaim || this.#onAnswered());
+    if ("failure" in result) void result.late?.then(() => (this.#hasSearchedLate = true));
+    return result;
   }
 
-  #deservesTrial(refusal: unknown, search: StoreResult<unknown> | undefined): boolean {
-    const reason = reasonOf(refusal);
-    // A search names no key, so an error that it shares with the claim is not about the key.
-    const isShared = search !== undefined && "failure" in search && reasonOf(search.failure) === reason;
-    const isOutage = isShared || (OUTAGE.test(reason) && !reason.includes(PROBE_KEY));
-    return !this.isConclusive && !isOutage && this.#nowMs >= this.#trialAtMs;
+  #onHang(search: StoreResult<unknown> | undefined): void {
+    if (search === undefined) return;
+    if ("failure" in search && search.late !== undefined && !this.#hasSearchedLate) return;
+    // The store may hang only for the probe's key, so it must be able to serve if no other host does.
+    this.#endWait();
+    this.#isHangExcused = this.#mayTry && !this.#options.peerTakesKey();
+    if (this.#isHangExcused) this.#onAnswered();
+  }
+
+  get #mayTry(): boolean {
+    return !this.isConclusive && this.#nowMs >= this.#trialAtMs;
   }
 
   #claim(timeoutMs: number): Promise<StoreResult<unknown>> {
     const { client, type } = this.#options;
     const id = { type, key: PROBE_KEY, shard: shardOf(type, PROBE_KEY) };
     const claim = (request: StoreRequest): unknown => client.store.claim(id, undefined, request);
-    return this.#ask(timeoutMs, claim, () => this.onLoaded());
+    return this.#ask(timeoutMs, claim, () => this.#onKeyTaken());
+  }
+
+  #onKeyTaken(): void {
+    if (this.takesKey) return;
+    this.takesKey = true;
+    const keepsStatus = this.status === "answered";
+    this.onLoaded();
+    if (keepsStatus) this.#options.onChanged();
   }
 
   /** Sends a request past the queues. Any reply counts, also a late one, and so does a complaint about the key alone. */
@@ -197,4 +237,9 @@ export class StoreProbe {
     this.status = status;
     this.#options.onChanged();
   }
+}
+
+/** A search names no key, so an error that it shares with the claim is not about the key. */
+function failsAlike(search: StoreResult<unknown> | undefined, refusal: unknown): boolean {
+  return search !== undefined && "failure" in search && reasonOf(search.failure) === reasonOf(refusal);
 }

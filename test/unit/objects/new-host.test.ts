@@ -1,4 +1,4 @@
-import { expect, test, vi } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { checkObjects } from "../../../src/cli/doctor/objects.ts";
 import { Readiness } from "../../../src/http/health.ts";
 import { pause } from "../../../src/kernel/clock.ts";
@@ -138,17 +138,84 @@ test("probing a user's store saves nothing, and takes no object from its host", 
   expect((await store.list?.("counter", { prefix: "", limit: 100 }))?.keys).toHaveLength(8);
 });
 
+const DISLIKES = {
+  "refuses it": () => Promise.reject(new Error("no connection for tenant r")),
+  "hangs for it": FAULTS.hangs,
+};
+
+describe.each(Object.entries(DISLIKES))(
+  "a store that takes all keys but the probe's, and %s,",
+  (_, dislike) => {
+    const pickyOf = (store: ObjectStore): ObjectStore => ({
+      claim: (id, token) => (String(id.key).startsWith("key ") ? store.claim(id, token) : dislike()),
+      save: (...given) => store.save(...given),
+      due: async () => [],
+    });
+
+    test("serves the first calls of hosts that start together", async () => {
+      const { added, addToAll, old, shells, store } = await setUp();
+      for (const node of [old, added]) node.host(Counter, { store: pickyOf(store) });
+      await shells.run(50);
+      expect(await addToAll(old, 1_500)).toEqual(all(1));
+      await shells.run(12_000);
+      expect([old, added].map((node) => node.stats().objects.active)).not.toContain(0);
+      expect(shells.log).toEqual([]);
+    });
+
+    test.each([
+      ["answers", 0, async () => []],
+      ["throws", 0, FAULTS.refuses],
+      ["is slow", 1_500, async () => []],
+    ])("gets shards from a host that has loaded objects, if its due() %s", async (_, dueMs, search) => {
+      const { added, addToAll, old, shells, store } = await setUp();
+      old.host(Counter, { store: pickyOf(store) });
+      await addToAll(old);
+      const due = () => pause(shells.clock, dueMs).then(search);
+      added.host(Counter, { store: { ...pickyOf(store), due }, deployment: 1 });
+      await shells.run(dueMs > 0 ? 15_000 : 7_000);
+      expect([await addToAll(old), added.stats().objects.active]).toEqual([all(2), 8]);
+    });
+  },
+);
+
 test.each([
-  ["denies it by name", (key: unknown) => Promise.reject(new Error(`access denied to tenant ${key}`)), 100],
-  ["hangs for it", FAULTS.hangs, 6_000],
-])("hosts serve with a store that takes all keys but the probe's, and %s", async (_, refuse, afterMs) => {
-  const { added, addToAll, old, picky, shells, store } = await setUp();
-  const claim: ObjectStore["claim"] = (id, token) =>
-    String(id.key).startsWith("key ") ? store.claim(id, token) : refuse(id.key);
-  for (const node of [old, added]) node.host(Counter, { store: { ...picky, claim, due: async () => [] } });
-  await shells.run(afterMs);
+  ["hangs", Number.POSITIVE_INFINITY],
+  ["times out", 3_000],
+])("a store that %s takes no shards from a user's store that has served alone", async (_, afterMs) => {
+  const { added, addToAll, broken, old, shells, store } = await setUp();
+  old.host(Counter, {
+    store: { ...broken, claim: store.claim.bind(store), save: store.save.bind(store), due: async () => [] },
+  });
+  await shells.run(100);
+  await addToAll(old);
+  const claim = () =>
+    Number.isFinite(afterMs) ? pause(shells.clock, afterMs).then(FAULTS.refuses) : FAULTS.hangs();
+  added.host(Counter, { store: { ...broken, claim, due: async () => [] }, deployment: 1 });
+  for (let count = 2; count < 15; count += 1) {
+    await shells.run(1_000);
+    expect([await addToAll(old), added.stats().objects.shards]).toEqual([all(count), 0]);
+  }
+});
+
+test("a hanging store loses its trial when a peer's store takes the probe's key", async () => {
+  const { added, addToAll, broken, old, shells, store } = await setUp("hangs");
+  added.host(Counter, { store: { ...broken, due: FAULTS.refuses }, deployment: 1 });
+  await shells.run(2_000);
+  old.host(Counter, { store });
+  await shells.run(100);
   expect(await addToAll(old)).toEqual(all(1));
-  if (refuse !== FAULTS.hangs) expect(shells.log).toEqual([]);
+});
+
+test.each([
+  ["loses its trial when a load times out", {}, 5_900],
+  ["gets no trial if its list() hangs too", { list: FAULTS.hangs }, 500],
+])("beside a store that refuses the probe's key, a hanging store %s", async (_, methods, timeoutMs) => {
+  const { added, addToAll, broken, old, picky, shells } = await setUp("hangs");
+  old.host(Counter, { store: picky });
+  await shells.run(100);
+  added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 });
+  await shells.run(3_000);
+  expect(await addToAll(old, timeoutMs)).toEqual(all(1));
 });
 
 test("a user's store that fails its probes does not make the node unready", async () => {
@@ -172,16 +239,12 @@ test("a store that dislikes the probe's key gets shards, also again after a fail
   expect([await addToAll(old), added.stats().objects.active]).toEqual([all(1), 8]);
 });
 
-test.each([
-  ["names a connection", "not implemented", "connect ECONNREFUSED 127.0.0.1:5432"],
-  ["is also that of due()", "no such database", "no such database"],
-])("a user's store gets no trial if the error of its claim %s", async (_, ofDue, ofClaim) => {
+test("a user's store gets no trial if its claim and its due() fail with the same error", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await shells.run(100);
-  const claim = vi.fn<ObjectStore["claim"]>(() => Promise.reject(new Error(ofClaim)));
-  const due = () => Promise.reject(new Error(ofDue));
-  added.host(Counter, { store: { ...broken, claim, due }, deployment: 1 });
+  const claim = vi.fn<ObjectStore["claim"]>(FAULTS.refuses);
+  added.host(Counter, { store: { ...broken, claim }, deployment: 1 });
   await shells.run(100);
   await addToAll(old);
   expect(new Set(claim.mock.calls.map(([{ key }]) => key))).toEqual(new Set(["rollcall.store-probe"]));
@@ -251,13 +314,17 @@ test("a sole host's store is asked for no foreign key after a failed load", asyn
   );
 });
 
-test("a broken store whose error shows no outage loses its shards at the first load", async () => {
+test("a refusing store behind a stub due() loses no call in its trials", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
-  const claim = () => Promise.reject(new Error("no such table"));
+  await addToAll(old);
+  const claim = vi.fn<ObjectStore["claim"]>(FAULTS.refuses);
   added.host(Counter, { store: { ...broken, claim, due: async () => [] }, deployment: 1 });
-  await shells.run(100);
-  expect(await addToAll(old, 2_000)).toEqual(all(1));
+  for (let count = 2; count < 60; count += 1) {
+    await shells.run(700);
+    expect(await addToAll(count % 2 === 0 ? old : added)).toEqual(all(count));
+  }
+  expect(claim.mock.calls.map(([{ key }]) => key)).toContainEqual(expect.stringMatching(/^key /));
 });
 
 test("the doctor and the readiness check name a store that has never answered", async () => {

@@ -66,3 +66,28 @@ test("a peer that hangs while the bus server replies is down after deadAfterMs",
   await shells.run(8_100);
   expect(downs()).toBe(1);
 });
+
+test("a stall of the bus server that ends in a reconnect does not excuse a later hang", async () => {
+  const { downs, shells } = await onStallingServer();
+  const resume = shells.network.stall("a");
+  await shells.run(6_000);
+  shells.network.disconnect("a");
+  resume();
+  shells.network.reconnect("a");
+  await shells.run(10_000);
+  expect(downs()).toBe(0);
+  shells.network.partition([["b"]], { blackHole: true });
+  await shells.run(8_100);
+  expect(downs()).toBe(1);
+});
+
+test("a second stall of the bus server is excused like the first", async () => {
+  const { downs, shells } = await onStallingServer();
+  for (let stalls = 0; stalls < 2; stalls += 1) {
+    const resumes = ["a", "b"].map((name) => shells.network.stall(name));
+    await shells.run(9_900);
+    for (const resume of resumes) resume();
+    await shells.run(5_000);
+  }
+  expect(downs()).toBe(0);
+});

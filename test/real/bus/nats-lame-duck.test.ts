@@ -6,7 +6,7 @@ import { retryDelayMs } from "../../../src/kernel/retry-delay.ts";
 import { deferred } from "../../../src/runtime/waits.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
 import { eventually, pause } from "../../support/eventually.ts";
-import { type NatsServer, startNatsCluster } from "../../support/nats-server.ts";
+import { NatsServer, startNatsCluster } from "../../support/nats-server.ts";
 import { ownedPerTest } from "../../support/per-test.ts";
 import { RealClock } from "../../support/real-clock.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
@@ -172,6 +172,36 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.statusKinds.filter((kind) => kind !== "stopping")).toEqual(["warning"]);
   });
 
+  test("the client tries another server if no marker returns", async () => {
+    const { first, second } = await startPair();
+    const unrouted = keep(await NatsServer.start());
+    const proxies = await Promise.all([0, 1].map(async () => keep(await TcpProxy.start(first.port))));
+    const real = new RealClock();
+    const markerWaitsMs = [0, 1, 2, 3].map((retries) => retryDelayMs(0, retries));
+    const clock: Clock = {
+      now: () => real.now(),
+      endOfTurn: (run) => real.endOfTurn(run),
+      after: (ms, run) => real.after([...markerWaitsMs, MIN_OVERLAP_MS].includes(ms) ? ms / 20 : ms, run),
+    };
+    const bus = natsBus({ servers: proxies.map(({ port }) => `127.0.0.1:${port}`) });
+    const mover = closeAfterTest(await BusPeer.connect(bus, "mover", { clock }));
+    await eventually(() => proxies.filter(({ open }) => open > 0).length === 1);
+    // The address in use is tried last.
+    const [unused = expect.unreachable(), used = expect.unreachable()] = proxies.toSorted(
+      (left, right) => left.open - right.open,
+    );
+    const dialed = unused.connections;
+    unused.redirect(unrouted.port);
+    used.redirect(second.port);
+    first.signal("SIGUSR2");
+    await eventually(() => mover.statusKinds.includes("moved") && unused.open === 0);
+    expect(unused.connections).toBeGreaterThan(dialed);
+    expect(mover.connection).toMatchObject({
+      epoch: 1,
+      serverId: (await connectPeer(second)).connection.serverId,
+    });
+  });
+
   test("closing during the overlap closes both connections", async () => {
     const { beginOverlap, mover, proxy } = await startMover();
     await beginOverlap();
@@ -289,6 +319,22 @@ describe("nodes on a server in lame duck mode", () => {
     first.signal("SIGUSR2");
     await eventually(() => proxy.openTo(first.port) === 0);
     expect(mover.nodes()).toHaveLength(victimAt === 0 ? 1 : 2);
+  });
+
+  test("a node moves once a peer that hangs is down", async () => {
+    const { bus, first, proxy, retire, second } = await startPair();
+    const toPeer = keep(await TcpProxy.start(second.port));
+    const failureDetection = { heartbeatMs: 100, suspectAfterMs: 300, deadAfterMs: 2_000 };
+    const options = { cluster: "duck", failureDetection, logger };
+    const mover = keep(await startNode({ ...options, bus }));
+    keep(await startNode({ ...options, bus: natsBus({ servers: `127.0.0.1:${toPeer.port}` }) }));
+    await eventually(() => mover.nodes().length === 2);
+    toPeer.stall();
+    retire();
+    await eventually(() => proxy.openTo(first.port) === 0);
+    expect([mover.nodes().length, mover.stats().reconnects]).toEqual([1, 0]);
+    toPeer.heal();
+    await eventually(() => mover.nodes().length === 2);
   });
 
   test("a node announces its new server", async () => {

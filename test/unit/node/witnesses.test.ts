@@ -1,0 +1,54 @@
+import { expect, test } from "vitest";
+import { DEFAULT_TIMES } from "../../../src/monitor/settings.ts";
+import { Shells } from "../../support/shells.ts";
+
+/** A node that pings the servers as it does during a move, and its peers on one other server. */
+async function withPeers(...names: string[]) {
+  const shells = new Shells("witnesses");
+  shells.network.linkServers("own", "other");
+  for (const name of names)
+    await shells.start(name, { bus: shells.network.bus(name, { serverId: "other" }) });
+  const mover = await shells.startShell("mover", { bus: shells.network.bus("mover", { serverId: "own" }) });
+  await shells.run(2_000);
+  /** Resolves to the names of the peers that have replied. */
+  const ping = async (signal = new AbortController().signal) => {
+    const subjects = await shells.until(mover.pingServers(signal));
+    return subjects?.map((subject) => subject.split(".").at(-1));
+  };
+  const hang = (name: string) => shells.network.partition([[name]], { blackHole: true });
+  return { hang, ping, shells };
+}
+
+test("a move replaces a hung witness with another peer on its server", async () => {
+  const { hang, ping } = await withPeers("a", "b");
+  const [witness = "", ...others] = (await ping()) ?? [];
+  expect(others).toEqual([]);
+  hang(witness);
+  expect(await ping()).toBeUndefined();
+  expect(await ping()).toEqual([witness === "a" ? "b" : "a"]);
+});
+
+test("a move waits for the only peer of a server while it hangs", async () => {
+  const { hang, ping, shells } = await withPeers("a");
+  hang("a");
+  expect([await ping(), await ping()]).toEqual([undefined, undefined]);
+  shells.network.heal();
+  expect(await ping()).toEqual(["a"]);
+});
+
+test("a hung witness that goes down has not replied, and is not pinged again", async () => {
+  const { hang, ping, shells } = await withPeers("a");
+  hang("a");
+  await shells.run(DEFAULT_TIMES.deadAfterMs - 1_500);
+  expect([await ping(), await ping()]).toEqual([undefined, []]);
+});
+
+test("the end of a move ends the wait for a hung witness", async () => {
+  const { hang, ping, shells } = await withPeers("a");
+  hang("a");
+  const beganMs = shells.clock.now().monotonicMs;
+  const move = new AbortController();
+  shells.clock.after(100, () => move.abort());
+  expect(await ping(move.signal)).toBeUndefined();
+  expect(shells.clock.now().monotonicMs).toBe(beganMs + 100);
+});

@@ -199,10 +199,11 @@ test.each([
 
 test("a hanging store loses its trial when a peer's store takes the probe's key", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp("hangs");
-  added.host(Counter, { store: { ...broken, due: FAULTS.refuses }, deployment: 1 });
-  await shells.run(2_000);
-  old.host(Counter, { store });
-  await shells.run(100);
+  const connected = pause(shells.clock, 2_000);
+  const claim: ObjectStore["claim"] = (...given) => connected.then(() => store.claim(...given));
+  old.host(Counter, { store: { claim, save: store.save.bind(store), due: async () => [] } });
+  added.host(Counter, { store: { ...broken, due: async () => [] }, deployment: 1 });
+  await shells.run(2_100);
   expect(await addToAll(old)).toEqual(all(1));
 });
 

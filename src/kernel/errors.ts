@@ -76,11 +76,15 @@ interface QuorumStatus {
   readonly keptOutMs: number;
   /** The number of servers that replied with an error, and the error. */
   readonly refusing?: { readonly servers: number; readonly reason: string } | undefined;
+  /** The number of servers that reply too slowly for `ttlMs`. */
+  readonly slow?:
+    | { readonly servers: number; readonly roundTripMs: number; readonly advisedTtlMs: number }
+    | undefined;
 }
 
 function describeQuorum(
   servers: number,
-  { keptOut, keptOutMs, needed, reached, refusing }: QuorumStatus,
+  { keptOut, keptOutMs, needed, reached, refusing, slow }: QuorumStatus,
 ): string {
   const sentences = [`Not enough lease servers are available: ${reached} of ${servers} (${needed} needed).`];
   if (keptOut > 0) {
@@ -89,7 +93,12 @@ function describeQuorum(
   }
   if (refusing !== undefined)
     sentences.push(`${refusing.servers} answered with an error: ${refusing.reason}.`);
-  const silent = servers - reached - keptOut - (refusing?.servers ?? 0);
+  if (slow !== undefined) {
+    sentences.push(
+      `${slow.servers} replied too slowly for leases.ttlMs, in up to ${slow.roundTripMs} ms. Use closer servers, or set ttlMs to at least ${slow.advisedTtlMs} on all nodes.`,
+    );
+  }
+  const silent = servers - reached - keptOut - (refusing?.servers ?? 0) - (slow?.servers ?? 0);
   if (silent > 0) sentences.push(`${silent} cannot be reached.`);
   return sentences.join(" ");
 }

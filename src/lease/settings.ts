@@ -28,7 +28,7 @@ export interface LeaseTimes {
   readonly lifeMs: number;
   /** Interval between renewals. Two renewals may fail before the session is lost. */
   readonly renewEveryMs: number;
-  /** Request timeout. A reply that arrives later still counts. */
+  /** Request timeout for nearby servers. A reply that arrives later still counts. */
   readonly requestMs: number;
   /** How long a server that may have forgotten sessions refuses requests: until every node has given those sessions up. */
   readonly guardMs: number;

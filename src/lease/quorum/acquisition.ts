@@ -94,7 +94,7 @@ export class Acquisition extends Command {
       onLate: (link, session) => this.port.held.onLateReply({ name, claim }, link, session),
     });
     this.#ballot = ballot;
-    this.wakeAfter(core.times.requestMs, () => this.#onLost(ballot));
+    this.wakeAfter(core.requestMs, () => this.#onLost(ballot));
     ballot.begin();
   }
 

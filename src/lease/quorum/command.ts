@@ -9,6 +9,8 @@ import type { BallotWindow } from "./window.ts";
 
 /** How long a command waits for a majority to respond, in multiples of `requestMs`. A new node has to connect first. */
 const QUORUM_WAIT_FACTOR = 2;
+/** After a guard period: an `open` in flight, one that finds the guard over, then `status`, `recover` and the `open` that succeeds. */
+const RECOVERY_ROUND_TRIPS = 6;
 
 /** The parts of the quorum machine that commands use. */
 export interface CommandPort {
@@ -43,8 +45,8 @@ export abstract class Command {
   protected waitsForQuorum = false;
   /** True while too few servers are usable or replying. */
   #isStuck = false;
-  /** When the command stops waiting for a majority to respond. */
-  #quorumDeadlineMs: number | undefined;
+  /** When the command began to wait for a majority to respond. */
+  #quorumAskedMs: number | undefined;
   #cancelQuorumWait: (() => void) | undefined;
 
   constructor(port: CommandPort, id: number, name: string, timeoutMs: number) {
@@ -111,14 +113,16 @@ export abstract class Command {
    */
   protected lacksQuorum(reached: number, sinceMs = this.port.core.now.monotonicMs): boolean {
     const { core } = this.port;
-    const { requestMs } = core.times;
+    const { requestMs } = core;
     const nowMs = core.now.monotonicMs;
     this.#isStuck = reached < core.majority;
     if (!this.#isStuck || this.waitsForQuorum) return this.#isStuck;
     // Do not count time spent waiting for silent servers: they may be overloaded, or this node may have stalled.
     const askedMs = nowMs - sinceMs < requestMs ? sinceMs : nowMs;
-    this.#quorumDeadlineMs ??= askedMs + QUORUM_WAIT_FACTOR * requestMs;
-    const leftMs = this.#quorumDeadlineMs - nowMs;
+    this.#quorumAskedMs ??= askedMs;
+    // Connecting to a distant server may have used up most of the wait, before any reply has shown how far away it is.
+    const fromMs = Math.max(this.#quorumAskedMs, ...this.port.links.map((link) => link.firstConnectedMs));
+    const leftMs = fromMs + QUORUM_WAIT_FACTOR * requestMs - nowMs;
     if (leftMs <= 0) {
       this.#waitForGuards(reached);
       return true;
@@ -138,7 +142,7 @@ export abstract class Command {
    */
   protected lacksQuorumOfReplies(sinceMs: number): boolean {
     if (this.lacksQuorum(this.#countAnswering(sinceMs), sinceMs)) return true;
-    this.#quorumDeadlineMs = undefined;
+    this.#quorumAskedMs = undefined;
     this.#cancelQuorumWait?.();
     this.#cancelQuorumWait = undefined;
     return false;
@@ -148,8 +152,9 @@ export abstract class Command {
   #waitForGuards(reached: number): void {
     const { core, links } = this.port;
     const guardEndMs = quorumExpectedAtMs(links, core.majority - reached);
-    // Allow one more request time for setting the token floor and opening sessions.
-    const leftMs = guardEndMs + core.times.requestMs - core.now.monotonicMs;
+    // Allow time for setting the token floor and opening sessions.
+    const recoveryMs = Math.max(core.requestMs, RECOVERY_ROUND_TRIPS * core.latency.longestMs);
+    const leftMs = guardEndMs + recoveryMs - core.now.monotonicMs;
     if (guardEndMs >= this.#endsAtMs || leftMs <= 0) {
       this.refuse({ kind: "noQuorum", ...quorumOf(core, links, reached) });
       return;
@@ -172,7 +177,9 @@ export abstract class Command {
 
   #timeoutRefusal(): Refusal {
     const { core, links } = this.port;
-    const reached = this.usable().filter((link) => link.answersSince(this.#begunMs)).length;
+    const answering = this.usable().filter((link) => link.answersSince(this.#begunMs));
+    // A command that waits for a name times out because the name is held, however slow the servers are.
+    const reached = answering.filter((link) => this.waitsForQuorum || !link.isTooSlow).length;
     if (reached < core.majority) return { kind: "noQuorum", ...quorumOf(core, links, reached) };
     if (this.fullServers !== undefined) {
       const others = Math.max(0, reached - this.fullServers.servers);

@@ -3,6 +3,7 @@ import { hashText } from "../../kernel/hash.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import { BACKOFF_MS, MAX_TOKEN } from "../limits.ts";
 import { type LeaseSettings, type LeaseTimes, leaseTimes, majorityOf } from "../settings.ts";
+import { ServerLatency } from "./server-latency.ts";
 import { TaskSchedule } from "./task-schedule.ts";
 import type { LeaseEffect } from "./types.ts";
 
@@ -27,6 +28,7 @@ export class QuorumCore {
   readonly times: LeaseTimes;
   /** The number of servers in a majority. */
   readonly majority: number;
+  readonly latency: ServerLatency;
   readonly schedule = new TaskSchedule();
   #now: Now | undefined;
   #elapsedMs = 0;
@@ -41,6 +43,12 @@ export class QuorumCore {
     this.settings = options.settings;
     this.times = leaseTimes(options.settings);
     this.majority = majorityOf(options.servers);
+    this.latency = new ServerLatency(options.servers, options.settings);
+  }
+
+  /** How long to wait for the reply to a request: `times.requestMs`, or longer if a server is far away. */
+  get requestMs(): number {
+    return Math.max(this.times.requestMs, this.latency.replyMs());
   }
 
   get now(): Now {

@@ -34,7 +34,7 @@ export class Lookup extends Command {
     const begunMs = core.now.monotonicMs;
     const collect = { results: [] as ReadResult[], open: queried.length };
     this.#round = collect;
-    this.wakeAfter(core.times.requestMs, () => {
+    this.wakeAfter(core.requestMs, () => {
       if (this.#round === collect) this.#countVotes(collect.results, begunMs, true);
     });
     for (const link of queried) {

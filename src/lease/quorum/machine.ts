@@ -208,7 +208,7 @@ export class QuorumMachine {
       isOver = true;
       cancelTimeout();
     };
-    const cancelTimeout = this.#core.after(this.#core.times.requestMs, finish);
+    const cancelTimeout = this.#core.after(this.#core.requestMs, finish);
     if (open === 0) finish();
     for (const item of held) {
       this.#held.drop(item.name);

@@ -4,11 +4,16 @@ import type { FailingServers, Quorum } from "./types.ts";
 
 /** Returns the quorum status when `reached` servers are usable. */
 export function quorumOf(core: QuorumCore, links: readonly ServerLink[], reached: number): Quorum {
-  const ends = guardEndTimes(links);
+  // Waiting does not help a server that is too slow, so it does not count as being in a guard period.
+  const quick = links.filter((link) => !link.isTooSlow);
+  const ends = guardEndTimes(quick);
   const lastMs = ends.at(-1) ?? core.now.monotonicMs;
   const keptOutMs = Math.max(0, lastMs - core.now.monotonicMs);
-  const refusing = refusingOf(links, links.length - reached - ends.length);
-  return { reached, needed: core.majority, keptOut: ends.length, keptOutMs, refusing };
+  const refusing = refusingOf(quick, links.length - reached - ends.length);
+  const unexplained = links.length - reached - ends.length - (refusing?.servers ?? 0);
+  const slowServers = Math.min(links.length - quick.length, unexplained);
+  const slow = slowServers > 0 ? core.latency.describeSlow(slowServers) : undefined;
+  return { reached, needed: core.majority, keptOut: ends.length, keptOutMs, refusing, slow };
 }
 
 function refusingOf(links: readonly ServerLink[], maxServers: number): FailingServers | undefined {

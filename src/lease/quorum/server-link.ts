@@ -59,6 +59,8 @@ type SessionRequestKind = Extract<LeaseRequest, { readonly session: SessionId }>
 export class ServerLink {
   readonly index: number;
   readonly bit: number;
+  /** When this node first connected to the server, on the monotonic clock. */
+  firstConnectedMs = Number.NEGATIVE_INFINITY;
   readonly #core: QuorumCore;
   readonly #hooks: LinkHooks;
   readonly #inFlight = new Map<number, InFlight>();
@@ -84,6 +86,8 @@ export class ServerLink {
   /** The error message, if the server's last reply was a failure. */
   #failure: string | undefined;
   #lastRenewMs = Number.NEGATIVE_INFINITY;
+  /** The session of the latest `open` or `renew`, while that request is in flight. */
+  #awaitedSession: SessionId | undefined;
   #cancelRenewal: (() => void) | undefined;
   #nextRenewalMs = Number.POSITIVE_INFINITY;
   #lastRenewal: { readonly serverMs: number; readonly elapsedMs: number } | undefined;
@@ -120,6 +124,10 @@ export class ServerLink {
     return this.#isConnected && this.#isResponsive;
   }
 
+  get isTooSlow(): boolean {
+    return this.#core.latency.isTooSlow(this.index);
+  }
+
   get failure(): string | undefined {
     return this.isReachable ? this.#failure : undefined;
   }
@@ -149,11 +157,13 @@ export class ServerLink {
   connected(): void {
     this.#isConnected = true;
     this.#connection += 1;
+    if (this.#connection === 1) this.firstConnectedMs = this.#core.now.monotonicMs;
     this.#openOrRenew();
   }
 
   disconnected(): void {
     this.#isConnected = false;
+    this.#core.latency.forget(this.index);
     const lost = [...this.#inFlight.values()];
     this.#inFlight.clear();
     for (const { done } of lost) done(undefined);
@@ -263,12 +273,12 @@ export class ServerLink {
     const oldest = this.#inFlight.size === 0 ? undefined : this.#inFlight.values().next().value;
     if (oldest === undefined) return true;
     const sinceMs = Math.max(oldest.sentMs, this.#lastReplyMs);
-    return this.#core.now.monotonicMs - sinceMs <= this.#core.times.requestMs;
+    return this.#core.now.monotonicMs - sinceMs <= this.#core.requestMs;
   }
 
   /** Fails old unanswered requests. They must be lost, because a much later request has been answered. */
   #failRequestsBefore(id: number): void {
-    const beforeMs = this.#core.now.monotonicMs - this.#core.times.requestMs;
+    const beforeMs = this.#core.now.monotonicMs - this.#core.requestMs;
     for (const [earlier, { done, sentMs }] of this.#inFlight) {
       if (earlier > id || sentMs > beforeMs) return;
       this.#inFlight.delete(earlier);
@@ -319,7 +329,7 @@ export class ServerLink {
    */
   #limitReleases(): void {
     if (this.#releases.size <= MAX_PENDING_RELEASES) return;
-    const beforeMs = this.#core.now.monotonicMs - this.#core.times.requestMs;
+    const beforeMs = this.#core.now.monotonicMs - this.#core.requestMs;
     if (this.#releases.countOldest(({ sinceMs }) => sinceMs < beforeMs) <= MAX_PENDING_RELEASES) return;
     if (this.leftMs <= 0 || !this.#hooks.isNeeded(this)) this.#abandonSession();
     else this.#hasReleaseBacklog = true;
@@ -340,19 +350,32 @@ export class ServerLink {
 
   /** Opens or renews the session, and schedules the next renewal. */
   #openOrRenew(): void {
-    const { now, times } = this.#core;
+    const { latency, now, times } = this.#core;
     if (!this.#isConnected) return;
     const sent = { atMs: now.monotonicMs, elapsedMs: this.#core.elapsedMs };
     if (this.#deadlineMs === undefined) {
+      // A new `open` replaces the one in flight. If that happened before each reply, a distant server would never get a session.
+      const replyDueMs = this.#lastRenewMs + latency.replyMs(latency.roundTripMs(this.index));
+      if (
+        this.#session !== undefined &&
+        this.#session === this.#awaitedSession &&
+        now.monotonicMs < replyDueMs
+      ) {
+        this.#renewAt(replyDueMs);
+        return;
+      }
       // Use a new id for each `open`. With the old id, a delayed copy of the request could recreate an expired session with its
       // votes, and this node would not know that the session had been gone in between.
       this.#sessionCount += 1;
       this.#session = makeSessionId(this.#core.owner, this.#sessionCount);
     }
     const session = this.#session;
+    this.#awaitedSession = session;
     this.#lastRenewMs = now.monotonicMs;
     this.#renewAt(now.monotonicMs + times.requestMs);
     this.#sendInSession(this.#deadlineMs === undefined ? "open" : "renew", {}, (reply) => {
+      if (session === this.#awaitedSession) this.#awaitedSession = undefined;
+      if (reply !== undefined) latency.record(this.index, this.#core.now.monotonicMs - sent.atMs);
       if (reply?.kind === "kept" && session === this.#session) this.#onRenewed(sent, reply);
     });
   }

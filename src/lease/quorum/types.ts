@@ -71,6 +71,13 @@ export interface FailingServers {
   readonly reason: string;
 }
 
+/** Servers that take too long to reply for `ttlMs`. */
+export interface SlowServers {
+  readonly servers: number;
+  readonly roundTripMs: number;
+  readonly advisedTtlMs: number;
+}
+
 /** How many servers are usable, and how many are needed. */
 export interface Quorum {
   readonly reached: number;
@@ -81,6 +88,7 @@ export interface Quorum {
   readonly keptOutMs: number;
   /** How many of the other servers reply with errors, and one of their messages. */
   readonly refusing?: FailingServers | undefined;
+  readonly slow?: SlowServers | undefined;
 }
 
 /** Why an `acquire` or a `lookup` failed. */

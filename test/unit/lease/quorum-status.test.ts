@@ -42,7 +42,7 @@ test("a holder query is answered once: locally, by the holder, or by its timeout
   let lastId = 0;
   const core = {
     owner: "a",
-    times: { requestMs: 50 },
+    requestMs: 50,
     nextId: () => ++lastId,
     after: clock.after.bind(clock),
     emit: vi.fn(),

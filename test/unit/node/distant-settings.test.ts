@@ -99,7 +99,7 @@ describe("settings for round trips of 2 s", () => {
     },
   );
 
-  test.each(around(6.1 * ROUND_TRIP_MS, 5 * ROUND_TRIP_MS))(
+  test.each(around(4.1 * ROUND_TRIP_MS, 2.5 * ROUND_TRIP_MS))(
     "ttlMs of $ms gets and keeps a strict name: $isEnough",
     async ({ isEnough, ms }) => {
       const shells = new Shells("distant leases");

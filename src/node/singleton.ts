@@ -155,6 +155,8 @@ class Candidate<T> implements Singleton {
   readonly #loopDone: Promise<void>;
   #status: CandidateStatus;
   #handover: { readonly state: Value; readonly given: Deferred<void> } | undefined;
+  /** A state that is still on its way to the bus would be lost if this node stopped. */
+  #stateSent: Promise<void> | undefined;
   #runsHere = false;
 
   constructor(
@@ -172,6 +174,7 @@ class Candidate<T> implements Singleton {
     this.#status = { strict, runs: false, hands: false, failed: undefined };
     const give = (): unknown => {
       const state = this.#popHandover();
+      if (state !== undefined) this.#stateSent = this.#untilSent(state);
       return state && new Envelope({ state: state.get() });
     };
     const onNotice = ({ kind }: Notice): unknown => (kind === "draining" ? this.leave() : undefined);
@@ -407,11 +410,17 @@ class Candidate<T> implements Singleton {
   }
 
   async #awaitSuccessor(): Promise<void> {
-    if (this.#handover === undefined) return;
     const { clock, roundTrips } = this.#core;
-    if (this.#others().length > 0)
+    if (this.#handover !== undefined && this.#others().length > 0)
       await waitAtMost(clock, roundTrips.waitMs(AWAIT_SUCCESSOR), this.#handover.given.promise);
     this.#popHandover();
+    await this.#stateSent;
+  }
+
+  /** Resolves when the bus has the reply with the state, which is queued in this turn. The next holder reports a failure. */
+  async #untilSent(state: Value): Promise<void> {
+    await new Promise<void>((resolve) => this.#core.clock.endOfTurn(resolve));
+    await this.#node.flushed({ timeoutMs: fetchTimeoutMs(state.bytes.length) }).catch(() => {});
   }
 
   #popHandover(): Value | undefined {
@@ -433,7 +442,7 @@ class Candidate<T> implements Singleton {
       const bytes = Math.min(Math.max(0, Number(meta.stateBytes) || 0), this.#core.message.bytes);
       try {
         const given = await this.#node.call<{ readonly state: T } | undefined>(pid, "take", {
-          timeoutMs: FETCH_STATE_MS + Math.ceil(bytes * FETCH_MS_PER_BYTE),
+          timeoutMs: fetchTimeoutMs(bytes),
         });
         if (given !== undefined) return Value.encode(given.state, this.#core.message, "handed");
       } catch (error) {
@@ -463,6 +472,10 @@ class Candidate<T> implements Singleton {
     const own = weightOf(this.#member.pid);
     return this.#others().filter(({ pid }) => weightOf(pid) > own).length;
   }
+}
+
+function fetchTimeoutMs(stateBytes: number): number {
+  return FETCH_STATE_MS + Math.ceil(stateBytes * FETCH_MS_PER_BYTE);
 }
 
 /** Resolves when the signal aborts, or earlier if `work` settles. Never rejects. */

@@ -98,6 +98,15 @@ export class TcpProxy implements AsyncDisposable {
       });
   }
 
+  /** Limits the bandwidth towards the target on the open connections. */
+  limitUpload(bytesPerSecond: number): void {
+    for (const { near } of this.#pairs)
+      near.on("data", (chunk) => {
+        near.pause();
+        setTimeout(() => near.resume(), (1_000 * chunk.length) / bytesPerSecond);
+      });
+  }
+
   heal(): void {
     this.#state = "open";
     for (const { near, far } of this.#pairs) {

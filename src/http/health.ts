@@ -1,7 +1,8 @@
-import { type Clock, pause } from "../kernel/clock.ts";
-import { messageOf } from "../kernel/errors.ts";
+import { type Clock, monotonicNow, pause, waitAtMost } from "../kernel/clock.ts";
+import { messageOf, TimeoutError } from "../kernel/errors.ts";
 import { asInternal } from "../kernel/internal.ts";
 import { quote } from "../kernel/quote.ts";
+import { MAX_RETRY_MS, retryDelayMs } from "../kernel/retry-delay.ts";
 import type { ClusterNode, Scope } from "../node/types.ts";
 import { groupOf, hostMetaOf } from "../objects/host-meta.ts";
 import type { Process } from "../runtime/types.ts";
@@ -35,6 +36,8 @@ export class Readiness {
   readonly #self: Process;
   readonly #name: string;
   #isLeaving = false;
+  /** How long the latest flush took. A node without peers has no other measure of the distance to its bus. */
+  #busRoundTripMs = 0;
   #cached: { readonly health: Promise<Health>; readonly atMs: number } | undefined;
 
   private constructor(
@@ -68,7 +71,8 @@ export class Readiness {
     try {
       const scope = await node.scope(SERVICE_SCOPE);
       const readiness = new Readiness(node, scope, clock, isStrict, `${node.name} ${name}`, self);
-      await scope.names.register(readiness.#name, self);
+      // Measure the bus ahead of the first check, which reports any failure.
+      await Promise.all([scope.names.register(readiness.#name, self), readiness.#flush().catch(() => {})]);
       return readiness;
     } catch (error) {
       self.exit();
@@ -102,7 +106,7 @@ export class Readiness {
     if (this.#isLeaving)
       return { ready: false, checks: [{ name: "staying", ok: false, detail: "The node is shutting down." }] };
     const checks: Check[] = await Promise.all([
-      check("bus", "The bus accepts messages.", () => this.#node.flushed({ timeoutMs: CHECK_TIMEOUT_MS })),
+      check("bus", "The bus accepts messages.", () => this.#checkBus()),
       check("self", "The node answers a call to itself.", () =>
         this.#node.call(
           { name: this.#name, scope: this.#scope.scope },
@@ -115,6 +119,21 @@ export class Readiness {
     ]);
     checks.push(...(await this.#checkStores()));
     return { ready: checks.every(({ ok }) => ok), checks };
+  }
+
+  /** Allows more than `CHECK_TIMEOUT_MS` only for a distant bus, so that a probe learns of a stall before its own timeout. */
+  async #checkBus(): Promise<void> {
+    const flushed = this.#flush().then(() => true);
+    const limitMs = Math.max(CHECK_TIMEOUT_MS, retryDelayMs(this.#busRoundTripMs, 0));
+    await waitAtMost(this.#clock, limitMs, flushed);
+    if (!(await Promise.race([flushed, false]))) throw new TimeoutError("flushed", Math.round(limitMs));
+  }
+
+  /** May outlast its check, so that the next check knows if the path has become longer. */
+  async #flush(): Promise<void> {
+    const beganAtMs = monotonicNow(this.#clock);
+    await this.#node.flushed({ timeoutMs: MAX_RETRY_MS });
+    this.#busRoundTripMs = monotonicNow(this.#clock) - beganAtMs;
   }
 
   /**

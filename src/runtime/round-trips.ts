@@ -1,4 +1,5 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
+import type { NodeId } from "../kernel/ids.ts";
 import type { NodeMachinePort } from "../machine/types.ts";
 
 /** Callers share one reading for this long, because it visits every node. */
@@ -24,6 +25,11 @@ export class RoundTrips {
       this.#longestMs = Math.max(0, ...this.#machine.nodes().map(({ id }) => this.#machine.roundTripMs(id)));
     }
     return this.#longestMs;
+  }
+
+  /** Returns the measured round trip to one node. */
+  to(node: NodeId): number {
+    return this.#machine.roundTripMs(node);
   }
 
   /** Returns how long to wait for other nodes: `minMs`, or that many round trips if they take longer. */

@@ -29,6 +29,11 @@ export class HandoverStates {
     return this.#shards.size === 0;
   }
 
+  /** Number of objects that have a state here. */
+  get size(): number {
+    return [...this.#shards.values()].reduce((sum, states) => sum + states.size, 0);
+  }
+
   get(shard: number, text: string): readonly ObjectRecord[] {
     return this.#shards.get(shard)?.get(text)?.records ?? [];
   }

@@ -1,5 +1,5 @@
 import { MAX_TIMER_MS, pause } from "../../kernel/clock.ts";
-import { LimitExceededError, messageOf } from "../../kernel/errors.ts";
+import { BusClosedError, LimitExceededError, messageOf } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import type { Cluster } from "../cluster.ts";
 import { HANDOVER, type HostRequest } from "../messages.ts";
@@ -26,6 +26,9 @@ const OVERLOAD_LIMITS: ReadonlySet<string> = new Set([
 const LOST =
   "Objects in memory may not have reached the next node. If not, they restart from their initial state.";
 
+const UNSENT =
+  "The drain ended before all objects without a store were handed over. Those that did not arrive restart from their initial state. Raise limits.drainMs, or use a store.";
+
 const NO_ROOM =
   "States of objects without a store were handed to this node, but exceed its limits.objectBytes. These objects restart from their initial state.";
 
@@ -50,6 +53,8 @@ export class Handover {
   readonly #options: HandoverOptions;
   /** States of shards that this node is releasing but that are already assigned to it again. */
   readonly #retained = new Map<number, HandoverRecords>();
+  /** Number of states that are on their way to another host. */
+  #unconfirmed = 0;
 
   constructor(options: HandoverOptions) {
     this.#options = options;
@@ -62,6 +67,14 @@ export class Handover {
     const otherHost =
       winner ?? (settings.definition.strict === true ? undefined : placement.otherOwnerOf(shard, pid));
     if (records.length > 0 || otherHost !== undefined) await this.#forward(shard, records, otherHost);
+  }
+
+  /** Called when the host has exited. Warns if a drain has left states behind. */
+  reportUnsent(): void {
+    const { cluster, settings, table } = this.#options;
+    if (!cluster.drainDeadline.isSet || settings.store !== undefined) return;
+    const objects = table.size + table.handed.size + this.#unconfirmed;
+    if (objects > 0) cluster.logger.warn({ object: settings.type, objects }, UNSENT);
   }
 
   /** Called when this node has released the shard's name, and may register it again. */
@@ -107,13 +120,17 @@ export class Handover {
     if (to === pid && ownership.isClosing(shard))
       this.#retained.set(shard, [...(this.#retained.get(shard) ?? []), ...records]);
     if (to === undefined || to === pid) return;
+    this.#unconfirmed += records.length;
     for (const part of batchesOf(records, cluster.messageLimit.bytes / 2)) {
       const question: HostRequest = [HANDOVER, shard, part];
       try {
         await this.#send(to, question);
       } catch (error) {
+        // `reportUnsent` counts these states in one warning.
+        if (error instanceof BusClosedError && cluster.drainDeadline.isSet) return;
         cluster.logger.warn({ object: settings.type, objects: part.length, error: messageOf(error) }, LOST);
       }
+      this.#unconfirmed -= part.length;
     }
   }
 

@@ -142,7 +142,10 @@ export class TypeHost
     ];
     this.#assign();
     // The node may stop without draining first.
-    void this.#process.exited.then(() => this.table.abandon());
+    void this.#process.exited.then(() => {
+      this.#handover.reportUnsent();
+      this.table.abandon();
+    });
     if (this.store !== undefined && this.definition.onAlarm !== undefined) {
       this.#alarms = new AlarmSearch(this, settings.type, this.store);
       void this.#alarms.run(this.#membership.closing);
@@ -397,9 +400,9 @@ export class TypeHost
   #beforeTimeoutInStoreWait(context: HandlerContext, refuse: () => void): Cancel | undefined {
     const caller = callerOf(context);
     if (caller === undefined || this.storeProbe?.outcome === undefined) return undefined;
-    const { clock } = this.cluster;
+    const { clock, roundTrips } = this.cluster;
     const nowMs = monotonicNow(clock);
-    return clock.after(Math.max(0, replyDeadline(caller.expiresAtMs, nowMs) - nowMs), () => {
+    return clock.after(Math.max(0, replyDeadline(caller, roundTrips, nowMs) - nowMs), () => {
       if (this.storeProbe?.outcome !== undefined) refuse();
     });
   }

@@ -92,7 +92,7 @@ export class IncomingCall implements PendingRequest, Turn {
     this.#context = context;
     this.isAwaited = context.isAwaited;
     this.#sinceMs = monotonicNow(cluster.clock);
-    this.answerByMs = caller && replyDeadline(caller.expiresAtMs, this.#sinceMs);
+    this.answerByMs = caller && replyDeadline(caller, cluster.roundTrips, this.#sinceMs);
     this.#metrics = observer.metrics;
     if (watch === undefined) this.#metrics.mailboxBytes += args.length;
     this.span = isTraceContext(parent)

@@ -1,5 +1,6 @@
 import { type Cancel, type Clock, monotonicNow } from "../../kernel/clock.ts";
 import { type BlockedCall, stillRunningMessage } from "../../runtime/callbacks.ts";
+import type { RoundTrips } from "../../runtime/round-trips.ts";
 import type { Span } from "../../runtime/tracer.ts";
 import {
   type CycleProbe,
@@ -19,13 +20,25 @@ import type { Activation } from "./activation/activation.ts";
  */
 const REPLY_MARGIN_MS = 500;
 const REPLY_MARGIN_SHARE = 0.2;
+/**
+ * A distant caller's timeout began before its call arrived, and the reply must travel back. So the margin is at least this many
+ * round trips, up to this fraction of the remaining time.
+ */
+const DISTANT_MARGIN = { roundTrips: 1.25, share: 0.5 } as const;
 
 /** The time that a start needs after it has found room. It counts as at most a quarter of the time that the start can wait. */
 const URGENT_MS = 500;
 
-/** Returns the latest time to reply to a caller that times out at `expiresAtMs`, on the monotonic clock. */
-export function replyDeadline(expiresAtMs: number, nowMs: number): number {
-  return expiresAtMs - Math.min(REPLY_MARGIN_MS, Math.max(0, expiresAtMs - nowMs) * REPLY_MARGIN_SHARE);
+/** Returns the latest time to reply before the caller times out, on the monotonic clock. */
+export function replyDeadline(
+  { expiresAtMs, node }: BlockedCall,
+  roundTrips: RoundTrips,
+  nowMs: number,
+): number {
+  const leftMs = Math.max(0, expiresAtMs - nowMs);
+  const travelMs = node === undefined ? 0 : DISTANT_MARGIN.roundTrips * roundTrips.to(node);
+  const nearMarginMs = Math.min(REPLY_MARGIN_MS, leftMs * REPLY_MARGIN_SHARE);
+  return expiresAtMs - Math.max(nearMarginMs, Math.min(travelMs, leftMs * DISTANT_MARGIN.share));
 }
 
 /** A request for an object. It is performed once the object is running, or refused if the object cannot start. */

@@ -61,7 +61,8 @@ export class StateChange implements PendingRequest, Turn {
     this.#record = request.record && ownCopy(request.record);
     this.#overwrite = request.overwrite;
     this.caller = callerOf(context);
-    this.answerByMs = this.caller && replyDeadline(this.caller.expiresAtMs, monotonicNow(host.cluster.clock));
+    this.answerByMs =
+      this.caller && replyDeadline(this.caller, host.cluster.roundTrips, monotonicNow(host.cluster.clock));
     this.isAwaited = context.isAwaited;
     this.answered = new Promise((resolve) => {
       this.#resolve = resolve;

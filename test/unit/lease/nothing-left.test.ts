@@ -5,9 +5,9 @@ import { retainedBy } from "../retained.ts";
 import { type Asked, Cast } from "./cast.ts";
 
 const { ttlMs } = DEFAULT_LEASE_SETTINGS;
-/** Arrays with one element per server. */
+/** Arrays with one element per server, and its few latency samples. */
 const PER_SERVER =
-  /\.#(links|missing|refused|isAttaching|guards|firstSeen|floorQueriedMs|firstUseGuards)$|#port\.links$/;
+  /\.#(links|missing|refused|isAttaching|guards|firstSeen|floorQueriedMs|firstUseGuards)$|#samples(\[\])?$|#port\.links$/;
 
 test.each([1, 2, 3, 4, 5, 6])("random commands and cuts leave no state or vote behind (seed %d)", (seed) => {
   const cast = new Cast({ seed: `nothing left ${seed}` });

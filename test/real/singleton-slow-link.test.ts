@@ -19,7 +19,9 @@ test("a draining node stays until its singleton's state has crossed a slow link"
   });
   await started.promise;
   const received = deferred<string | undefined>();
-  staying.singleton<string>("job", ({ handed }) => received.resolve(handed));
+  staying.singleton<string>("job", ({ handed }) => {
+    received.resolve(handed);
+  });
   await staying.settled();
   proxy.limitUpload(128_000);
   await leaving.drain();

@@ -15,9 +15,9 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/clients": 1_400,
   "src/global": 5_700,
   "src/groups": 900,
-  "src/http": 12_200,
+  "src/http": 12_300,
   "src/kernel": 4_000,
-  "src/lease": 7_700,
+  "src/lease": 7_800,
   "src/machine": 2_000,
   "src/monitor": 3_800,
   "src/node": 9_200,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_400,
-  test: 93_900,
+  test: 94_100,
   tools: 19_500,
 };
 

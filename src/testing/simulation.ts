@@ -1,5 +1,5 @@
 import { pause } from "../kernel/clock.ts";
-import { InvalidArgumentError, TimeoutError } from "../kernel/errors.ts";
+import { BusClosedError, InvalidArgumentError, TimeoutError } from "../kernel/errors.ts";
 import { fraction, type Random } from "../kernel/random.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../lease/settings.ts";
 import type { NodeOptions } from "../node/options.ts";
@@ -120,15 +120,17 @@ export class Simulation {
 
   /**
    * Resolves when the cluster has settled: for 3 s, every node has seen every other, all have agreed on the names and groups of
-   * the default scope, and no call or request has been pending. It does not end faults, so call `heal()` first.
+   * the default scope, and no call or request has been pending. Waits for names do not count, nor do nodes that have stopped or
+   * drained. It does not end faults, so call `heal()` first.
    *
    * @throws Error describing the remaining difference, if the cluster does not settle in time
    */
   async settle(options: WaitInSimulation = {}): Promise<void> {
     const withinMs = checkMs("withinMs", options.withinMs ?? DEFAULT_WITHIN_MS);
     const endsAtMs = this.nowMs + withinMs;
+    const waiters = new Map<ClusterNode, number>();
     for (let sinceMs = this.nowMs; this.nowMs - sinceMs < STEADY_MS; await this.sleep(SETTLE_POLL_MS)) {
-      const found = findDisagreement(this.#world.present);
+      const found = findDisagreement(this.#world.present, waiters);
       if (found === undefined) continue;
       sinceMs = this.nowMs;
       if (this.nowMs >= endsAtMs)
@@ -250,13 +252,17 @@ function nameOf(node: SimulatedNode): string {
 }
 
 /** Describes the first reason why a cluster has not settled, or returns undefined if it has. */
-function findDisagreement(present: readonly NodeInstance[]): string | undefined {
+function findDisagreement(
+  present: readonly NodeInstance[],
+  waiters: Map<ClusterNode, number>,
+): string | undefined {
   const nodes: ClusterNode[] = [];
   for (const { name, node, state, clock } of present) {
     if (node === undefined || state !== "running" || clock.isPaused)
       return `${name} is ${clock.isPaused ? "paused" : state}`;
-    nodes.push(node);
+    if (isOpen(node)) nodes.push(node);
   }
+  const busy = nodes.filter((node) => hasWork(node, waiters));
   const ids = nodes.map(({ id }) => `${id} up`).sort();
   const [first] = nodes;
   if (first === undefined) return undefined;
@@ -265,16 +271,40 @@ function findDisagreement(present: readonly NodeInstance[]): string | undefined 
     const seen = node.nodes().map(({ id, state }) => `${id} ${state}`);
     if (seen.sort().join() !== ids.join())
       return `${node.name} sees ${seen.join(", ")} instead of ${ids.join(", ")}`;
-    const { awaitingNames, mailboxes, objects, pendingCalls, pendingRequests } = node.stats();
-    // Ignore requests that wait for a name or a watched object, because they may wait forever.
-    if (Math.max(0, pendingCalls - objects.watches) + pendingRequests - awaitingNames + mailboxes > 0)
-      return `${node.name} still has unfinished work`;
+    if (busy.includes(node)) return `${node.name} still has unfinished work`;
     if (namesOf(node) !== names)
       return `${first.name} has the names ${names}; ${node.name} has ${namesOf(node)}`;
     if (groupsOf(node) !== groups)
       return `${first.name} has the groups ${groups}; ${node.name} has ${groupsOf(node)}`;
   }
   return undefined;
+}
+
+/** False once the node has begun to stop, which the simulation does not know if the workload called `stop()` or `drain()`. */
+function isOpen(node: ClusterNode): boolean {
+  try {
+    node.nodes();
+    return true;
+  } catch (error) {
+    if (error instanceof BusClosedError) return false;
+    throw error;
+  }
+}
+
+/**
+ * Ignores requests that wait for a name or a watched object, because they may wait forever. A waiter for a taken name tries
+ * again every few seconds. It then looks like any other request, but the number of requests stays the same.
+ *
+ * @param waiters the number of requests of each node that has been found without work, which this function updates
+ */
+function hasWork(node: ClusterNode, waiters: Map<ClusterNode, number>): boolean {
+  const { awaitingNames, mailboxes, objects, pendingCalls, pendingRequests } = node.stats();
+  const waiting =
+    waiters.get(node) === pendingRequests ? Math.max(pendingRequests, awaitingNames) : awaitingNames;
+  const isBusy = Math.max(0, pendingCalls - objects.watches) + pendingRequests - waiting + mailboxes > 0;
+  if (isBusy) waiters.delete(node);
+  else waiters.set(node, pendingRequests);
+  return isBusy;
 }
 
 function namesOf(node: ClusterNode): string {

@@ -115,6 +115,57 @@ describe("simulate", () => {
     });
   });
 
+  test("settle ignores the retries of nodes that wait for a singleton", async () => {
+    await simulate({
+      seeds: 1,
+      nodes: 5,
+      delayMs: [100, 300],
+      async workload(simulation) {
+        for (const node of simulation.nodes) {
+          node.singleton("report", () => ({}));
+          await simulation.sleep(1_300);
+        }
+        await simulation.settle({ withinMs: 10_000 });
+        expect(simulation.nodes.filter((node) => node.stats().singletons.running > 0)).toHaveLength(1);
+      },
+    });
+  });
+
+  test("settle waits for a request of a node that also waits for a singleton", async () => {
+    await simulate({
+      seeds: 1,
+      async workload(simulation) {
+        const [first = expect.unreachable(), second = expect.unreachable()] = simulation.nodes;
+        for (const node of [first, second]) node.singleton("report", () => ({}));
+        const [taken, { pid }] = ["taken", second.spawn()];
+        await first.names.register(taken, first.spawn());
+        await simulation.settle();
+        const settled = simulation.settle();
+        await simulation.sleep(500);
+        const busy = (async () => {
+          for (const endsAtMs = simulation.nowMs + 6_000; simulation.nowMs < endsAtMs; )
+            await second.names.register(taken, pid).catch(() => undefined);
+          return "finished";
+        })();
+        expect(await Promise.race([settled, busy])).toBe("finished");
+        await settled;
+      },
+    });
+  });
+
+  test.each(["drain", "stop"] as const)("settle leaves out a node after its own %s()", async (method) => {
+    await simulate({
+      seeds: 1,
+      async workload(simulation) {
+        const [leaver = expect.unreachable(), other] = simulation.nodes;
+        await leaver[method]();
+        await simulation.settle();
+        expect(other?.nodes().map(({ name }) => name)).toEqual(["n2", "n3"]);
+        await simulation.stop(leaver);
+      },
+    });
+  });
+
   test.each<[string, (simulation: Simulation) => void]>([
     ["a pause", (simulation) => simulation.pause("n2")],
     ["a drop nobody noticed", (simulation) => simulation.disconnect("n2", { noticeAfterMs: 500 })],

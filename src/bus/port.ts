@@ -97,6 +97,11 @@ export interface BusConnection {
    * was already read is still delivered. Absent or without effect if the bus does not own the socket.
    */
   readLater?(): void;
+  /**
+   * Pings the server. If nothing arrives for `silentMs` before its reply, and a different server answers, reconnects to that one.
+   * Absent or without effect if the bus does not own the socket, or has only one server.
+   */
+  failOverIfSilent?(silentMs: number): void;
   /** Flushes pending messages, then closes. Idempotent. No callback is called afterwards. */
   close(): Promise<void>;
 }

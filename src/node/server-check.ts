@@ -5,7 +5,8 @@ import { Deadline, type Deadlines } from "../runtime/deadlines.ts";
 
 /**
  * Pings the node's own bus server when a peer is suspected. If the server or the path to it has stalled, all peers are silent
- * although the connection is open. They then get as much time as in an outage of the bus.
+ * although the connection is open. They then get as much time as in an outage of the bus. If another server answers, the
+ * node changes to it before its peers declare it down.
  */
 export class ServerCheck {
   readonly #connection: BusConnection;
@@ -33,6 +34,7 @@ export class ServerCheck {
   begin(): void {
     if (this.#overdue.isSet) return;
     this.#overdue.set(this.#overdueAfterMs);
+    this.#connection.failOverIfSilent?.(this.#overdueAfterMs);
     const end = (): void => this.#overdue.cancel();
     this.#connection.flush().then(end, end);
   }

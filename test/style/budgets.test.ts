@@ -9,7 +9,7 @@ import { expect, test } from "vitest";
  */
 const BUDGETS: Readonly<Record<string, number>> = {
   src: 300,
-  "src/bus": 3_800,
+  "src/bus": 3_900,
   "src/channels": 5_900,
   "src/cli": 4_600,
   "src/clients": 1_400,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_400,
-  test: 94_100,
+  test: 94_200,
   tools: 19_500,
 };
 

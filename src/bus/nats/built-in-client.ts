@@ -18,6 +18,8 @@ import { messageOf } from "../../kernel/errors.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
 import type { PingServers } from "../port.ts";
+import { AuthFailureTracker } from "./auth-failure-tracker.ts";
+import { failOverIfSilent } from "./failover.ts";
 import { type Attempt, firstSuccessful } from "./first-successful.ts";
 import { HostResolver } from "./host-resolver.ts";
 import { Link } from "./link.ts";
@@ -152,6 +154,26 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
       // Only a move replaces a link at once. It has repeated the unconfirmed messages, so the new server can confirm them.
       if (this.#link === undefined) throw error;
       return this.flush();
+    });
+  }
+
+  failOverIfSilent(silentMs: number): void {
+    const link = this.#link;
+    if (link === undefined) return;
+    void failOverIfSilent(link, {
+      clock: this.#options.clock,
+      silentMs,
+      dial: async (signal) => {
+        const dialed = await this.#dial(signal);
+        // If this address leads to the same server, the next attempt begins with another.
+        this.#servers.connected(dialed.server, undefined);
+        return dialed;
+      },
+      takeOver: (dialed) => {
+        if (this.#finishMove()) dialed.link.destroy();
+        else void this.#reconnect(dialed);
+        link.destroy();
+      },
     });
   }
 
@@ -353,7 +375,8 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     this.#emit({ kind: "refused", words: error.message });
   }
 
-  async #reconnect(): Promise<void> {
+  /** @param ready a connection to use instead of dialing */
+  async #reconnect(ready?: Dialed): Promise<void> {
     if (this.isClosed()) return;
     const { signal } = this.#ending;
     this.#link = undefined;
@@ -364,7 +387,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
       while (!this.isClosed()) {
         this.#emit({ kind: "dialing" });
         try {
-          this.#useLink(await this.#dial(signal));
+          this.#useLink(await (ready ?? this.#dial(signal)));
           this.#emit({ kind: "reconnected" });
           return;
         } catch (error) {
@@ -372,6 +395,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
         }
         await this.#pause();
       }
+      ready?.link.destroy();
     } finally {
       releaseProcess();
     }
@@ -434,33 +458,6 @@ function reasonOf(failure: unknown): string {
       : messageOf(error),
   );
   return [...new Set(words)].join("; ");
-}
-
-/**
- * How long a server may reject credentials that it accepted before. Long enough for a late auth service or a credentials renewal.
- */
-const AUTH_GRACE_MS = 60_000;
-/** A gap this long between rejections restarts the timer. Longer than a connection attempt to a silent server. */
-const RESET_AFTER_MS = 15_000;
-
-/** Decides when credentials that were once accepted count as revoked. */
-export class AuthFailureTracker {
-  #firstMs: number | undefined;
-  #lastMs = 0;
-
-  /**
-   * Records a rejection.
-   * @returns true if the credentials have been rejected for too long
-   */
-  refused(nowMs: number): boolean {
-    if (this.#firstMs === undefined || nowMs - this.#lastMs > RESET_AFTER_MS) this.#firstMs = nowMs;
-    this.#lastMs = nowMs;
-    return nowMs - this.#firstMs >= AUTH_GRACE_MS;
-  }
-
-  accepted(): void {
-    this.#firstMs = undefined;
-  }
 }
 
 /**

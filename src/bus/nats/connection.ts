@@ -47,7 +47,7 @@ export interface NatsLinkSettings {
   readonly onUp?: ((info: NatsServerInfo) => void) | undefined;
 }
 
-type BusClient = Omit<NatsClient, "status"> & { readLater?(): void };
+type BusClient = Omit<NatsClient, "status"> & Pick<BusConnection, "failOverIfSilent" | "readLater">;
 
 /**
  * One node's connection to NATS. The subtle part is deciding when the connection counts as up.
@@ -134,6 +134,10 @@ export class NatsBusConnection implements BusConnection {
 
   readLater(): void {
     this.#client.readLater?.();
+  }
+
+  failOverIfSilent(silentMs: number): void {
+    if (this.#isUp()) this.#client.failOverIfSilent?.(silentMs);
   }
 
   probe(subject: string): boolean {

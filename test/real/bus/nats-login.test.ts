@@ -2,7 +2,7 @@ import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { credsAuthenticator, nkeys } from "nats";
 import { afterEach, describe, expect, test } from "vitest";
-import { AuthFailureTracker } from "../../../src/bus/nats/built-in-client.ts";
+import { AuthFailureTracker } from "../../../src/bus/nats/auth-failure-tracker.ts";
 import { natsBus } from "../../../src/bus/nats.ts";
 import type { NatsBusOptions } from "../../../src/clients/nats/options.ts";
 import { BusPeer } from "../../support/bus-peer.ts";

@@ -1,0 +1,100 @@
+import { describe, expect, test } from "vitest";
+import { natsBus, startNode } from "../../../src/index.ts";
+import { BusPeer } from "../../support/bus-peer.ts";
+import { eventually } from "../../support/eventually.ts";
+import { NatsServer, startNatsCluster } from "../../support/nats-server.ts";
+import { ownedPerTest } from "../../support/per-test.ts";
+import { SilentServer } from "../../support/silent-server.ts";
+import { TcpProxy } from "../../support/tcp-proxy.ts";
+
+const keep = ownedPerTest();
+const logger = { debug() {}, info() {}, warn() {}, error() {} };
+
+async function connectPeer(port: number): Promise<BusPeer> {
+  const peer = await BusPeer.connect(natsBus({ servers: `127.0.0.1:${port}` }), `peer-${port}`);
+  keep({ [Symbol.asyncDispose]: () => peer.connection.close() });
+  return peer;
+}
+
+/** Connects a client through a proxy, and a sender directly to the same server. */
+async function startClient() {
+  const server = keep(await NatsServer.start());
+  const proxy = keep(await TcpProxy.start(server.port));
+  const [client, sender] = await Promise.all([connectPeer(proxy.port), connectPeer(server.port)]);
+  await client.listen("in");
+  return { client, proxy, sender };
+}
+
+describe("a connection whose server does not answer a ping", () => {
+  test("reconnects to a different server, and subscribes there", async () => {
+    const { client, proxy } = await startClient();
+    const { port } = keep(await NatsServer.start());
+    const other = await connectPeer(port);
+    proxy.stallOpen();
+    proxy.redirect(port);
+    client.connection.failOverIfSilent?.(10);
+    await eventually(() => client.connection.epoch === 2);
+    await client.connection.flush();
+    other.publish("in", "hello");
+    await eventually(() => client.texts.includes("hello"));
+    expect(client.statusKinds).toEqual(["disconnected", "connected"]);
+    expect(proxy.connections).toBe(2);
+  });
+
+  test("stays if only the same server answers, and loses nothing", async () => {
+    const { client, proxy, sender } = await startClient();
+    proxy.stallOpen();
+    sender.publish("in", "held");
+    client.connection.failOverIfSilent?.(10);
+    await eventually(() => proxy.connections >= 3 || client.statuses.length > 0);
+    proxy.heal();
+    await eventually(() => client.texts.includes("held") || client.statuses.length > 0);
+    expect(client.statuses).toEqual([]);
+    await eventually(() => proxy.open === 1);
+  });
+
+  test("stays if data arrives before the other server has answered", async () => {
+    const greeting = (id: string) => `INFO {"server_id":"${id}","max_payload":1024,"headers":true}\r\n`;
+    // Its pongs are stuck behind data after the login.
+    const reply = (data: string) => (data.includes("CONNECT") ? "PONG\r\n" : "");
+    const slow = keep(await SilentServer.start({ greeting: greeting("slow"), reply }));
+    const other = keep(await SilentServer.start({ greeting: greeting("other") }));
+    const proxy = keep(await TcpProxy.start(slow.port));
+    const client = await connectPeer(proxy.port);
+    client.connection.subscribe("in");
+    proxy.redirect(other.port);
+    client.connection.failOverIfSilent?.(10);
+    await eventually(() => other.connections === 1);
+    slow.say("MSG in 2 4\r\nlate\r\n");
+    await eventually(() => client.texts.includes("late"));
+    other.say("PONG\r\n");
+    await eventually(() => other.connections > 1 || client.statuses.length > 0);
+    expect(client.statuses).toEqual([]);
+    slow.say("PONG\r\n");
+    await eventually(() => other.open === 0);
+  });
+});
+
+test("a node that is alone on a frozen server changes to another before it is declared down", async () => {
+  const { servers } = keep(await startNatsCluster({ size: 2 }));
+  const [frozen = expect.unreachable(), healthy = expect.unreachable()] = servers;
+  const proxy = keep(await TcpProxy.start(frozen.port));
+  const failureDetection = { heartbeatMs: 200, suspectAfterMs: 600, deadAfterMs: 5_000 };
+  const start = async (name: string, port: number) => {
+    const bus = natsBus({ servers: `127.0.0.1:${port}` });
+    return keep(await startNode({ cluster: "failover", name, bus, failureDetection, logger }));
+  };
+  const [mover, peer] = [await start("mover", proxy.port), await start("peer", healthy.port)];
+  await eventually(() => [mover, peer].every((node) => node.nodes().length === 2));
+  const received: unknown[] = [];
+  const { pid } = peer.spawn((message) => void received.push(message));
+  const { down } = peer.monitor(mover.spawn());
+  proxy.redirect(healthy.port);
+  frozen.signal("SIGSTOP");
+  mover.send(pid, "while frozen");
+  expect(await Promise.race([down, eventually(() => received.length > 0)])).toBe(undefined);
+  frozen.signal("SIGCONT");
+  await eventually(() => peer.stats().frames.dropped.stale > 0);
+  expect(received).toEqual(["while frozen"]);
+  expect(mover.stats().reconnects).toBe(1);
+});

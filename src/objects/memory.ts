@@ -1,6 +1,6 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
-import type { Gauges } from "../kernel/gauges.ts";
+import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import type { ObjectCounts } from "./counts.ts";
 import { type LruEntry, LruList } from "./lru-list.ts";
 import { FULL, type HostReply } from "./messages.ts";
@@ -22,10 +22,13 @@ const FIXED_SHARE = {
   backlog: 1 / 16,
   /** Limit for the states that are being loaded from one store. */
   loads: 1 / 4,
-  /** How much a full node may grow while an `onStop` is stuck in a call. */
-  loan: 1 / 4,
-  /** The same for starts that other objects wait for. A backlog of new callers cannot use it up. */
-  nestedLoan: 1 / 2,
+  /** Limit for what is evicted in advance for waiting starts, so that the objects in frequent use stay. */
+  demand: 1 / 2,
+  /** How much a full node may grow for any start, while an `onStop` is stuck in a call. */
+  loan: 1 / 24,
+  /** The same for two kinds of starts that an `onStop` is more likely to need. A backlog of others cannot use these up. */
+  otherTypeLoan: 1 / 12,
+  nestedLoan: 1 / 8,
 } as const;
 
 /** Each eviction runs an `onStop`, so one turn of the event loop looks at only this many objects. */
@@ -46,11 +49,12 @@ export interface Evictable extends LruEntry<Evictable> {
 /** The start of an object with a store. */
 export interface ObjectStart {
   isAwaited(): boolean;
-  /**
-   * True if the start may use the memory of objects that are stopping. Their `onStop` may be waiting for this very start, and they
-   * hold their memory until it returns.
-   */
-  mayBorrow(): boolean;
+  /** The memory that the object will probably take. */
+  expectedBytes(): number;
+  /** True if an `onStop` waits for the start. It may then use the memory of stopping objects, which they hold until that returns. */
+  isForOnStop(): boolean;
+  /** True if the start has waited for long, and only objects of other types are stopping. */
+  isBehindOtherTypes(): boolean;
   /** True if another object waits for the start. */
   isNested(): boolean;
   /** True if a caller is about to be refused. */
@@ -71,13 +75,17 @@ export class ObjectMemory {
   storelessBytes = 0;
   unsavedBytes = 0;
   stoppingBytes = 0;
+  /** Expected memory of the starts whose load has been sent, and whose object is not counted yet. It is not part of the used bytes. */
+  #reservedBytes = 0;
   readonly #recent = new LruList<Evictable>();
   /** Objects that were due for eviction, but have names or groups. They go last. */
   readonly #spared = new LruList<Evictable>();
   /** Stopping objects whose `onStop` waits for a call, and since when. Oldest first. */
   readonly #waitingStops = new Map<Evictable, number>();
-  /** The used bytes at the first loan since the node was last within its limit. A burst may have taken it far beyond that. */
+  /** The used and reserved bytes at the first loan since the node was last within its limit. A burst may have taken it far beyond that. */
   #loanBaseBytes: number | undefined;
+  /** Expected memory of the starts that still waited for stops at the last retry. Slow stops must overlap to keep up with them. */
+  #demandBytes = 0;
   #hasUrgentStart = false;
   #waitingStarts: WaitingStart[] = [];
   readonly #paused = new Set<() => void>();
@@ -97,7 +105,7 @@ export class ObjectMemory {
 
   /** True if calls that could add unsaved changes must wait until saves have released memory. */
   get pausesCalls(): boolean {
-    return this.unsavedBytes > 0 && this.#exceeds(0, 1);
+    return this.unsavedBytes > 0 && this.#exceeds(this.#reservedBytes, 1);
   }
 
   get refusal(): HostReply {
@@ -130,9 +138,17 @@ export class ObjectMemory {
     else if (this.#hasGrown) this.#retryLater();
   }
 
-  hasRoomFor(start: ObjectStart): boolean {
-    if (!this.#exceeds(0, 1)) return true;
-    return !this.#exceeds(this.stoppingBytes, 1) && (start.mayBorrow() || this.#grantsLoan(start));
+  /** @param bytes negative to release them */
+  reserve(bytes: number): void {
+    this.#reservedBytes += bytes;
+    this.add(0);
+  }
+
+  /** @param promisedBytes for starts that have just been woken, and have not reserved their memory yet */
+  hasRoomFor(start: ObjectStart, promisedBytes = 0): boolean {
+    if (!this.#exceeds(-promisedBytes, 1)) return true;
+    if (this.#exceeds(this.stoppingBytes - promisedBytes, 1)) return false;
+    return start.isForOnStop() || this.#grantsLoan(start, promisedBytes);
   }
 
   /** Records whether the `onStop` of an object waits for a call. */
@@ -163,7 +179,7 @@ export class ObjectMemory {
   readGauges(gauges: Gauges): void {
     const { stoppingBytes, storelessBytes, unsavedBytes, used } = this;
     gauges.releases({ objectBytes: used, stoppingBytes, storelessBytes, unsavedBytes });
-    gauges.releases({ waitingStops: this.#waitingStops.size });
+    gauges.releases({ reservedBytes: this.#reservedBytes, waitingStops: this.#waitingStops.size });
     for (const list of [this.#recent, this.#spared]) {
       gauges.counts({ evictableBytes: list.bytes });
       for (let entry = list.oldest; entry !== undefined; entry = entry.newer)
@@ -172,37 +188,46 @@ export class ObjectMemory {
     }
   }
 
-  /** True if the used bytes, less `exceptBytes`, are above a share of the limit. */
+  /** True if the used and reserved bytes, less `exceptBytes`, are above a share of the limit. */
   #exceeds(exceptBytes: number, share: number): boolean {
     const budget = this.#budget;
-    const usedBytes = budget.used - exceptBytes;
+    const takenBytes = budget.used + this.#reservedBytes;
+    const usedBytes = takenBytes - exceptBytes;
     if (usedBytes <= budget.guaranteed * share) return false;
-    const { allowed } = budget;
+    const allowed = budget.allowedAt(Math.max(takenBytes, usedBytes));
     // Handed-over states may exceed their share, but must not crowd out objects with a store.
     return usedBytes - Math.max(0, this.storelessBytes - allowed * SHARE.storelessStart) > allowed * share;
   }
 
   /**
-   * A call of `onStop` may be queued behind work that began earlier. Nothing identifies the starts that such work needs, so while an
-   * `onStop` is stuck in a call, any start may have a limited amount of memory.
+   * Nothing identifies the starts that an `onStop` needs indirectly: its call may be queued behind work that began earlier, or a
+   * timer may call for it. So starts that it could be waiting for share a small loan. Each stop that this ends frees more.
    */
-  #grantsLoan(start: ObjectStart): boolean {
+  #grantsLoan(start: ObjectStart, promisedBytes: number): boolean {
     const [sinceMs] = this.#waitingStops.values();
-    if (sinceMs === undefined || monotonicNow(this.#clock) - sinceMs < STUCK_MS) return false;
-    this.#loanBaseBytes ??= this.used;
-    return this.used - this.#loanBaseBytes < this.share(start.isNested() ? "nestedLoan" : "loan");
+    const isStuck = sinceMs !== undefined && monotonicNow(this.#clock) - sinceMs >= STUCK_MS;
+    let loan: keyof typeof FIXED_SHARE;
+    if (isStuck && start.isNested()) loan = "nestedLoan";
+    else if (start.isBehindOtherTypes()) loan = "otherTypeLoan";
+    else if (isStuck) loan = "loan";
+    else return false;
+    const takenBytes = this.used + this.#reservedBytes + promisedBytes;
+    this.#loanBaseBytes ??= takenBytes;
+    return takenBytes - this.#loanBaseBytes < this.share(loan);
   }
 
   get #mustEvict(): boolean {
     return (
-      this.#exceeds(this.stoppingBytes, SHARE.evict) &&
+      this.#exceeds(this.stoppingBytes - Math.min(this.#demandBytes, this.share("demand")), SHARE.evict) &&
       (this.#recent.oldest ?? this.#spared.oldest) !== undefined
     );
   }
 
   /** True if evicting all other objects would not be enough, or if they stay busy and a call would fail for it. */
   get #mustEvictSpared(): boolean {
-    if (this.#exceeds(this.stoppingBytes + this.#recent.bytes, SHARE.evict)) return true;
+    // A reservation is only an estimate, which is no reason to take names away.
+    if (this.#exceeds(this.stoppingBytes + this.#reservedBytes + this.#recent.bytes, SHARE.evict))
+      return true;
     const wouldHelp = !this.#exceeds(this.stoppingBytes + this.#spared.bytes, 1);
     return this.#hasUrgentStart && wouldHelp && this.#exceeds(this.stoppingBytes, 1);
   }
@@ -216,7 +241,7 @@ export class ObjectMemory {
     });
   }
 
-  #pass(): void {
+  #pass(isRetry = false): void {
     this.#evict(this.#recent, () => this.#mustEvict);
     this.#evict(this.#spared, () => this.#mustEvictSpared);
     // An object that pauses again is appended to the set, but `pausesCalls` then ends the loop.
@@ -225,11 +250,39 @@ export class ObjectMemory {
       this.#paused.delete(resume);
       resume();
     }
-    if (!this.#exceeds(0, 1)) {
-      this.#hasUrgentStart = false;
-      for (const { resolve } of this.#waitingStarts.splice(0)) resolve(true);
-    }
+    const promisedBytes = this.#wakeOldest();
+    if (isRetry) this.#wakeBorrowers(promisedBytes);
     if (this.#mustEvict || this.#waitingStarts.length > 0 || this.#hasGrown) this.#retryLater();
+  }
+
+  /** Wakes as many waiting starts as fit within the limit. @returns the memory that they are expected to take */
+  #wakeOldest(): number {
+    let promisedBytes = 0;
+    let woken = 0;
+    for (const { resolve, start } of this.#waitingStarts) {
+      if (this.#exceeds(-promisedBytes, 1)) break;
+      this.#hasUrgentStart = false;
+      const isAwaited = start.isAwaited();
+      if (isAwaited) promisedBytes += start.expectedBytes();
+      resolve(isAwaited);
+      woken += 1;
+    }
+    this.#waitingStarts.splice(0, woken);
+    this.#demandBytes = this.#waitingStarts.length === 0 ? 0 : Math.max(0, this.#demandBytes - promisedBytes);
+    return promisedBytes;
+  }
+
+  /** Goes from the newest start to the oldest, because the one that running work needs is usually newer than a backlog of callers. */
+  #wakeBorrowers(alreadyPromisedBytes: number): void {
+    let promisedBytes = alreadyPromisedBytes;
+    const remaining: WaitingStart[] = [];
+    for (const waiting of this.#waitingStarts.reverse()) {
+      if (this.hasRoomFor(waiting.start, promisedBytes)) {
+        promisedBytes += waiting.start.expectedBytes();
+        waiting.resolve(true);
+      } else remaining.push(waiting);
+    }
+    this.#waitingStarts = remaining.reverse();
   }
 
   /** True if evictable objects exceed a default's share. Other code may then make memory short while no object changes. */
@@ -262,15 +315,13 @@ export class ObjectMemory {
   #retry(): void {
     this.#cancelRetry = undefined;
     // Only here, and not in every pass, because thousands of starts may be waiting.
-    const admitted: WaitingStart[] = [];
     for (const waiting of this.#waitingStarts.splice(0)) {
-      if (!waiting.start.isAwaited()) waiting.resolve(false);
-      else (this.hasRoomFor(waiting.start) ? admitted : this.#waitingStarts).push(waiting);
+      if (waiting.start.isAwaited()) this.#waitingStarts.push(waiting);
+      else waiting.resolve(false);
     }
-    // A loan may not suffice for all. The start that running work needs is usually newer than a backlog of new callers.
-    if (this.#exceeds(0, 1)) admitted.reverse();
-    for (const { resolve } of admitted) resolve(true);
     this.#hasUrgentStart = this.#waitingStarts.some(({ start }) => start.isUrgent());
-    this.#pass();
+    const isBehindStops = this.stoppingBytes > 0;
+    this.#demandBytes = isBehindStops ? sumOf(this.#waitingStarts, ({ start }) => start.expectedBytes()) : 0;
+    this.#pass(true);
   }
 }

@@ -234,6 +234,7 @@ export class ObjectTable {
     if (objects.size === 0) this.#shards[shard] = undefined;
     this.#size -= 1;
     if (slot instanceof Activation) this.#countStop();
+    else slot.end();
     return true;
   }
 
@@ -252,6 +253,7 @@ export class ObjectTable {
   abandon(): void {
     for (const slot of this.#shards.flatMap((objects) => [...(objects?.values() ?? [])])) {
       (slot instanceof Activation ? slot : slot.activation)?.abandon();
+      if (slot instanceof StartingObject) slot.end();
       for (const turn of slot.turns.splice(0))
         if (turn.caller !== undefined) turn.refuse([NOT_OWNER, slot.id.shard]);
     }
@@ -293,7 +295,8 @@ export class ObjectTable {
 
   #addSlot(id: ObjectId, text: string): StartingObject {
     this.#size += 1;
-    const starting = new StartingObject(id, this.#host.cluster.clock, this.#host.probe);
+    const { clock, memory } = this.#host.cluster;
+    const starting = new StartingObject(id, clock, this.#host.probe, memory);
     const objects = this.#shards[id.shard] ?? new Map<string, Slot>();
     this.#shards[id.shard] = objects;
     objects.set(text, starting);
@@ -339,7 +342,9 @@ export class ObjectTable {
       } else if (claimed === undefined || !loaded || !isWanted()) refusal = [NOT_OWNER, id.shard];
       else {
         included.push(claimed.record);
-        this.#loader?.noteSize(loaded.state.length);
+        if (claimed.record === undefined) this.#loader?.addSample(loaded.state.length);
+        else this.#loader?.noteSize(loaded.state.length);
+        starting.reserve(0);
         activation = new Activation(this.#host, id, token, claimed, loaded);
         starting.activation = activation;
         starting.enterHook("onStart");
@@ -399,12 +404,15 @@ export class ObjectTable {
     const run: RunHook = (name, hook) => {
       starting.enterHook(name);
       const site = { describe: () => callbackName(starting.id, name) };
-      return cluster.runQueue.runOrWait(() =>
-        cluster.callbacks.run(site, observer.inStart(starting.id, hook)),
-      );
+      return cluster.runQueue.runOrWait(() => {
+        const result = cluster.callbacks.run(site, observer.inStart(starting.id, hook));
+        if (result instanceof Promise) starting.limitReservation();
+        return result;
+      });
     };
     // Count the record's memory while the hooks run, because `upgrade` may be slow.
     const bytes = record?.state.length ?? 0;
+    if (record !== undefined && this.#loader !== undefined) starting.reserve(OBJECT_BYTES);
     cluster.memory.add(bytes);
     try {
       return await loadState(definition, starting.id.key, record, run);
@@ -431,10 +439,12 @@ export class ObjectTable {
         span: this.#host.observer.startLoad(id),
         isAwaited: () => starting.turns.some((request) => request.isAwaited()),
         priority: {
-          mayBorrow: () => starting.mayBorrow(this.#stopping > 0),
+          isForOnStop: () => starting.isForOnStop,
+          isBehindOtherTypes: () => starting.isStuck && this.#stopping === 0,
           isNested: () => starting.turns.some(({ chain }) => chain.length > 0),
           isUrgent: () => starting.isUrgent,
         },
+        reserve: (bytes) => starting.reserve(bytes),
         onFull: (isFull) => {
           starting.noRoom = isFull ? this.#host.cluster.memory.refusal : undefined;
         },

@@ -8,7 +8,7 @@ import {
   type QueuedCall,
   type WaitGraphNode,
 } from "../deadlock-detector.ts";
-import { STUCK_MS } from "../memory.ts";
+import { type ObjectMemory, STUCK_MS } from "../memory.ts";
 import { type HostReply, NOT_STARTED } from "../messages.ts";
 import type { ObjectId } from "../store.ts";
 import { callbackName, isForOnStop } from "../turn.ts";
@@ -70,14 +70,18 @@ export class StartingObject implements WaitGraphNode {
   activation: Activation | undefined;
   readonly #clock: Clock;
   readonly #probe: CycleProbe;
+  readonly #memory: ObjectMemory;
   #hook: { readonly name: string; readonly sinceMs: number } | undefined;
   #deadlocks: DeadlockDetector | undefined;
   #nextExpiryMs = Number.POSITIVE_INFINITY;
   #cancel: Cancel | undefined;
   #fullSinceMs: number | undefined;
+  #reservedBytes = 0;
+  #cancelRelease: Cancel | undefined;
 
-  constructor(id: ObjectId, clock: Clock, probe: CycleProbe) {
+  constructor(id: ObjectId, clock: Clock, probe: CycleProbe, memory: ObjectMemory) {
     this.id = id;
+    this.#memory = memory;
     this.#clock = clock;
     this.#probe = probe;
   }
@@ -98,14 +102,23 @@ export class StartingObject implements WaitGraphNode {
     return this.turns.some(isForOnStop);
   }
 
-  /**
-   * True if a stopping object may be waiting for this start. A call that a timer makes for an `onStop` does not say so. Unmarked
-   * calls borrow only while no object of their own type is stopping, or slow stops would take the node far beyond its limit.
-   */
-  mayBorrow(isTypeStopping: boolean): boolean {
-    if (this.isForOnStop) return true;
+  /** True if the start has been short of memory for so long that a stopping object may be waiting for it. */
+  get isStuck(): boolean {
     this.#fullSinceMs ??= this.#nowMs;
-    return !isTypeStopping && this.#nowMs - this.#fullSinceMs >= STUCK_MS;
+    return this.#nowMs - this.#fullSinceMs >= STUCK_MS;
+  }
+
+  /** Sets the memory that is kept free for the object until its activation is counted. */
+  reserve(bytes: number): void {
+    this.#cancelRelease?.();
+    this.#cancelRelease = undefined;
+    if (bytes !== this.#reservedBytes) this.#memory.reserve(bytes - this.#reservedBytes);
+    this.#reservedBytes = bytes;
+  }
+
+  /** Ends the reservation soon. An async hook may be waiting for another start, which the reservations of a burst would block. */
+  limitReservation(): void {
+    if (this.#reservedBytes > 0) this.#cancelRelease ??= this.#clock.after(STUCK_MS, () => this.reserve(0));
   }
 
   /** True if a waiting call is about to be refused. */
@@ -133,10 +146,11 @@ export class StartingObject implements WaitGraphNode {
     this.#cancel = this.#clock.after(Math.max(0, answerByMs - this.#nowMs), () => this.#rejectExpired());
   }
 
-  /** Stops the timers once the start has succeeded or failed. The table then handles the waiting requests. */
+  /** Frees the timers and the reservation once the start is over. The table then handles the waiting requests. */
   end(): void {
     this.#cancel?.();
     this.#deadlocks?.stop();
+    this.reserve(0);
   }
 
   /** Refuses the requests that are about to time out, with the reason why the object has not started. */

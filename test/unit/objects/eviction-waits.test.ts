@@ -151,8 +151,7 @@ test("an onStop that waits for a slow process lends a bounded amount of memory, 
     await shells.run(50);
     peakBytes = Math.max(peakBytes, node.stats().objects.bytes);
   }
-  // A quarter of the limit is lent, and loads that are under way may take another.
-  expect(peakBytes).toBeLessThan(LIMIT * 1.5 + 2 * PAGE_BYTES);
+  expect(peakBytes).toBeLessThan(LIMIT + LIMIT / 24 + 2 * PAGE_BYTES);
   await shells.run(10_000);
   expect(node.stats().objects.bytes).toBeLessThan(LIMIT);
 });

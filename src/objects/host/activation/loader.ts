@@ -9,6 +9,7 @@ import { LateReply } from "../../stores/client/late-reply.ts";
 import { readClaim } from "../../stores/client/replies.ts";
 import { readTimeoutMs, sendInSpan } from "../../stores/client/send-to-store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
+import { OBJECT_BYTES } from "./memory-account.ts";
 
 /** Assumed size of a state before any has been loaded, and the factor by which that guess shrinks with each load. */
 const GUESS = { bytes: 1_048_576, decay: 0.7 } as const;
@@ -21,14 +22,21 @@ const MAX_SLOW_OBJECTS = 10_000;
 
 const NOT_LOADED = "An object could not be loaded. Loading is retried while a caller is waiting.";
 
-const NO_PRIORITY = { mayBorrow: () => false, isNested: () => false, isUrgent: () => false } as const;
+const NO_PRIORITY = {
+  isForOnStop: () => false,
+  isBehindOtherTypes: () => false,
+  isNested: () => false,
+  isUrgent: () => false,
+} as const;
 
 interface LoadCallbacks {
   /** The span of the load, which the loader ends. */
   readonly span?: Span | undefined;
   isAwaited(): boolean;
   /** How the load competes for memory. Default: it only waits. */
-  readonly priority?: Omit<ObjectStart, "isAwaited">;
+  readonly priority?: Omit<ObjectStart, "isAwaited" | "expectedBytes">;
+  /** Given if the object will start. Called with its expected memory when an attempt is sent, and with 0 when that fails. */
+  readonly reserve?: (bytes: number) => void;
   /** Called when a wait for memory begins, and when it ends with room. */
   readonly onFull?: (isFull: boolean) => void;
   /** Called when an attempt fails. A retry may follow. */
@@ -76,13 +84,17 @@ export class Loader {
   async #load(
     id: ObjectId,
     token: bigint | undefined,
-    { isAwaited, onFailed, onFull, priority = NO_PRIORITY, span }: LoadCallbacks,
+    { isAwaited, onFailed, onFull, priority = NO_PRIORITY, reserve, span }: LoadCallbacks,
   ): Promise<Claimed | undefined> {
     const { clock, logger, memory } = this.#cluster;
     const client = this.#client;
     const text = textOfKey(id.key);
     const late = new LateReply<Claimed | "superseded">();
-    const start = { isAwaited, ...priority };
+    const start = {
+      isAwaited,
+      expectedBytes: () => OBJECT_BYTES + Math.ceil(this.#estimateBytes),
+      ...priority,
+    };
     let sent = 0;
     let failures = 0;
     while (isAwaited()) {
@@ -100,9 +112,10 @@ export class Loader {
         timeoutMs: () => readTimeoutMs(timeouts),
         send: (request) => {
           sent += 1;
+          reserve?.(start.expectedBytes());
           return sendInSpan(span, request, () => client.store.claim(id, token, request));
         },
-        read: (reply) => this.#read(reply),
+        read: (reply) => this.#read(reply, reserve !== undefined),
       });
       const result = late.reply ?? (await (failures === 0 ? pending : late.race(pending)));
       if (result === undefined) continue;
@@ -110,6 +123,7 @@ export class Loader {
         if (late.reply === undefined) this.#timeouts.delete(text);
         return result.answer === "superseded" ? undefined : result.answer;
       }
+      reserve?.(0);
       if (result.failure instanceof InvalidArgumentError) throw result.failure;
       if (result.late !== undefined) {
         this.#timeouts.set(text, timeouts + 1);
@@ -127,16 +141,22 @@ export class Loader {
     return undefined;
   }
 
-  /** Records a size that no load shows: that of an initial state, or of a state that has grown and may be loaded again. */
+  /** Records a size that no load shows: that of an upgraded state, or of one that has grown and may be loaded again. */
   noteSize(bytes: number): void {
     this.#estimateBytes = Math.max(this.#estimateBytes, bytes);
   }
 
-  #read(reply: unknown): Claimed | "superseded" {
+  /** Records the size of a state that was loaded or created. A smaller one than expected lowers the estimate. */
+  addSample(bytes: number): void {
+    this.#estimateBytes = Math.max(bytes, this.#estimateBytes * DECAY);
+  }
+
+  #read(reply: unknown, willStart: boolean): Claimed | "superseded" {
     const claimed = readClaim(reply);
     this.#guessBytes *= GUESS.decay;
-    if (claimed !== "superseded")
-      this.#estimateBytes = Math.max(claimed.record?.state.length ?? 0, this.#estimateBytes * DECAY);
+    // The size of a new object is not zero: it is unknown until `state()` has returned.
+    if (claimed !== "superseded" && (claimed.record !== undefined || !willStart))
+      this.addSample(claimed.record?.state.length ?? 0);
     return claimed;
   }
 }

@@ -4,6 +4,7 @@ import { retryDelayMs } from "../kernel/retry-delay.ts";
 import { ArbiterHandover } from "./arbiter-handover.ts";
 import type { NameContext } from "./context.ts";
 import { LOST_NODE_NOTICE_MS } from "./limits.ts";
+import { ListedNodes } from "./listed-nodes.ts";
 import { LogComparison, type LogPosition } from "./log-digest.ts";
 import type { ArbiterMembershipMessage } from "./messages.ts";
 import { NodeSetCheck } from "./node-set-check.ts";
@@ -69,14 +70,14 @@ export class ArbiterMembership {
   readonly #retried = new Set<Peer>();
   /** Peers to which this node owes a reply. */
   readonly #owed = new Set<Peer>();
+  readonly #listed: ListedNodes;
   readonly #nodeSets: NodeSetCheck;
   readonly #logs: LogComparison;
   readonly #selfHash: number;
   #handover: ArbiterHandover | undefined;
   #view = 0;
   #session = 0;
-  /** Cache for `#digest`. */
-  #knownDigest: number | undefined;
+  #wasStarting = false;
   /** True if a node may have dropped out of the digest since joining peers were last told. */
   #hasLostNode = false;
   #lossToldAtMs = Number.NEGATIVE_INFINITY;
@@ -88,6 +89,11 @@ export class ArbiterMembership {
     this.#oldestOpenView = oldestOpenView;
     this.#selfHash = hashText(node.self);
     this.#logs = new LogComparison(context);
+    this.#listed = new ListedNodes({
+      peers: () => this.#peers.values(),
+      ownHash: () => (this.leaving ? 0 : this.#selfHash),
+      isSuspect: (id) => node.isSuspect(id),
+    });
     this.#nodeSets = new NodeSetCheck({
       digest: () => this.#digest,
       isKnown: (id) => id === node.self || this.#peers.has(id) || node.isGone(id),
@@ -227,8 +233,7 @@ export class ArbiterMembership {
     this.#peers.set(node, peer);
     this.#unacked.add(peer);
     this.#retried.add(peer);
-    if (this.#knownDigest !== undefined && this.#isListed(peer))
-      this.#knownDigest = (this.#knownDigest + peer.hash) >>> 0;
+    this.#listed.added(peer);
     this.#sendJoinAsk(peer, false);
     this.#handover?.add(peer, nowMs);
   }
@@ -318,12 +323,15 @@ export class ArbiterMembership {
     }
     for (const peer of this.#retried) {
       // A joining peer may be waiting to meet the lost node. It should not have to wait for its next retry to learn better.
-      if (tellsLoss && peer.joinAsk !== undefined && this.#isListed(peer)) {
+      if (tellsLoss && peer.joinAsk !== undefined && this.#listed.has(peer, false)) {
         peer.joinAckDue = true;
         this.#owed.add(peer);
       }
       this.#retryJoin(peer, nowMs);
     }
+    const isStarting = this.#context.node.isStarting();
+    if (this.#wasStarting && !isStarting) this.#nodeSets.restart(nowMs);
+    this.#wasStarting = isStarting;
     if (this.#isAcknowledged) this.#nodeSets.tick(nowMs);
     this.#handover?.tick(nowMs);
     this.review();
@@ -339,22 +347,12 @@ export class ArbiterMembership {
     return joinAckPosition !== undefined && log.isSynced(id) && log.positionOf(id) >= joinAckPosition;
   }
 
-  /** True if a joining node must meet this peer. */
-  #isListed(peer: Peer): boolean {
-    return peer.status !== "leaving" && !this.#context.node.isSuspect(peer.id);
-  }
-
-  /** The sum of the hashes of the nodes that a joining node must meet. It includes this node, so it is the same on all nodes. */
   get #digest(): number {
-    if (this.#knownDigest !== undefined) return this.#knownDigest;
-    let digest = this.leaving ? 0 : this.#selfHash;
-    for (const peer of this.#peers.values()) if (this.#isListed(peer)) digest = (digest + peer.hash) >>> 0;
-    this.#knownDigest = digest;
-    return digest;
+    return this.#listed.digest(this.#context.node.isStarting());
   }
 
   #nodeSetChanged(): void {
-    this.#knownDigest = undefined;
+    this.#listed.changed();
     this.#hasLostNode = true;
   }
 
@@ -393,11 +391,10 @@ export class ArbiterMembership {
   }
 
   #sendJoinAck(peer: Peer, ask: MessageOfKind<"joinAsk">, position: number): void {
-    const digest = this.#digest;
+    const withSuspects = ask.withSuspects === true;
+    const digest = this.#listed.digest(withSuspects);
     const hasList = ask.digest === undefined || (ask.wantsList === true && ask.digest !== digest);
-    const others = hasList
-      ? [...this.#peers.values()].filter((other) => other !== peer && this.#isListed(other))
-      : [];
+    const others = hasList ? this.#listed.peers(withSuspects).filter((other) => other !== peer) : [];
     peer.ackedSession = ask.session;
     this.#context.send(peer.id, {
       kind: "joinAck",
@@ -432,7 +429,8 @@ export class ArbiterMembership {
     const digest = this.#digest;
     this.#session += 1;
     peer.askedDigest = digest;
-    this.#context.send(peer.id, { kind: "joinAsk", scope, session: this.#session, digest, wantsList });
+    const wants = { wantsList, withSuspects: this.#context.node.isStarting() };
+    this.#context.send(peer.id, { kind: "joinAsk", scope, session: this.#session, digest, ...wants });
   }
 
   #onJoinAck(peer: Peer, message: MessageOfKind<"joinAck">, nowMs: number): void {

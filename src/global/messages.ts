@@ -25,9 +25,19 @@ const losers = oneOf({ exit: [0, {}], notify: [1, {}] });
 export const arbiterMembershipMessages = {
   /**
    * Asks a peer to acknowledge once it has no open claims that bypassed the sender. `digest` stands for the nodes that the sender
-   * knows. The reply lists the peer's nodes if there is no digest, or if the digests differ and `wantsList` is set.
+   * knows. The reply lists the peer's nodes if there is no digest, or if the digests differ and `wantsList` is set. With
+   * `withSuspects`, digests and list include suspected nodes.
    */
-  joinAsk: [30, { scope: text, session: nat, digest: optional(nat), wantsList: optional(flag) }],
+  joinAsk: [
+    30,
+    {
+      scope: text,
+      session: nat,
+      digest: optional(nat),
+      wantsList: optional(flag),
+      withSuspects: optional(flag),
+    },
+  ],
   /**
    * The sender has no such claims, and their results are in its log up to `position`. `peers` lists the other nodes it knows,
    * unless `omitsPeers` is set. `digest` stands for all nodes it knows.

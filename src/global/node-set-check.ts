@@ -95,6 +95,13 @@ export class NodeSetCheck {
     this.#askedOnce.clear();
   }
 
+  /** Asks all pending peers again without backoff, because they will now report other nodes. */
+  restart(nowMs: number): void {
+    this.#rounds = 0;
+    this.#roundAtMs = nowMs;
+    for (const peer of this.#pending.keys()) this.#askedOnce.add(peer);
+  }
+
   tick(nowMs: number): void {
     if (this.isComplete) return;
     if (nowMs - this.#roundAtMs < retryDelayMs(this.#port.longestRoundTripMs(), this.#rounds)) return;

@@ -94,6 +94,7 @@ export class NodeMachine implements NodeMachinePort {
         roundTripMs: (node) => this.roundTripMs(node),
         resumedAtMs: (node) => this.#resumptions.atMs(node),
         isGone: (node) => this.#membership.downCause(node) !== undefined,
+        isStarting: () => !this.#ready && this.#membership.mayWaitAtStart,
         busConnected: () => this.#busConnected,
         nextStamp: () => this.#hlc.next(this.#now),
       },
@@ -165,10 +166,9 @@ export class NodeMachine implements NodeMachinePort {
       ...this.#scopes.counters(),
     };
     const membership = { ...this.#membership.counts, ...this.#membership.gauges() };
-    for (const [name, count] of Object.entries(membership)) counters[`membership.${name}`] = count;
     const monitors = { ...this.#monitors.counts, ...this.#monitors.gauges() };
-    for (const [name, count] of Object.entries(monitors)) counters[`monitors.${name}`] = count;
-    for (const [name, count] of Object.entries(this.#pieces.counts)) counters[`pieces.${name}`] = count;
+    for (const [part, counts] of Object.entries({ membership, monitors, pieces: this.#pieces.counts }))
+      for (const [name, count] of Object.entries(counts)) counters[`${part}.${name}`] = count;
     return counters;
   }
 

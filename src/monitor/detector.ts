@@ -149,8 +149,8 @@ export class FailureDetector {
     this.#silenceCheckAtMs = Number.NEGATIVE_INFINITY;
   }
 
-  serverStopping(): void {
-    this.#disconnects.serverStopping();
+  serverStopping(server: number): void {
+    this.#paths.markStopping(server);
   }
 
   disconnected(nowMs: number): void {

@@ -37,7 +37,6 @@ export class DisconnectTracker {
   readonly #tracked = new Set<Peer>();
   /** When this node's last stall ended. Earlier probe results are older than the observed clock suggests. */
   #freshFromMs = 0;
-  #isServerStopping = false;
 
   constructor(
     times: DetectionTimes,
@@ -51,13 +50,7 @@ export class DisconnectTracker {
     this.#port = port;
   }
 
-  /** The node's own server will cut its clients off one by one. They may have no other server until it has restarted. */
-  serverStopping(): void {
-    this.#isServerStopping = true;
-  }
-
   connected(): void {
-    this.#isServerStopping = false;
     for (const peer of [...this.#tracked]) this.#clear(peer);
   }
 
@@ -145,7 +138,7 @@ export class DisconnectTracker {
   busFaultEnd(peer: Peer): number {
     const { evidence, excusedUntilMs, roundTripMs } = peer;
     if (evidence === undefined) return excusedUntilMs;
-    if (!this.#mayBeCutOff(peer) && (!this.#paths.isRemote(peer) || evidence.hasAdvisory))
+    if (!this.#paths.isStopping(peer) && (!this.#paths.isRemote(peer) || evidence.hasAdvisory))
       return excusedUntilMs;
     // If the path returns at the last moment, the next heartbeat must still count.
     return this.#graceEnd(peer, evidence) + 2 * this.#times.heartbeatMs + roundTripMs;
@@ -205,14 +198,10 @@ export class DisconnectTracker {
   #isPathInDoubt(peer: Peer): boolean {
     const { evidence } = peer;
     if (evidence === undefined) return false;
-    if (this.#mayBeCutOff(peer)) return true;
+    if (this.#paths.isStopping(peer)) return true;
     if (evidence.hasAdvisory || !this.#paths.isRemote(peer)) return false;
     const { witness } = evidence;
     return witness === undefined || witness.peer.refusedAtMs >= witness.repliedAtMs;
-  }
-
-  #mayBeCutOff(peer: Peer): boolean {
-    return this.#isServerStopping && !this.#paths.isRemote(peer);
   }
 
   #probeEvery(peer: Peer): number {

@@ -18,7 +18,7 @@ export type MembershipInput =
       readonly replaces: boolean;
       /** True if the startup check found that another client is subscribed to the cluster's broadcasts. */
       readonly hasSubscribers?: boolean;
-      /** The longest wait for a reply from such a client, if that is less than `deadAfterMs`. */
+      /** The longest wait for such a client, if that is less than `deadAfterMs`, and for nodes that others suspect. */
       readonly maxWaitMs?: number;
     }
   /** The complete list of scopes that this node now has open. */

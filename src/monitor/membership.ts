@@ -46,6 +46,7 @@ export class Membership {
   #phase: "new" | "running" | "gone" = "new";
   #disconnectedAtMs: number | undefined;
   #serverId = "";
+  #isServerStopping = false;
   #replaces = false;
   #scopes: readonly string[] = [];
   #scopesRevision = 0;
@@ -53,6 +54,7 @@ export class Membership {
   #lastBeatMs = Number.NEGATIVE_INFINITY;
   /** Until this time, this node assumes that its peers may have declared it down and that it may have been replaced. */
   #maybeReplacedUntilMs = Number.NEGATIVE_INFINITY;
+  #startWaitEndsMs = Number.POSITIVE_INFINITY;
   #jitterDraws = 0;
 
   constructor(options: MembershipOptions) {
@@ -91,6 +93,11 @@ export class Membership {
       dueMs = Math.min(dueMs, this.#beatAtMs, this.#admission.dueMs, this.#discovery.nextMs(nowMs));
     }
     return this.#clock.toMonotonic(dueMs);
+  }
+
+  /** False once a starting node has waited as long as it may for nodes that do not reply. */
+  get mayWaitAtStart(): boolean {
+    return this.#clock.nowMs < this.#startWaitEndsMs;
   }
 
   step(input: MembershipInput, now: Now): readonly MembershipEffect[] {
@@ -193,7 +200,7 @@ export class Membership {
         this.#detector.disconnected(nowMs);
         break;
       case "busStopping":
-        this.#detector.serverStopping();
+        this.#serverStopping();
         break;
       case "busLagging":
         this.#detector.lagging(input.lagMs, nowMs);
@@ -238,6 +245,7 @@ export class Membership {
     this.#phase = "running";
     this.#scopes = scopes;
     this.#replaces = replaces;
+    this.#startWaitEndsMs = nowMs + maxWaitMs;
     this.#discovery.begin(hasSubscribers, Math.min(this.#times.deadAfterMs, maxWaitMs), nowMs);
     this.#connected(serverId, nowMs);
   }
@@ -254,9 +262,16 @@ export class Membership {
   #connected(serverId: string, nowMs: number): void {
     this.#effects.connected = true;
     this.#serverId = serverId;
+    this.#isServerStopping = false;
     this.#detector.connected(serverId, nowMs);
     this.#admission.broadcastHello(nowMs, false);
     this.#beat(nowMs);
+  }
+
+  #serverStopping(): void {
+    this.#isServerStopping = true;
+    this.#detector.serverStopping(hashText(this.#serverId));
+    this.#pulse(undefined);
   }
 
   #changeScopes(scopes: readonly string[]): void {
@@ -286,6 +301,7 @@ export class Membership {
         // The heartbeats of earlier releases do not name the server, and the peer may have reconnected before this node did.
         if (message.server === undefined && peer.helloOnConnection !== this.#detector.connection)
           this.#admission.requestHello(peer, nowMs);
+        if (message.stopping === true) this.#detector.serverStopping(peer.server);
         if (message.queued === true) this.#detector.queueReported(peer, nowMs);
         // A `scopesChanged` message was lost. Request a hello, which also lists the scopes.
         if (message.scopesRevision > peer.scopesRevision) this.#admission.requestHello(peer, nowMs);
@@ -349,7 +365,8 @@ export class Membership {
   #pulse(queued: true | undefined): void {
     const { beatMs } = this.#detector;
     const server = hashText(this.#serverId);
-    this.#effects.broadcast({ kind: "pulse", beatMs, scopesRevision: this.#scopesRevision, queued, server });
+    const status = { queued, server, stopping: this.#isServerStopping || undefined };
+    this.#effects.broadcast({ kind: "pulse", beatMs, scopesRevision: this.#scopesRevision, ...status });
   }
 
   /** Sends an early heartbeat, because a peer suspects this node. */

@@ -13,6 +13,8 @@ export interface NodeContext {
   roundTripMs(node: NodeId): number;
   /** When the path to a peer last came back after an interruption, on the monotonic clock. */
   resumedAtMs(node: NodeId): number;
+  /** True while this node is starting, and has time left to wait for suspected nodes. */
+  isStarting(): boolean;
   busConnected(): boolean;
   nextStamp(): Stamp;
 }

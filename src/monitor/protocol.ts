@@ -60,9 +60,19 @@ export const membershipMessages = {
   rumour: [3, { about: nodeId, silent: flag, silentMs: optional(nat) }],
   /**
    * Sent with each heartbeat. `queued` reports that frames are queued between two bus servers. `server` is the hash of the
-   * sender's `serverId`, in case the hello after its reconnect was lost.
+   * sender's `serverId`, in case the hello after its reconnect was lost. `stopping` means that this server will soon cut
+   * the sender off.
    */
-  pulse: [4, { beatMs: nat, scopesRevision: nat, queued: optional(flag), server: optional(nat) }],
+  pulse: [
+    4,
+    {
+      beatMs: nat,
+      scopesRevision: nat,
+      queued: optional(flag),
+      server: optional(nat),
+      stopping: optional(flag),
+    },
+  ],
   scopesChanged: [5, { revision: nat, scopes }],
   /** Tells a later node with the same name to close. Echoes its nonce, so that a stale message cannot close a node. */
   duplicate: [6, { echo: nat }],

@@ -23,6 +23,7 @@ interface Path {
   confirmedMs: number;
   /** When a suspected peer on the server was last heard again. */
   resumedAtMs: number;
+  isStopping: boolean;
 }
 
 /**
@@ -53,6 +54,15 @@ export class ServerPaths {
 
   isRemote(peer: Peer): boolean {
     return peer.server !== this.#server;
+  }
+
+  /** Records that a server will cut its clients off one by one. They have no other server until it has restarted. */
+  markStopping(server: number): void {
+    this.#pathTo(server).isStopping = true;
+  }
+
+  isStopping(peer: Peer): boolean {
+    return this.#paths.get(peer.server)?.isStopping === true;
   }
 
   /** Pings a witness on the server, unless one was pinged after `sinceMs`. Returns that witness. */
@@ -160,6 +170,7 @@ export class ServerPaths {
       unansweredFromMs: undefined,
       confirmedMs: never,
       resumedAtMs: never,
+      isStopping: false,
     };
     this.#paths.set(server, path);
     evictOldest(this.#paths, MAX_SERVER_PATHS);

@@ -19,7 +19,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/kernel": 4_000,
   "src/lease": 7_800,
   "src/machine": 2_000,
-  "src/monitor": 3_800,
+  "src/monitor": 3_900,
   "src/node": 9_200,
   "src/objects": 18_500,
   "src/otel": 300,

@@ -59,6 +59,7 @@ export class ScopeNode {
         isGone: (node) => this.#gone.has(node),
         roundTripMs: () => 0,
         resumedAtMs: () => 0,
+        isStarting: () => false,
         busConnected: () => true,
         nextStamp: () => this.#hlc.next({ monotonicMs: port.nowMs(), wallMs: port.nowMs() }),
       },

@@ -28,6 +28,7 @@ export class Alone implements NameContext {
       isGone: (node) => this.gone.has(node),
       roundTripMs: () => 0,
       resumedAtMs: () => 0,
+      isStarting: () => false,
       busConnected: () => true,
       nextStamp: () => stampAt(1),
     };

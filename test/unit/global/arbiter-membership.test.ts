@@ -12,6 +12,7 @@ const scope = "default";
 const RELEASED = {
   digest: undefined,
   wantsList: undefined,
+  withSuspects: undefined,
   omitsPeers: undefined,
   applied: undefined,
   summary: undefined,

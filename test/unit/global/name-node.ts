@@ -92,6 +92,7 @@ export class NameNode {
         isGone: (node) => this.gone.has(node),
         roundTripMs: () => 0,
         resumedAtMs: () => 0,
+        isStarting: () => false,
         busConnected: () => this.isBusConnected,
         nextStamp: () => clock.next({ monotonicMs: network.nowMs, wallMs: network.nowMs }),
       },

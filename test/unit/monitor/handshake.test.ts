@@ -112,6 +112,7 @@ describe("coming up", () => {
       scopesRevision: 0,
       queued: undefined,
       server: undefined,
+      stopping: undefined,
     });
     lone.hear(peer, { kind: "scopesChanged", revision: 4, scopes: ["x"] });
     for (const echo of [0, 3, 99, 2 ** 50]) lone.hear(peer, hello({ echo }));

@@ -216,7 +216,8 @@ describe("paths between servers", () => {
   );
 
   test("a server that is stopping gives the nodes that it cuts off busGraceMs", () => {
-    const { cluster, nodes, node } = onServers({ s1: 5 });
+    const { cluster, nodes: all, node } = onServers({ s1: 5, other: 1 });
+    const nodes = all.filter(({ server }) => server === "s1");
     for (const each of nodes) cluster.feed(each, { kind: "busStopping" });
     for (const each of nodes) {
       cluster.disconnect(each);
@@ -227,7 +228,7 @@ describe("paths between servers", () => {
     expect(cluster.of("down")).toEqual([]);
     cluster.kill(node("restarted"));
     cluster.run(900);
-    expect(cluster.of("down")).toHaveLength(4);
+    expect(cluster.of("down")).toHaveLength(5);
   });
 
   test("a server that is stopping does not delay the verdict on a node of another server", () => {

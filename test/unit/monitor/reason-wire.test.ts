@@ -119,7 +119,7 @@ test("every message survives the wire", () => {
     },
     { kind: "goodbye" },
     { kind: "rumour", about: node, silent: true, silentMs: 3_000 },
-    { kind: "pulse", beatMs: 1_000, scopesRevision: 0, queued: true, server: 7 },
+    { kind: "pulse", beatMs: 1_000, scopesRevision: 0, queued: true, server: 7, stopping: true },
     { kind: "scopesChanged", revision: 1, scopes: [] },
     { kind: "duplicate", echo: 1 },
     { kind: "nodeNameAsk" },

@@ -28,3 +28,30 @@ test("a node that replaces an unreachable node of its name does not wait for it 
   await shells.start("web", { bus: shells.network.bus("successor") });
   expect(Math.round((shells.clock.now().monotonicMs - beganMs) / 100)).toBe(83);
 });
+
+/** Two nodes, one of which holds a name and is silent, though still connected. */
+async function withSilentHolder() {
+  const shells = new Shells("silent holder");
+  const [, holder] = await shells.startAll("healthy", "holder");
+  await shells.until(holder.names.register("billing", holder.spawn()));
+  shells.network.partition([["holder"]], { blackHole: true });
+  return shells;
+}
+
+test("a node waits for a peer that others suspect, and knows its names", async () => {
+  const shells = await withSilentHolder();
+  const found = shells.begin("late").then((node) => node.names.whereis("billing"));
+  await shells.run(6_000);
+  shells.network.heal();
+  expect(await shells.until(found)).toBeDefined();
+});
+
+test.each([
+  ["until it is down", 60_000, 8],
+  ["for half of startMs", 7_000, 4],
+])("a node waits for a hanging peer %s", async (_, startMs, seconds) => {
+  const shells = await withSilentHolder();
+  const beganMs = shells.clock.now().monotonicMs;
+  await shells.start("late", { limits: { startMs } });
+  expect(Math.round((shells.clock.now().monotonicMs - beganMs) / 1_000)).toBe(seconds);
+});

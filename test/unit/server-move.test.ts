@@ -91,6 +91,13 @@ describe("markers", () => {
     expect(move.canSwitch).toBe(true);
   });
 
+  test("a marker that arrives but never returns ends the move", async () => {
+    const { isOver, move, run } = beginMove();
+    move.receivedOnOld(MARKER);
+    await run(10_000);
+    expect([isOver(), move.canSwitch]).toEqual([true, false]);
+  });
+
   test("a connection that ends after its marker has returned cannot take over", async () => {
     const { isOver, move, reply, to } = await untilConfirming();
     to.destroy();

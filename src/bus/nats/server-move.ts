@@ -8,6 +8,9 @@ import type { Link } from "./link.ts";
 /** How often a marker is sent before the new server counts as cut off from the old one. That takes 4.5 s. */
 const MAX_MARKERS = 4;
 
+/** The same once a marker has crossed one way. The way back may only be stalled, so it gets 9.3 s. */
+const MAX_MARKERS_AFTER_ARRIVAL = 5;
+
 /**
  * The shortest overlap. It covers what no reply can show: a gateway of the new server that connects a little after the others,
  * and a peer that moves at the same time.
@@ -130,7 +133,8 @@ export class ServerMove {
 
   async #exchangeMarkers(): Promise<void> {
     const done = this.#markersDone.signal;
-    for (let sent = 0; !done.aborted && (sent < MAX_MARKERS || this.#hasMarkerArrived); sent += 1) {
+    const limit = (): number => (this.#hasMarkerArrived ? MAX_MARKERS_AFTER_ARRIVAL : MAX_MARKERS);
+    for (let sent = 0; !done.aborted && sent < limit(); sent += 1) {
       this.#sendMarker(this.#to);
       await pause(this.#options.clock, retryDelayMs(0, sent), done);
     }

@@ -237,3 +237,25 @@ test("a key that no store can take is refused at once", async () => {
   const failure = await shells.until(failureOf(a.object(Counter, "\u0001".repeat(500)).get()));
   expect(failure).toMatchObject({ outcome: "none", cause: { code: "INVALID_ARGUMENT" } });
 });
+
+test("an onStop that calls another object after it was abandoned leaves no process behind", async () => {
+  const { nodes, shells, store } = await startStage("late onStop", "a");
+  const [a] = nodes;
+  const Log = defineObject("log", { state: () => 0, calls: { add: (self) => ++self.state } });
+  let added: number | undefined;
+  const Slow = defineObject("slow", {
+    state: () => 0,
+    idleMs: 1_000,
+    calls: { touch() {} },
+    async onStop(self) {
+      await pause(shells.clock, 20_000);
+      added = await self.object(Log, "all").add();
+    },
+  });
+  a.host(Log, { store });
+  a.host(Slow, { store });
+  const { processes } = a.stats();
+  await shells.until(a.object(Slow, "x").touch());
+  await shells.run(40_000);
+  expect([added, a.stats().processes]).toEqual([1, processes]);
+});

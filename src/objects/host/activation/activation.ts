@@ -146,6 +146,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
 
   get pid(): Pid {
     this.#process ??= this.#host.spawn();
+    if (this.#isStopped) this.#process.exit();
     return this.#process.pid;
   }
 

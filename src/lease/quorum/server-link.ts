@@ -364,6 +364,8 @@ export class ServerLink {
         this.#renewAt(replyDueMs);
         return;
       }
+      // An unanswered `open` may have created a session. Nothing would renew it, so it would keep a guard period from ending early.
+      this.#sendInSession("close", {}, () => {});
       // Use a new id for each `open`. With the old id, a delayed copy of the request could recreate an expired session with its
       // votes, and this node would not know that the session had been gone in between.
       this.#sessionCount += 1;
@@ -376,7 +378,9 @@ export class ServerLink {
     this.#sendInSession(this.#deadlineMs === undefined ? "open" : "renew", {}, (reply) => {
       if (session === this.#awaitedSession) this.#awaitedSession = undefined;
       if (reply !== undefined) latency.record(this.index, this.#core.now.monotonicMs - sent.atMs);
-      if (reply?.kind === "kept" && session === this.#session) this.#onRenewed(sent, reply);
+      if (session !== this.#session) return;
+      if (reply?.kind === "kept") this.#onRenewed(sent, reply);
+      else if (reply?.kind === "guarded" && this.#deadlineMs === undefined) this.#session = undefined;
     });
   }
 

@@ -6,6 +6,7 @@ import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../l
 import type { LeaseReply, LeaseRequest } from "../requests.ts";
 import { handshake, look, refusedFor } from "./handshake.ts";
 import { SCRIPT, SCRIPT_SHA } from "./script/script.ts";
+import { SilenceTimer } from "./silence-timer.ts";
 import { argumentsOf, decodeReply } from "./wire.ts";
 
 /** Reconnect backoff, in milliseconds. Random, with a cap that doubles from `first` to `last`. Retries never stop. */
@@ -37,8 +38,7 @@ interface RedisLinkHandlers extends LinkHandlers {
 
 interface OpenConnection {
   readonly connection: RedisConnection;
-  /** Number of requests sent and not yet answered. */
-  inFlight: number;
+  readonly silence: SilenceTimer;
   /** True while the script is being reloaded because the server lost it. */
   isLoading: boolean;
 }
@@ -49,13 +49,20 @@ interface SentRequest {
   readonly args: readonly Argument[];
 }
 
-/** The connection to one Redis server. Reconnects when it is lost. */
+/**
+ * The connection to one Redis server. Reconnects when it is lost.
+ *
+ * A silent connection may be dead (a firewall forgot it) or only stalled. Closing a stalled one would put a handshake before the
+ * renewal that saves the leases. So the link dials beside it, and keeps whichever connection answers first.
+ */
 export class RedisLink {
   readonly #dependencies: LinkDependencies;
   readonly #settings: LinkSettings;
   readonly #handlers: RedisLinkHandlers;
-  /** The current connection, which may still be connecting. */
-  #connection: RedisConnection | undefined;
+  /** All connections that have not ended, including those that are closing. */
+  readonly #connections = new Set<RedisConnection>();
+  /** The connections that are being set up. The first to pass the handshake becomes the open one. */
+  readonly #candidates = new Set<RedisConnection>();
   #open: OpenConnection | undefined;
   readonly #redial: ReconnectBackoff;
   #requestCount = 0;
@@ -64,7 +71,6 @@ export class RedisLink {
   /** Warnings from the last check of a usable server. Each is reported once for as long as its cause persists. */
   #knownWarnings: readonly string[] = [];
   #cancelCheck: Cancel = () => undefined;
-  #isClosed = false;
 
   constructor(settings: LinkSettings, needs: LinkDependencies, handlers: RedisLinkHandlers) {
     this.#settings = settings;
@@ -94,34 +100,59 @@ export class RedisLink {
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true;
-    this.#open = undefined;
-    this.#redial.stop();
-    this.#cancelCheck();
-    await this.#connection?.close();
+    this.#dropOpen();
+    this.#stopDialing();
+    await Promise.all([...this.#connections].map((connection) => connection.close()));
   }
 
   #dial(): void {
     const connection = new RedisConnection(
       this.#settings,
       () => void this.#handshake(connection),
-      (reason) => this.#onClosed(reason),
+      (reason) => this.#onClosed(connection, reason),
     );
-    this.#connection = connection;
+    this.#connections.add(connection);
+    this.#candidates.add(connection);
+  }
+
+  #stopDialing(): void {
+    this.#redial.stop();
+    this.#redial.reset();
+    if (this.#candidates.size === 0) return;
+    for (const candidate of this.#candidates) void candidate.close();
+    this.#candidates.clear();
+  }
+
+  #dropOpen(): void {
+    this.#cancelCheck();
+    this.#open?.silence.stop();
+    this.#open = undefined;
+  }
+
+  #adopt(connection: RedisConnection): void {
+    if (this.#open !== undefined) {
+      void this.#open.connection.close();
+      this.#dropOpen();
+      this.#handlers.onDisconnected();
+    }
+    // The handler may have closed the link.
+    if (!this.#candidates.delete(connection)) return;
+    this.#stopDialing();
+    this.#scheduleCheck(connection);
+    const silence = new SilenceTimer(this.#dependencies.clock, this.#settings.silentMs, () => this.#dial());
+    this.#open = { connection, silence, isLoading: false };
+    this.#handlers.onConnected();
   }
 
   async #handshake(connection: RedisConnection): Promise<void> {
     const greeting = await handshake(connection, this.#settings.address, this.#dependencies.clientName);
-    if (this.#isClosed || this.#connection !== connection) return;
+    if (!this.#candidates.has(connection)) return;
     if (greeting.kind === "ready") {
       const same = this.#handlers.sameAs(greeting.process);
       if (same === undefined) {
         this.#lastWarning = "";
         this.#warnOfChanges(greeting.warnings);
-        this.#scheduleCheck(connection);
-        this.#redial.reset();
-        this.#open = { connection, inFlight: 0, isLoading: false };
-        this.#handlers.onConnected();
+        this.#adopt(connection);
         return;
       }
       this.#warn(
@@ -139,7 +170,7 @@ export class RedisLink {
 
   async #recheck(connection: RedisConnection): Promise<void> {
     const seen = await look(connection);
-    if (this.#isClosed || this.#connection !== connection) return;
+    if (this.#open?.connection !== connection) return;
     if (seen.kind === "ready") {
       // Allow a request error to be reported again if it persists.
       this.#lastWarning = "";
@@ -151,12 +182,16 @@ export class RedisLink {
     }
   }
 
-  #onClosed(reason: string): void {
-    this.#cancelCheck();
-    this.#connection = undefined;
-    const wasOpen = this.#open !== undefined;
-    this.#open = undefined;
-    if (this.#isClosed) return;
+  #onClosed(connection: RedisConnection, reason: string): void {
+    this.#connections.delete(connection);
+    const wasOpen = this.#open?.connection === connection;
+    if (!wasOpen && !this.#candidates.delete(connection)) return;
+    if (wasOpen) {
+      this.#dropOpen();
+      this.#stopDialing();
+    }
+    // Several connections may end in a row. One attempt follows them.
+    this.#redial.stop();
     this.#redial.schedule(() => this.#dial());
     if (wasOpen) this.#handlers.onDisconnected();
     else if (this.#lastWarning === "") this.#warn(`Cannot connect, and will keep trying: ${reason}`);
@@ -164,11 +199,12 @@ export class RedisLink {
 
   #execute(open: OpenConnection, sent: SentRequest, command: string, script: string): void {
     const { args, id, request } = sent;
-    open.inFlight += 1;
+    const sentMs = open.silence.sent();
     void toResult(open.connection.command(command, script, ...args)).then(({ answer, error, isAnswer }) => {
-      open.inFlight -= 1;
       // The connection is closed or closing. The outcome of the request is unknown, so no reply is reported.
       if (this.#open !== open || isAnswer === false) return;
+      open.silence.answered(sentMs);
+      this.#stopDialing();
       if (error?.startsWith("NOSCRIPT") === true) this.#reloadScript(open, sent);
       else if (error !== undefined) this.#fail(open, id, error);
       else this.#handlers.onReply(id, decoded(answer, request));
@@ -181,7 +217,7 @@ export class RedisLink {
    * this request fails instead.
    */
   #reloadScript(open: OpenConnection, sent: SentRequest): void {
-    if (open.inFlight === 0) {
+    if (open.silence.inFlight === 0) {
       this.#execute(open, sent, "EVAL", SCRIPT);
       return;
     }

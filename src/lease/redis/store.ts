@@ -8,8 +8,8 @@ import { RedisLink } from "./link.ts";
 import type { RedisLeasesSettings } from "./options.ts";
 
 /**
- * Bounds of the silence timeout, in milliseconds. After it, the link reconnects: the server's sessions are lost by then, or
- * nearly.
+ * Bounds of the silence timeout, in milliseconds. After it, the link gives a connection up even if it has no replacement: the
+ * server's sessions are lost by then, or nearly.
  */
 const SILENCE_TIMEOUT_MS = { min: 1_000, max: 10_000 } as const;
 

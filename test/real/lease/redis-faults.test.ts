@@ -300,6 +300,17 @@ describe("connections", () => {
     expect(await guardOf(member.peer)).toMatchObject({ needsFloor: false });
   });
 
+  test("a session survives a connection that a firewall dropped silently", async () => {
+    const server = await stage.server();
+    const proxy = await stage.proxy(server.port);
+    const member = await stage.member(redisLeases(`redis://127.0.0.1:${proxy.port}`, { ttlMs: 6_000 }));
+    proxy.stallOpen();
+    void member.renew();
+    await eventually(() => member.peer.calls.includes("disconnected 0"));
+    await member.peer.connected(0);
+    expect(await member.renew()).toMatchObject({ kind: "kept" });
+  });
+
   test("close sends what is pending, and leaves no connection", async () => {
     const server = await stage.server();
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));

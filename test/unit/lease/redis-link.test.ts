@@ -190,3 +190,72 @@ test("closing ends every connection, timer, handshake and reply", async () => {
   await reply(0, ["ready", 0]);
   expect([events, clock.pending, clients.every(({ isClosed }) => isClosed)]).toEqual([["up 0"], 0, true]);
 });
+
+/** One server, whose open connection has a request that is not answered. */
+async function openWithRequest() {
+  const stage = open(1);
+  await stage.accept();
+  stage.send(1);
+  return stage;
+}
+
+test("a silent connection is replaced once a new one is ready, and its late replies are ignored", async () => {
+  const { accept, client, clients, events, reply, send, wait } = await openWithRequest();
+  await wait(1_600);
+  expect(clients).toHaveLength(1);
+  await wait(100);
+  expect([events, client(0).isClosed]).toEqual([["up 0"], false]);
+  await accept(1);
+  await reply(0, ["ready", 0]);
+  await wait(5_000);
+  send(2);
+  expect(events).toEqual(["up 0", "down 0", "up 0"]);
+  expect([clients.length, client(0).isClosed, client(1).requests.length]).toEqual([2, true, 1]);
+});
+
+test("a connection that answers after a stall is kept, and the new ones are closed", async () => {
+  const { accept, clients, events, reply, wait } = await openWithRequest();
+  await wait(6_000);
+  await reply(0, ["ready", 0]);
+  await accept(1);
+  await wait(20_000);
+  expect(events).toEqual(["up 0", "1 ready"]);
+  expect(clients.map(({ isClosed }) => isClosed)).toEqual([false, true, true, true]);
+});
+
+test("a replacement that is silent or refused does not hold up the next", async () => {
+  const { accept, client, clients, events, wait } = await openWithRequest();
+  await wait(3_400);
+  client(2).disconnect();
+  await wait(100);
+  await accept(3);
+  expect(events).toEqual(["up 0", "down 0", "up 0"]);
+  expect(clients.map(({ isClosed }) => isClosed)).toEqual([true, true, true, false]);
+});
+
+test("a long queue that is being answered causes no new connection", async () => {
+  const { clients, reply, send, wait } = await openWithRequest();
+  for (let id = 2; id <= 20; id += 1) send(id);
+  for (let index = 0; index < 20; index += 1) {
+    await wait(1_000);
+    await reply(index, ["ready", 0]);
+  }
+  expect(clients).toHaveLength(1);
+});
+
+test("a server that is always slow causes only one new connection", async () => {
+  const { clients, events, reply, send, wait } = await openWithRequest();
+  for (let index = 0; index < 10; index += 1) {
+    await wait(2_500);
+    await reply(index, ["ready", 0]);
+    send(index + 2);
+  }
+  expect([clients.length, events.includes("down 0")]).toEqual([2, false]);
+});
+
+test("closing also ends a replacement that is still connecting", async () => {
+  const { clients, clock, links, wait } = await openWithRequest();
+  await wait(1_700);
+  await links.close();
+  expect([clock.pending, clients.map(({ isClosed }) => isClosed)]).toEqual([0, [true, true]]);
+});

@@ -36,6 +36,8 @@ export class ScopeNames implements Names {
   readonly #reader: NameReader;
   /** The open watches, which receive the state machine's name events. */
   readonly streams: EventStreams<NameEvent>;
+  /** Waiters for a taken name that are trying again right now. */
+  #retries = 0;
 
   constructor(core: NodeCore, scope: string, reader: NameReader, onInterest: (watched: boolean) => void) {
     this.#core = core;
@@ -219,6 +221,11 @@ export class ScopeNames implements Names {
     }
   }
 
+  /** The requests that wait for a name to become free or to get a holder. */
+  get awaiting(): number {
+    return this.streams.internalWatchers + this.#retries;
+  }
+
   async #registerWhenFree(
     name: string,
     target: PidLike,
@@ -242,11 +249,14 @@ export class ScopeNames implements Names {
     const bytes = memoryOfRequest(name);
     waits.budget.take(bytes);
     try {
-      for (;;) {
+      for (let retry = 0; ; retry = 1) {
+        this.#retries += retry;
         try {
           return await this.#register(name, target, { ...options, timeoutMs: leftMs() }, false, meta);
         } catch (error) {
           if (!(error instanceof NameTakenError)) throw error;
+        } finally {
+          this.#retries -= retry;
         }
         await this.#untilFree(name, target, meta, { ...wait, timeoutMs: leftMs() });
       }

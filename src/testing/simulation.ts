@@ -128,9 +128,8 @@ export class Simulation {
   async settle(options: WaitInSimulation = {}): Promise<void> {
     const withinMs = checkMs("withinMs", options.withinMs ?? DEFAULT_WITHIN_MS);
     const endsAtMs = this.nowMs + withinMs;
-    const waiters = new Map<ClusterNode, number>();
     for (let sinceMs = this.nowMs; this.nowMs - sinceMs < STEADY_MS; await this.sleep(SETTLE_POLL_MS)) {
-      const found = findDisagreement(this.#world.present, waiters);
+      const found = findDisagreement(this.#world.present);
       if (found === undefined) continue;
       sinceMs = this.nowMs;
       if (this.nowMs >= endsAtMs)
@@ -252,17 +251,13 @@ function nameOf(node: SimulatedNode): string {
 }
 
 /** Describes the first reason why a cluster has not settled, or returns undefined if it has. */
-function findDisagreement(
-  present: readonly NodeInstance[],
-  waiters: Map<ClusterNode, number>,
-): string | undefined {
+function findDisagreement(present: readonly NodeInstance[]): string | undefined {
   const nodes: ClusterNode[] = [];
   for (const { name, node, state, clock } of present) {
     if (node === undefined || state !== "running" || clock.isPaused)
       return `${name} is ${clock.isPaused ? "paused" : state}`;
     if (isOpen(node)) nodes.push(node);
   }
-  const busy = nodes.filter((node) => hasWork(node, waiters));
   const ids = nodes.map(({ id }) => `${id} up`).sort();
   const [first] = nodes;
   if (first === undefined) return undefined;
@@ -271,7 +266,7 @@ function findDisagreement(
     const seen = node.nodes().map(({ id, state }) => `${id} ${state}`);
     if (seen.sort().join() !== ids.join())
       return `${node.name} sees ${seen.join(", ")} instead of ${ids.join(", ")}`;
-    if (busy.includes(node)) return `${node.name} still has unfinished work`;
+    if (hasWork(node)) return `${node.name} still has unfinished work`;
     if (namesOf(node) !== names)
       return `${first.name} has the names ${names}; ${node.name} has ${namesOf(node)}`;
     if (groupsOf(node) !== groups)
@@ -291,20 +286,10 @@ function isOpen(node: ClusterNode): boolean {
   }
 }
 
-/**
- * Ignores requests that wait for a name or a watched object, because they may wait forever. A waiter for a taken name tries
- * again every few seconds. It then looks like any other request, but the number of requests stays the same.
- *
- * @param waiters the number of requests of each node that has been found without work, which this function updates
- */
-function hasWork(node: ClusterNode, waiters: Map<ClusterNode, number>): boolean {
+/** Ignores requests that wait for a name or a watched object, because they may wait forever. */
+function hasWork(node: ClusterNode): boolean {
   const { awaitingNames, mailboxes, objects, pendingCalls, pendingRequests } = node.stats();
-  const waiting =
-    waiters.get(node) === pendingRequests ? Math.max(pendingRequests, awaitingNames) : awaitingNames;
-  const isBusy = Math.max(0, pendingCalls - objects.watches) + pendingRequests - waiting + mailboxes > 0;
-  if (isBusy) waiters.delete(node);
-  else waiters.set(node, pendingRequests);
-  return isBusy;
+  return Math.max(0, pendingCalls - objects.watches) + pendingRequests - awaitingNames + mailboxes > 0;
 }
 
 function namesOf(node: ClusterNode): string {

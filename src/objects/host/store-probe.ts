@@ -16,6 +16,8 @@ const PROBE_KEY = "rollcall.store-probe";
 /** A store that takes longer than this counts as silent. */
 const PATIENCE_MS = 1_000;
 const RETRY_MS = { first: 100, last: 2_000 } as const;
+/** A working peer may claim the probe's key only when this host appears. It has this many of our attempts to report the result. */
+const ATTEMPTS_FOR_PEER = 3;
 const WARN_EVERY_MS = 30_000;
 /** How long a user's store that has failed a load waits for its next trial. Each trial of a broken store moves shards twice. */
 const TRIAL_MS = { first: 10_000, last: 3_600_000 } as const;
@@ -44,7 +46,8 @@ interface StoreProbeOptions {
  * Only a claim shows that objects can be loaded: a search also succeeds without the right to write, and a user's `due` may be a
  * stub. But a user's store may not expect a foreign key. So a sole host, which takes objects from no other, trusts it after a search.
  * If it refuses the claim or hangs, it may only dislike the key, so it gets a trial: it counts as working until a load fails.
- * There is no trial if the search fails in the same way, or if the claim hangs although a peer's store takes the key.
+ * There is no trial if the search fails in the same way. If a peer's store takes the key, there is none either if the search fails at
+ * all, or if the claim hangs.
  */
 export class StoreProbe {
   /** `silent`: the store has failed, or has kept the host waiting. */
@@ -146,7 +149,8 @@ export class StoreProbe {
       if (isOver()) break;
       if ("failure" in result) {
         // A late refusal is likely a driver's timeout, and has been judged as a hang.
-        if (!hangs && this.#mayTry && !failsAlike(search, result.failure)) return this.#onAnswered();
+        if (!hangs && this.#mayTry && this.#mayDislikeKey(search, result.failure, failures))
+          return this.#onAnswered();
         if (result.late === undefined) this.#endWait();
         this.#onFailed(result.failure);
       }
@@ -174,6 +178,15 @@ export class StoreProbe {
     this.#endWait();
     this.#isHangExcused = this.#mayTry && !this.#options.peerTakesKey();
     if (this.#isHangExcused) this.#onAnswered();
+  }
+
+  /** True if the probe's key may be the only reason why the store has refused its claim. */
+  #mayDislikeKey(search: StoreResult<unknown> | undefined, refusal: unknown, failures: number): boolean {
+    if (search === undefined || "answer" in search) return true;
+    // A search names no key, so an error that it shares with the claim is not about the key.
+    if (reasonOf(search.failure) === reasonOf(refusal)) return false;
+    const { hasWorkingPeer, peerTakesKey } = this.#options;
+    return !peerTakesKey() && (failures >= ATTEMPTS_FOR_PEER || !hasWorkingPeer());
   }
 
   get #mayTry(): boolean {
@@ -237,9 +250,4 @@ export class StoreProbe {
     this.status = status;
     this.#options.onChanged();
   }
-}
-
-/** A search names no key, so an error that it shares with the claim is not about the key. */
-function failsAlike(search: StoreResult<unknown> | undefined, refusal: unknown): boolean {
-  return search !== undefined && "failure" in search && reasonOf(search.failure) === reasonOf(refusal);
 }

@@ -231,7 +231,7 @@ test("a store that dislikes the probe's key gets shards, also again after a fail
   old.host(Counter, { store });
   await shells.run(100);
   const claim = vi.fn(picky.claim);
-  added.host(Counter, { store: { ...picky, claim }, deployment: 1 });
+  added.host(Counter, { store: { ...picky, claim, due: async () => [] }, deployment: 1 });
   await shells.run(100);
   claim.mockImplementationOnce(FAULTS.refuses);
   await shells.until(old.object(Counter, "key of the failed load").add());
@@ -248,6 +248,30 @@ test("a user's store gets no trial if its claim and its due() fail with the same
   added.host(Counter, { store: { ...broken, claim }, deployment: 1 });
   await shells.run(100);
   await addToAll(old);
+  expect(new Set(claim.mock.calls.map(([{ key }]) => key))).toEqual(new Set(["rollcall.store-probe"]));
+});
+
+test.each([
+  ["Rollcall's", (store: ObjectStore) => store],
+  [
+    "a user's",
+    (store: ObjectStore): ObjectStore => ({
+      claim: (...given) => store.claim(...given),
+      save: (...given) => store.save(...given),
+      due: (...given) => store.due(...given),
+    }),
+  ],
+])("beside %s working store, one whose errors name the operation gets no trial", async (_, wrap) => {
+  const { added, addToAll, broken, old, shells, store } = await setUp();
+  old.host(Counter, { store: wrap(store) });
+  await addToAll(old);
+  const claim = vi.fn<ObjectStore["claim"]>(() => Promise.reject(new Error("claim failed")));
+  const due = () => Promise.reject(new Error("due failed"));
+  added.host(Counter, { store: { ...broken, claim, due }, deployment: 1 });
+  for (let count = 2; count < 20; count += 1) {
+    await shells.run(700);
+    expect(await addToAll(old)).toEqual(all(count));
+  }
   expect(new Set(claim.mock.calls.map(([{ key }]) => key))).toEqual(new Set(["rollcall.store-probe"]));
 });
 

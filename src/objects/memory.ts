@@ -29,7 +29,14 @@ const FIXED_SHARE = {
   /** The same for two kinds of starts that an `onStop` is more likely to need. A backlog of others cannot use these up. */
   otherTypeLoan: 1 / 12,
   nestedLoan: 1 / 8,
+  /** The same for a start that is not nested, while busy objects fill the node. */
+  stallLoan: 1 / 12,
 } as const;
+
+/** In a stall, this many starts of each type may borrow whatever their size, which serves calls that are two levels deep. */
+const MIN_STALL_LOANS = 2;
+/** The part of the memory freed in a stall that is lent again. Less than all, so that the node returns to its limit. */
+const RELENT_SHARE = 3 / 4;
 
 /** Each eviction runs an `onStop`, so one turn of the event loop looks at only this many objects. */
 const EVICTIONS_PER_PASS = 128;
@@ -48,7 +55,10 @@ export interface Evictable extends LruEntry<Evictable> {
 
 /** The start of an object with a store. */
 export interface ObjectStart {
+  readonly type: string;
   isAwaited(): boolean;
+  /** When the latest request for the object arrived, on the monotonic clock. */
+  requestedAtMs(): number;
   /** The memory that the object will probably take. */
   expectedBytes(): number;
   /** True if an `onStop` waits for the start. It may then use the memory of stopping objects, which they hold until that returns. */
@@ -64,6 +74,12 @@ export interface ObjectStart {
 interface WaitingStart {
   readonly start: ObjectStart;
   readonly resolve: (hasRoom: boolean) => void;
+}
+
+/** Busy objects have filled the node, and may be waiting for starts that have no room. */
+interface Stall {
+  /** The used and reserved bytes after the last round of loans, or 0 if the node has had room since. */
+  takenBytes: number;
 }
 
 /** Counts the memory of all objects of a node against `limits.objectBytes`, and makes room by evicting idle ones. */
@@ -88,6 +104,14 @@ export class ObjectMemory {
   #demandBytes = 0;
   #hasUrgentStart = false;
   #waitingStarts: WaitingStart[] = [];
+  /** When a waiting start was last woken, or the first one began to wait. */
+  #progressAtMs = 0;
+  /** Lasts until no start is waiting, because the rest of a burst would stall in the same way. */
+  #stall: Stall | undefined;
+  /** The number of loans in stalls by type, since the node was last within its limit. */
+  readonly #stallLoans = new Map<string, number>();
+  /** Starts that were woken with a loan in a stall. */
+  readonly #stallBorrowers = new WeakSet<ObjectStart>();
   readonly #paused = new Set<() => void>();
   #isPassDue = false;
   #cancelRetry: Cancel | undefined;
@@ -133,7 +157,10 @@ export class ObjectMemory {
   /** @param bytes negative to release them */
   add(bytes: number): void {
     this.#budget.take(bytes);
-    if (this.#loanBaseBytes !== undefined && !this.#exceeds(0, 1)) this.#loanBaseBytes = undefined;
+    if (this.#loanBaseBytes !== undefined && !this.#exceeds(0, 1)) {
+      this.#loanBaseBytes = undefined;
+      this.#stallLoans.clear();
+    }
     if (this.#waitingStarts.length > 0 || this.#paused.size > 0 || this.#mustEvict) this.#passSoon();
     else if (this.#hasGrown) this.#retryLater();
   }
@@ -146,7 +173,7 @@ export class ObjectMemory {
 
   /** @param promisedBytes for starts that have just been woken, and have not reserved their memory yet */
   hasRoomFor(start: ObjectStart, promisedBytes = 0): boolean {
-    if (!this.#exceeds(-promisedBytes, 1)) return true;
+    if (!this.#exceeds(-promisedBytes, 1) || this.#stallBorrowers.has(start)) return true;
     if (this.#exceeds(this.stoppingBytes - promisedBytes, 1)) return false;
     return start.isForOnStop() || this.#grantsLoan(start, promisedBytes);
   }
@@ -160,6 +187,7 @@ export class ObjectMemory {
   /** Resolves to true when there is room for the start, and to false once it is no longer awaited. */
   waitForRoom(start: ObjectStart): Promise<boolean> {
     this.#passSoon();
+    if (this.#waitingStarts.length === 0) this.#progressAtMs = monotonicNow(this.#clock);
     return new Promise((resolve) => this.#waitingStarts.push({ start, resolve }));
   }
 
@@ -211,6 +239,10 @@ export class ObjectMemory {
     else if (start.isBehindOtherTypes()) loan = "otherTypeLoan";
     else if (isStuck) loan = "loan";
     else return false;
+    return this.#fitsLoan(loan, promisedBytes);
+  }
+
+  #fitsLoan(loan: keyof typeof FIXED_SHARE, promisedBytes: number): boolean {
     const takenBytes = this.used + this.#reservedBytes + promisedBytes;
     this.#loanBaseBytes ??= takenBytes;
     return takenBytes - this.#loanBaseBytes < this.share(loan);
@@ -250,30 +282,42 @@ export class ObjectMemory {
       this.#paused.delete(resume);
       resume();
     }
-    const promisedBytes = this.#wakeOldest();
-    if (isRetry) this.#wakeBorrowers(promisedBytes);
+    const promisedBytes = this.#wakeFitting();
+    if (isRetry) this.#lendInStall(this.#wakeBorrowers(promisedBytes));
+    if (this.#waitingStarts.length === 0) this.#stall = undefined;
     if (this.#mustEvict || this.#waitingStarts.length > 0 || this.#hasGrown) this.#retryLater();
   }
 
-  /** Wakes as many waiting starts as fit within the limit. @returns the memory that they are expected to take */
-  #wakeOldest(): number {
+  /**
+   * Wakes as many waiting starts as fit within the limit: the oldest, but in a stall the newest.
+   *
+   * @returns the memory that they are expected to take
+   */
+  #wakeFitting(): number {
     let promisedBytes = 0;
     let woken = 0;
-    for (const { resolve, start } of this.#waitingStarts) {
-      if (this.#exceeds(-promisedBytes, 1)) break;
+    const stall = this.#stall;
+    while (!this.#exceeds(-promisedBytes, 1)) {
+      const waiting = this.#waitingStarts.at(stall === undefined ? woken : -1 - woken);
+      if (waiting === undefined) break;
+      const { resolve, start } = waiting;
       this.#hasUrgentStart = false;
       const isAwaited = start.isAwaited();
       if (isAwaited) promisedBytes += start.expectedBytes();
       resolve(isAwaited);
       woken += 1;
     }
-    this.#waitingStarts.splice(0, woken);
+    this.#waitingStarts.splice(stall === undefined ? 0 : -woken, woken);
+    if (woken > 0) {
+      this.#progressAtMs = monotonicNow(this.#clock);
+      if (stall !== undefined) stall.takenBytes = 0;
+    }
     this.#demandBytes = this.#waitingStarts.length === 0 ? 0 : Math.max(0, this.#demandBytes - promisedBytes);
     return promisedBytes;
   }
 
   /** Goes from the newest start to the oldest, because the one that running work needs is usually newer than a backlog of callers. */
-  #wakeBorrowers(alreadyPromisedBytes: number): void {
+  #wakeBorrowers(alreadyPromisedBytes: number): number {
     let promisedBytes = alreadyPromisedBytes;
     const remaining: WaitingStart[] = [];
     for (const waiting of this.#waitingStarts.reverse()) {
@@ -283,6 +327,43 @@ export class ObjectMemory {
       } else remaining.push(waiting);
     }
     this.#waitingStarts = remaining.reverse();
+    return promisedBytes;
+  }
+
+  /**
+   * Busy objects cannot be evicted, and their hooks and calls may be waiting for starts. Only `self.object()` shows that, so the
+   * likeliest start borrows, one at a time: a further one that it needs is then the newest, and gets the next loan.
+   */
+  #lendInStall(alreadyPromisedBytes: number): void {
+    const nowMs = monotonicNow(this.#clock);
+    const isStuck = nowMs - this.#progressAtMs >= STUCK_MS;
+    if (this.#waitingStarts.length === 0 || (this.#stall === undefined && !isStuck)) return;
+    // Stops and saves will make room, or loads may bring objects that can be evicted.
+    if (!this.#exceeds(this.stoppingBytes + this.unsavedBytes + this.#reservedBytes, 1)) return;
+    this.#stall ??= { takenBytes: 0 };
+    const loans = this.#stallLoans;
+    const takenBytes = this.used + this.#reservedBytes;
+    const relentBytes = (this.#stall.takenBytes - takenBytes) * RELENT_SHARE;
+    let promisedBytes = alreadyPromisedBytes;
+    const remaining: WaitingStart[] = [];
+    const candidates = this.#waitingStarts.sort(byLikelihood).reverse();
+    const next = candidates.find(({ start }) => {
+      if (!isStuck && start.requestedAtMs() < this.#progressAtMs) return false;
+      const fits = this.#fitsLoan(start.isNested() ? "nestedLoan" : "stallLoan", promisedBytes);
+      return fits || (loans.get(start.type) ?? 0) < MIN_STALL_LOANS;
+    });
+    if (next !== undefined) loans.set(next.start.type, (loans.get(next.start.type) ?? 0) + 1);
+    for (const waiting of candidates) {
+      const { start } = waiting;
+      if (waiting === next || promisedBytes + start.expectedBytes() <= relentBytes) {
+        promisedBytes += start.expectedBytes();
+        this.#progressAtMs = nowMs;
+        this.#stallBorrowers.add(start);
+        waiting.resolve(true);
+      } else remaining.push(waiting);
+    }
+    this.#waitingStarts = remaining.reverse();
+    this.#stall.takenBytes = takenBytes + promisedBytes;
   }
 
   /** True if evictable objects exceed a default's share. Other code may then make memory short while no object changes. */
@@ -324,4 +405,10 @@ export class ObjectMemory {
     this.#demandBytes = isBehindStops ? sumOf(this.#waitingStarts, ({ start }) => start.expectedBytes()) : 0;
     this.#pass(true);
   }
+}
+
+/** Sorts the starts that a busy object most likely waits for to the end. */
+function byLikelihood({ start: first }: WaitingStart, { start: second }: WaitingStart): number {
+  const nesting = Number(first.isNested()) - Number(second.isNested());
+  return nesting || first.requestedAtMs() - second.requestedAtMs();
 }

@@ -443,6 +443,7 @@ export class ObjectTable {
           isBehindOtherTypes: () => starting.isStuck && this.#stopping === 0,
           isNested: () => starting.turns.some(({ chain }) => chain.length > 0),
           isUrgent: () => starting.isUrgent,
+          requestedAtMs: () => starting.requestedAtMs,
         },
         reserve: (bytes) => starting.reserve(bytes),
         onFull: (isFull) => {

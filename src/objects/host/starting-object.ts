@@ -68,6 +68,8 @@ export class StartingObject implements WaitGraphNode {
   noRoom: HostReply | undefined;
   /** Set while `onStart` runs. */
   activation: Activation | undefined;
+  /** When the latest request arrived, on the monotonic clock. */
+  requestedAtMs = 0;
   readonly #clock: Clock;
   readonly #probe: CycleProbe;
   readonly #memory: ObjectMemory;
@@ -134,6 +136,11 @@ export class StartingObject implements WaitGraphNode {
   }
 
   add(request: PendingRequest): void {
+    this.requestedAtMs = this.#nowMs;
+    this.#enqueue(request);
+  }
+
+  #enqueue(request: PendingRequest): void {
     this.turns.push(request);
     if (request.chain.length > 0) {
       this.#deadlocks ??= new DeadlockDetector(this.#clock, this, this.#probe);
@@ -164,7 +171,7 @@ export class StartingObject implements WaitGraphNode {
     for (const request of this.turns.splice(0)) {
       if (request.answerByMs !== undefined && request.answerByMs <= nowMs)
         request.refuse(this.noRoom ?? [NOT_STARTED, cause]);
-      else this.add(request);
+      else this.#enqueue(request);
     }
   }
 

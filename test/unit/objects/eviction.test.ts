@@ -68,18 +68,20 @@ describe("objects with names or groups", () => {
   test("they make room for a start if all others stay busy", async () => {
     const { Doc, node, open, shells, stopped } = await setUp(join);
     for (const key of upTo(5)) await open(key);
-    for (const key of upTo(13)) {
+    // The last two use up the loans of a stalled node.
+    for (const key of upTo(15)) {
       void node
         .object(Doc, key, { timeoutMs: 30_000 })
         .hang()
         .catch(() => {});
       await shells.run(10);
     }
+    await shells.run(1_000);
     const edited = node.object(Doc, "new").edit();
     await shells.run(3_500);
     expect(stopped).toEqual([]);
     await shells.until(edited);
-    expect(stopped).toEqual(["0"]);
+    expect(stopped).toEqual(["0", "1", "2"]);
   });
 });
 

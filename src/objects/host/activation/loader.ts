@@ -27,6 +27,7 @@ const NO_PRIORITY = {
   isBehindOtherTypes: () => false,
   isNested: () => false,
   isUrgent: () => false,
+  requestedAtMs: () => 0,
 } as const;
 
 interface LoadCallbacks {
@@ -34,7 +35,7 @@ interface LoadCallbacks {
   readonly span?: Span | undefined;
   isAwaited(): boolean;
   /** How the load competes for memory. Default: it only waits. */
-  readonly priority?: Omit<ObjectStart, "isAwaited" | "expectedBytes">;
+  readonly priority?: Omit<ObjectStart, "type" | "isAwaited" | "expectedBytes">;
   /** Given if the object will start. Called with its expected memory when an attempt is sent, and with 0 when that fails. */
   readonly reserve?: (bytes: number) => void;
   /** Called when a wait for memory begins, and when it ends with room. */
@@ -91,6 +92,7 @@ export class Loader {
     const text = textOfKey(id.key);
     const late = new LateReply<Claimed | "superseded">();
     const start = {
+      type: id.type,
       isAwaited,
       expectedBytes: () => OBJECT_BYTES + Math.ceil(this.#estimateBytes),
       ...priority,

@@ -19,7 +19,7 @@ import { fraction, type Random } from "../../kernel/random.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
 import type { PingServers } from "../port.ts";
 import { AuthFailureTracker } from "./auth-failure-tracker.ts";
-import { failOverIfSilent } from "./failover.ts";
+import { DIALS_PER_ADDRESS, failOverIfSilent } from "./failover.ts";
 import { type Attempt, firstSuccessful } from "./first-successful.ts";
 import { HostResolver } from "./host-resolver.ts";
 import { Link } from "./link.ts";
@@ -162,9 +162,10 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     if (link === undefined) return;
     void failOverIfSilent(link, {
       clock: this.#options.clock,
+      inbox: this.#options.inbox,
       silentMs,
       dial: async (signal) => {
-        const dialed = await this.#dial(signal);
+        const dialed = await this.#dial(signal, DIALS_PER_ADDRESS);
         // If this address leads to the same server, the next attempt begins with another.
         this.#servers.connected(dialed.server, undefined);
         return dialed;
@@ -219,8 +220,8 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     this.#resolveClosed(reason);
   }
 
-  async #dial(signal: AbortSignal): Promise<Dialed> {
-    const servers = this.#servers.inOrder();
+  async #dial(signal: AbortSignal, rounds = 1): Promise<Dialed> {
+    const servers = Array.from({ length: rounds }, () => this.#servers.inOrder()).flat();
     const discard = ({ link }: Dialed): void => link.destroy();
     const options = { clock: this.#options.clock, signal };
     try {

@@ -17,19 +17,29 @@ async function connectPeer(port: number): Promise<BusPeer> {
 }
 
 /** Connects a client through a proxy, and a sender directly to the same server. */
-async function startClient() {
-  const server = keep(await NatsServer.start());
+async function startClient(given?: NatsServer) {
+  const server = given ?? keep(await NatsServer.start());
   const proxy = keep(await TcpProxy.start(server.port));
   const [client, sender] = await Promise.all([connectPeer(proxy.port), connectPeer(server.port)]);
   await client.listen("in");
   return { client, proxy, sender };
 }
 
+/** Like `startClient`, with another server that has a route to the client's and knows its subscriptions. */
+async function startRoutedClient() {
+  const [own, { port } = expect.unreachable()] = keep(await startNatsCluster({ size: 2 })).servers;
+  const { client, proxy } = await startClient(own);
+  const other = await connectPeer(port);
+  await eventually(() => {
+    other.publish("in", "routed");
+    return client.texts.includes("routed");
+  });
+  return { client, other, port, proxy };
+}
+
 describe("a connection whose server does not answer a ping", () => {
   test("reconnects to a different server, and subscribes there", async () => {
-    const { client, proxy } = await startClient();
-    const { port } = keep(await NatsServer.start());
-    const other = await connectPeer(port);
+    const { client, other, port, proxy } = await startRoutedClient();
     proxy.stallOpen();
     proxy.redirect(port);
     client.connection.failOverIfSilent?.(10);
@@ -38,7 +48,27 @@ describe("a connection whose server does not answer a ping", () => {
     other.publish("in", "hello");
     await eventually(() => client.texts.includes("hello"));
     expect(client.statusKinds).toEqual(["disconnected", "connected"]);
-    expect(proxy.connections).toBe(2);
+  });
+
+  test("does not wait for a dial that a load balancer has sent to the frozen server", async () => {
+    const { client, port, proxy } = await startRoutedClient();
+    const frozen = keep(await SilentServer.start({}));
+    proxy.stallOpen();
+    proxy.redirect(frozen.port);
+    client.connection.failOverIfSilent?.(10);
+    await eventually(() => frozen.open > 1 || frozen.connections > frozen.open);
+    expect(frozen.open).toBeGreaterThan(1);
+    proxy.redirect(port);
+    await eventually(() => client.connection.epoch === 2);
+  });
+
+  test("stays if the other server has no route to the cluster", async () => {
+    const { client, proxy } = await startClient();
+    proxy.stallOpen();
+    proxy.redirect(keep(await NatsServer.start()).port);
+    client.connection.failOverIfSilent?.(10);
+    await eventually(() => proxy.connections >= 5 || client.statuses.length > 0);
+    expect(client.statuses).toEqual([]);
   });
 
   test("stays if only the same server answers, and loses nothing", async () => {

@@ -1,5 +1,5 @@
 import { hashText, rendezvousWeight } from "../kernel/hash.ts";
-import { compareText, type NodeId } from "../kernel/ids.ts";
+import { compareText, incarnationOf, type NodeId } from "../kernel/ids.ts";
 import { retryDelayMs } from "../kernel/retry-delay.ts";
 import { ArbiterHandover } from "./arbiter-handover.ts";
 import type { NameContext } from "./context.ts";
@@ -78,6 +78,8 @@ export class ArbiterMembership {
   #view = 0;
   #session = 0;
   #wasStarting = false;
+  /** True if a peer has gone down before it acknowledged this node. */
+  #hasLostUnacked = false;
   /** True if a node may have dropped out of the digest since joining peers were last told. */
   #hasLostNode = false;
   #lossToldAtMs = Number.NEGATIVE_INFINITY;
@@ -140,7 +142,8 @@ export class ArbiterMembership {
   /** Returns the nodes that this node's join or leave is still waiting for, including those that only its peers have met. */
   waitingFor(): readonly NodeId[] {
     if (this.#handover !== undefined) return this.#handover.waitingFor();
-    const peers = [...this.#unacked, ...this.#unapplied].filter((peer) => !this.#hasApplied(peer));
+    const unacked = [...this.#unacked].filter((peer) => !this.#mayBeCrashLoop(peer));
+    const peers = [...unacked, ...this.#unapplied].filter((peer) => !this.#hasApplied(peer));
     return [...new Set([...peers.map((peer) => peer.id), ...this.#nodeSets.waitingFor()])];
   }
 
@@ -239,6 +242,8 @@ export class ArbiterMembership {
   }
 
   peerDown(node: NodeId): void {
+    const peer = this.#peers.get(node);
+    if (peer !== undefined && this.#unacked.has(peer)) this.#hasLostUnacked = true;
     this.#forget(node);
     this.#logs.peerDown(node);
     this.review();
@@ -338,8 +343,15 @@ export class ArbiterMembership {
   }
 
   get #isAcknowledged(): boolean {
-    for (const peer of this.#unacked) if (!this.#context.node.isSuspect(peer.id)) return false;
+    for (const peer of this.#unacked)
+      if (!this.#context.node.isSuspect(peer.id) && !this.#mayBeCrashLoop(peer)) return false;
     return true;
+  }
+
+  /** A node that dies in each of its starts could always leave one incarnation unanswered. Later starters wait for this node. */
+  #mayBeCrashLoop({ id }: Peer): boolean {
+    const { node } = this.#context;
+    return this.#hasLostUnacked && node.isStarting() && incarnationOf(id) > incarnationOf(node.self);
   }
 
   #hasApplied({ id, joinAckPosition }: Peer): boolean {

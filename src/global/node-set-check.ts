@@ -27,12 +27,16 @@ interface NodeSet {
  * 1. A peer whose digest differs is asked once more, as soon as this node's own handshakes are complete.
  * 2. If it still differs, rounds with a growing delay follow. The first fetches one list, which stands for all peers with that
  *    digest. Each further round may fetch twice as many, so even a cluster in which all digests differ takes few rounds.
+ * 3. Only nodes that are in all of a peer's lists must be met. Any other has gone, or has joined later and must meet this node.
+ *    Otherwise a node that crashes again and again would block the join.
  */
 export class NodeSetCheck {
   readonly #port: NodeSetCheckPort;
   /** Peers that may know a node that this node has not met, each with the digest that it reported last. */
   readonly #pending = new Map<NodeId, number>();
   readonly #sets = new Map<number, NodeSet>();
+  /** For a pending peer, the unmet nodes that were in all its earlier sets, as far as their lists are known. */
+  readonly #alwaysUnmet = new Map<NodeId, readonly NodeId[]>();
   /** Pending peers that have not been asked a second time. */
   readonly #askedOnce = new Set<NodeId>();
   #rounds = 0;
@@ -48,8 +52,8 @@ export class NodeSetCheck {
     this.#resolve(this.#port.digest());
     for (const [peer, digest] of this.#pending) {
       if (this.#port.isSuspect(peer)) continue;
-      if (this.#sets.get(digest)?.unmet?.every(this.#port.isKnown) !== true) return false;
-      this.#resolve(digest);
+      if (this.#unmetOf(peer, digest)?.length !== 0) return false;
+      this.forget(peer);
     }
     return true;
   }
@@ -60,10 +64,7 @@ export class NodeSetCheck {
 
   /** Returns the nodes that peers know and this node has not met, and the peers whose list of nodes is still missing. */
   waitingFor(): readonly NodeId[] {
-    return [...this.#sets.values()].flatMap(({ reporters, unmet }) => {
-      if (reporters.size === 0) return [];
-      return unmet?.filter((node) => !this.#port.isKnown(node)) ?? [...reporters];
-    });
+    return [...new Set([...this.#pending].flatMap(([peer, digest]) => this.#unmetOf(peer, digest) ?? peer))];
   }
 
   /** Records a peer's digest, with the nodes behind it if the peer has listed them. */
@@ -72,8 +73,11 @@ export class NodeSetCheck {
       this.#rounds = 0;
       this.#roundAtMs = nowMs;
     }
-    if (this.#pending.has(peer)) this.#leaveSet(peer);
-    else this.#askedOnce.add(peer);
+    const previous = this.#pending.get(peer);
+    const unmet = previous === undefined ? undefined : this.#unmetOf(peer, previous);
+    if (unmet !== undefined) this.#alwaysUnmet.set(peer, unmet);
+    if (previous === undefined) this.#askedOnce.add(peer);
+    this.#leaveSet(peer);
     this.#pending.set(peer, digest);
     const set = getOrCreate(this.#sets, digest, (): NodeSet => ({ reporters: new Set(), unmet: undefined }));
     set.reporters.add(peer);
@@ -84,6 +88,7 @@ export class NodeSetCheck {
   forget(peer: NodeId): void {
     this.#leaveSet(peer);
     this.#askedOnce.delete(peer);
+    this.#alwaysUnmet.delete(peer);
     if (this.#pending.delete(peer) && this.#pending.size === 0) this.#sets.clear();
   }
 
@@ -120,6 +125,16 @@ export class NodeSetCheck {
       for (const peer of peers) this.#port.ask(peer, peer === lister);
     }
   }
+
+  /** Returns the nodes that this node must still meet because of the peer. Undefined while none of its lists is known. */
+  #unmetOf(peer: NodeId, digest: number): readonly NodeId[] | undefined {
+    const [earlier, current] = [this.#alwaysUnmet.get(peer), this.#sets.get(digest)?.unmet];
+    if (earlier === undefined || current === undefined) return (earlier ?? current)?.filter(this.#isUnmet);
+    const inCurrent = new Set(current);
+    return earlier.filter((node) => inCurrent.has(node) && this.#isUnmet(node));
+  }
+
+  readonly #isUnmet = (node: NodeId): boolean => !this.#port.isKnown(node);
 
   #resolve(digest: number): void {
     for (const peer of this.#sets.get(digest)?.reporters ?? []) this.forget(peer);

@@ -113,6 +113,12 @@ export class Admission {
     this.heard(blockedPredecessor, nowMs);
   }
 
+  /** A starting node subscribes to broadcasts only after the first reply, so it gets a goodbye of its own. */
+  sayGoodbye(): void {
+    for (const node of this.#handshake.challenged()) this.#effects.send(node, { kind: "goodbye" });
+    this.#effects.broadcast({ kind: "goodbye" });
+  }
+
   /** Records the goodbye of an incarnation that is not up, so that its delayed frames are not mistaken for a new node. */
   goodbye(from: NodeId): void {
     this.#handshake.forget(from);

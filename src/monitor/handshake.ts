@@ -61,6 +61,11 @@ export class Handshake {
     return this.#pending.size;
   }
 
+  /** The nodes that have been sent a challenge. Its echo may have brought this node up there. */
+  challenged(): readonly NodeId[] {
+    return [...this.#pending].flatMap(([node, { challenges }]) => (challenges > 0 ? node : []));
+  }
+
   /** When `takeDue` next has work to do. */
   get dueMs(): number {
     return this.#dueMs;

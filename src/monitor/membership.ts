@@ -346,6 +346,8 @@ export class Membership {
 
   #endDiscovery(): void {
     const alone = this.#peers.size === 0;
+    // A peer may have gone before this node subscribed to the broadcasts that reported it.
+    for (const peer of this.#detector.peers) this.#detector.disconnectReported(peer);
     const incompatible = alone ? this.#discovery.incompatible() : undefined;
     if (incompatible === undefined) this.#effects.emit({ kind: "discovered", alone });
     else this.#effects.emit({ kind: "incompatible", ...incompatible });
@@ -441,7 +443,7 @@ export class Membership {
   }
 
   #end(): void {
-    this.#effects.broadcast({ kind: "goodbye" });
+    this.#admission.sayGoodbye();
     this.#phase = "gone";
   }
 

@@ -13,7 +13,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/channels": 5_900,
   "src/cli": 4_600,
   "src/clients": 1_400,
-  "src/global": 5_700,
+  "src/global": 5_800,
   "src/groups": 900,
   "src/http": 12_300,
   "src/kernel": 4_000,

@@ -88,6 +88,16 @@ describe("discovery", () => {
     }
   });
 
+  test("a node that missed the reports of a peer's end finds out when its discovery ends", () => {
+    const { cluster, node } = onServers({ s1: 2 });
+    cluster.loses = (_, { kind }) => kind === "rumour";
+    const starter = cluster.start("a");
+    cluster.run(50);
+    cluster.kill(node("s1", 1));
+    cluster.run(1_200);
+    expect(starter.up).toEqual([node("s1").id]);
+  });
+
   test("a node stops waiting when the subscriber is killed", () => {
     const { cluster, node } = onServers({ s1: 1 });
     cluster.freeze(node("s1"));

@@ -171,7 +171,7 @@ export class Asks {
       this.#answeredBeforeItLeaves(asked, ask);
       const { asking, atMs, callee, caller, hasBegun, isGivenUp } = ask;
       if (!isGivenUp || asking.withinMs < AMPLE_MS || !this.#programs.isRunning(callee)) continue;
-      if (this.#wasKeptBusy(ask)) continue;
+      if (this.wasKeptBusy(callee, atMs, asking.withinMs, ask)) continue;
       const names = [caller.name, record.members.get(nodeOfPid(callee))?.name ?? ""];
       if (record.wasDisturbed(atMs - FELT_MS, atMs + asking.withinMs, names)) continue;
       const rule = hasBegun
@@ -181,16 +181,16 @@ export class Asks {
     }
   }
 
-  /** Others had its callee work for long, with all its hands. */
-  #wasKeptBusy(ask: Ask): boolean {
+  /** True if other long calls occupied all handlers of the callee around the time of a call. */
+  wasKeptBusy(callee: Pid, atMs: number, withinMs: number, except?: Ask): boolean {
     const others = this.#all.filter(
       (other) =>
-        other !== ask &&
-        other.callee === ask.callee &&
+        other !== except &&
+        other.callee === callee &&
         other.asking.holdMs >= LONG_MS &&
-        Math.abs(other.atMs - ask.atMs) <= AMPLE_MS + ask.asking.withinMs,
+        Math.abs(other.atMs - atMs) <= AMPLE_MS + withinMs,
     );
-    return others.length >= this.#programs.hands.mostOf(ask.callee);
+    return others.length >= this.#programs.hands.mostOf(callee);
   }
 
   /** Clocks run up to a tenth too slow, and those that stand still are excused. */

@@ -1,3 +1,4 @@
+import { TimeoutError } from "../../../src/kernel/errors.ts";
 import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { Operation } from "../plan.ts";
 import { failsAt, type Program } from "./program.ts";
@@ -130,7 +131,10 @@ export class Speech {
             );
           if (replies.length > 0 && failures.length > 0) this.#record.mark("some answer and some cannot");
           for (const pid of addresses) {
+            const timeout = failures.find((failure) => failure.to === pid)?.error;
             const mayFail =
+              (timeout instanceof TimeoutError &&
+                this.#programs.asks.wasKeptBusy(pid, nowMs, timeout.timeoutMs)) ||
               failsAt(said.number) ||
               !this.#programs.isRunning(pid) ||
               mail.isExcused(node.id, nodeOfPid(pid), nowMs) ||

@@ -160,6 +160,17 @@ export class Settling {
     };
   }
 
+  /** A member that left and joined again during the wait may still be missing on a distant node. */
+  #mayHaveLeft(group: string, sinceMs: number): boolean {
+    const { plan, world } = this.#record;
+    return plan.operations.some((each) => {
+      if (each.atMs < sinceMs || each.atMs > world.nowMs) return false;
+      if (each.kind === "present") return each.how.startsWith("untrack") && group.startsWith("presence:");
+      if (each.kind === "unsubscribe") return group.endsWith(`:${each.topic}`);
+      return each.kind === "leave" && each.group === group;
+    });
+  }
+
   /** Whoever is handed a name may have lost it again, before the one that had it has read so. */
   #isMoving(name: string, sinceMs: number): boolean {
     const { plan, world } = this.#record;
@@ -192,6 +203,7 @@ export class Settling {
         .map(({ name }) => name),
       ...groups
         .filter(({ group, pid }) => here.groups.localMembers(group).some((each) => each.pid === pid))
+        .filter(({ group }) => !this.#mayHaveLeft(group, begunMs))
         .filter(({ group, pid }) => !there.groups.members(group).some((each) => each.pid === pid))
         .map(({ group, pid }) => `${pid} in ${group}`),
     ];

@@ -221,9 +221,9 @@ export class ScopeNames implements Names {
     }
   }
 
-  /** The requests that wait for a name to become free or to get a holder. */
-  get awaiting(): number {
-    return this.streams.internalWatchers + this.#retries;
+  /** Counts the requests that wait for a name to become free or to get a holder. Static, because users see the instances. */
+  static countWaiters(names: ScopeNames): number {
+    return names.streams.internalWatchers + names.#retries;
   }
 
   async #registerWhenFree(

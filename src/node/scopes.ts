@@ -89,7 +89,7 @@ export class Scopes {
 
   /** The number of requests that wait for a name to become free or to get a holder. */
   get awaitingNames(): number {
-    return [...this.#open.values()].reduce((sum, { names }) => sum + names.awaiting, 0);
+    return [...this.#open.values()].reduce((sum, { names }) => sum + ScopeNames.countWaiters(names), 0);
   }
 
   /** True if this node subscribes to the scope with this hash, as it appears in subjects. */

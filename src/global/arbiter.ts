@@ -19,6 +19,12 @@ export interface Claim {
   readonly seen: readonly EntryRef[];
 }
 
+/** What the arbiter needs from this node's `Claimer`. */
+interface LocalClaimer {
+  isOpen(claim: number): boolean;
+  hasUnknownHolder(name: string, nowMs: number): boolean;
+}
+
 interface PendingConfirm extends Resendable {
   readonly owner: NodeId;
   readonly id: number;
@@ -51,17 +57,16 @@ interface ClaimQueue {
  */
 export class Arbiter {
   readonly #context: NameContext;
-  readonly #isOpen: (claim: number) => boolean;
+  readonly #claimer: LocalClaimer;
   readonly #queues = new HashTable<string, ClaimQueue>();
   /** Names whose queues wait for a log to be applied further. */
   readonly #namesAwaitingLog = new Set<string>();
   /** Number of waiting claims, over all names. */
   #waitingCount = 0;
 
-  /** @param isOpen returns whether a claim made by this node is still open */
-  constructor(context: NameContext, isOpen: (claim: number) => boolean) {
+  constructor(context: NameContext, claimer: LocalClaimer) {
     this.#context = context;
-    this.#isOpen = isOpen;
+    this.#claimer = claimer;
   }
 
   /** Names with a grant or a waiting claim. */
@@ -206,7 +211,9 @@ export class Arbiter {
   #dropStaleClaims(name: string, queue: ClaimQueue, nowMs: number): void {
     const { self } = this.#context.node;
     this.#remove(queue, ({ from, claim }) =>
-      from === self ? !this.#isOpen(claim) : isOverdue(this.#context, from, nowMs - queue.lastClaimAtMs),
+      from === self
+        ? !this.#claimer.isOpen(claim)
+        : isOverdue(this.#context, from, nowMs - queue.lastClaimAtMs),
     );
     this.#deleteIfEmpty(name, queue);
   }
@@ -273,9 +280,11 @@ export class Arbiter {
    */
   #findUnapplied(claim: Claim): EntryRef | undefined {
     const known = claim.takeover ? (claim.expect === undefined ? [] : [claim.expect]) : claim.seen;
-    return known.find(
-      ({ owner, id }) => !this.#context.node.isGone(owner) && this.#context.log.positionOf(owner) < id,
-    );
+    const { log, node, nowMs } = this.#context;
+    // A node that is down here is back if another node's log has just named it as the holder.
+    const mayArrive = (owner: NodeId) =>
+      !node.isGone(owner) || this.#claimer.hasUnknownHolder(claim.name, nowMs);
+    return known.find(({ owner, id }) => log.positionOf(owner) < id && mayArrive(owner));
   }
 
   /** Fast path for most claims: true if neither the claimer nor this node knows of a holder. */
@@ -297,7 +306,7 @@ export class Arbiter {
     nowMs: number,
   ): void {
     if (owner === this.#context.node.self) {
-      if (claim !== 0 && !this.#isOpen(claim)) queue.granted = undefined;
+      if (claim !== 0 && !this.#claimer.isOpen(claim)) queue.granted = undefined;
       return;
     }
     if (queue.awaitedLog?.owner === owner) return;

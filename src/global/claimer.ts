@@ -140,6 +140,15 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     evictOldest(this.#unknownHolders, MAX_UNKNOWN_HOLDERS);
   }
 
+  /** True if a holder recorded by `noteUnknownHolder` is still awaited. */
+  hasUnknownHolder(name: string, nowMs: number): boolean {
+    const holder = this.#unknownHolders.size === 0 ? undefined : this.#unknownHolders.get(name);
+    if (holder === undefined || this.#context.log.positionOf(holder.owner) >= holder.id) return false;
+    // The round trip to the holder's node is not known before it is met, so that of the reporting node stands in.
+    const peer = this.#context.log.follows(holder.owner) ? holder.owner : holder.reportedBy;
+    return !isOverdue(this.#context, peer, nowMs - holder.sinceMs);
+  }
+
   /** Handles an arbiter's reply. */
   message(from: NodeId, message: ClaimMessage, nowMs: number): void {
     if (message.kind !== "granted" && message.kind !== "refused" && message.kind !== "queued") return;
@@ -176,7 +185,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
 
   tick(nowMs: number): void {
     for (const name of this.#unknownHolders.keys())
-      if (!this.#hasUnknownHolder(name, nowMs)) this.#unknownHolders.delete(name);
+      if (!this.hasUnknownHolder(name, nowMs)) this.#unknownHolders.delete(name);
     if (this.#open.size === 0) return;
     for (const open of this.#open.values()) {
       if (this.#refuseIfHolderHangs(open, nowMs)) continue;
@@ -255,20 +264,12 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     open.view = this.#membership.view;
     open.grantCount = 0;
     open.current = NO_SUPERSEDED;
-    if (!open.takeover && this.#hasUnknownHolder(open.name, nowMs)) {
+    if (!open.takeover && this.hasUnknownHolder(open.name, nowMs)) {
       open.arbiters = [];
       return;
     }
     open.arbiters = this.#membership.arbitersOf(open.name, open.skipped);
     this.#askNext(open, nowMs);
-  }
-
-  #hasUnknownHolder(name: string, nowMs: number): boolean {
-    const holder = this.#unknownHolders.size === 0 ? undefined : this.#unknownHolders.get(name);
-    if (holder === undefined || this.#context.log.positionOf(holder.owner) >= holder.id) return false;
-    // The round trip to the holder's node is not known before it is met, so that of the reporting node stands in.
-    const peer = this.#context.log.follows(holder.owner) ? holder.owner : holder.reportedBy;
-    return !isOverdue(this.#context, peer, nowMs - holder.sinceMs);
   }
 
   #askNext(open: OpenClaim<T>, nowMs: number): void {

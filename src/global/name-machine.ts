@@ -76,7 +76,10 @@ export class NameMachine {
     };
     this.#context = context;
     this.membership = new ArbiterMembership(context, () => this.#claimer.oldestView());
-    this.#arbiter = new Arbiter(context, (claim) => this.#claimer.isOpen(claim));
+    this.#arbiter = new Arbiter(context, {
+      isOpen: (claim) => this.#claimer.isOpen(claim),
+      hasUnknownHolder: (name, nowMs) => this.#claimer.hasUnknownHolder(name, nowMs),
+    });
     this.#claimer = new Claimer<Task>(context, this.membership, this.#arbiter, (task, end) => {
       this.counts[end.kind] += 1;
       return this.#owner.claimEnded(task, end);

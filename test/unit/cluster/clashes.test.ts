@@ -95,6 +95,21 @@ describe("a clash, when two sides meet", () => {
     }
   });
 
+  test("an arbiter that still has the winner's node as down does not grant the name to the loser again", () => {
+    for (let round = 0; round < 8; round += 1) {
+      const { cluster, nodes, second, older } = meet(`loser retries ${round}`);
+      const [a, b, , d] = nodes as [MachineNode, MachineNode, MachineNode, MachineNode];
+      cluster.slow(a, d, 800);
+      cluster.slow(b, d, 800);
+      cluster.runUntil(() => second.exits.length > 0, 20_000);
+      expect(d.machine.nodes().length).toBe(2);
+      const request = second.register("x", second.spawn());
+      cluster.runUntil(() => second.answers.has(request), 5_000);
+      expect(second.answers.get(request)).toMatchObject({ error: { code: "NAME_TAKEN", holder: older } });
+      agree(cluster, nodes, older);
+    }
+  });
+
   // 1. a registers x; c, cut off, registers it too. 2. b takes it over from a, which does not hear of it for a while. 3. They
   // meet, and c's registration is kept. Did it not supersede what b's did, a would have a clash of its own with it decided.
   test("a clash of two sides is over with its verdict, for those too that a loser had taken the name from", () => {

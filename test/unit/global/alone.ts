@@ -54,3 +54,6 @@ export class Alone implements NameContext {
     return this.sent.filter(([to]) => to === node).map(([, message]) => message);
   }
 }
+
+/** The claimer of an arbiter under test: every claim is open, and no holder is awaited. */
+export const OPEN_CLAIMS = { isOpen: () => true, hasUnknownHolder: () => false };

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { Arbiter, type Claim } from "../../../src/global/arbiter.ts";
 import type { NameMessage } from "../../../src/global/messages.ts";
 import { makePid, type NodeId } from "../../../src/kernel/ids.ts";
-import { Alone } from "./alone.ts";
+import { Alone, OPEN_CLAIMS } from "./alone.ts";
 import { drop, nodeNamed, put, type RecordedTable } from "./entries.ts";
 
 const [self, a, b] = [nodeNamed("s"), nodeNamed("a"), nodeNamed("b")];
@@ -16,7 +16,7 @@ describe("the arbiter of a name", () => {
   beforeEach(() => {
     alone = new Alone(self);
     ({ recorded, sent } = alone);
-    arbiter = new Arbiter(alone, () => true);
+    arbiter = new Arbiter(alone, OPEN_CLAIMS);
   });
 
   const claim = (from: NodeId, number: number, more: Partial<Claim> = {}): Claim => ({

@@ -3,7 +3,7 @@ import { Arbiter } from "../../../src/global/arbiter.ts";
 import { Claimer } from "../../../src/global/claimer.ts";
 import type { NodeId } from "../../../src/kernel/ids.ts";
 import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
-import { Alone } from "./alone.ts";
+import { Alone, OPEN_CLAIMS } from "./alone.ts";
 import { nodeNamed } from "./entries.ts";
 
 const [a, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
@@ -16,7 +16,7 @@ function setUp() {
     NODES.filter((node) => !skipped.has(node));
   const membership = { view: 1, peers: NODES, isActive: () => false, arbitersOf };
   const ended = vi.fn(() => false);
-  const claimer = new Claimer(alone, membership as never, new Arbiter(alone, () => true), ended);
+  const claimer = new Claimer(alone, membership as never, new Arbiter(alone, OPEN_CLAIMS), ended);
   const begin = (sinceMs = 0, takeover = false) =>
     claimer.begin({ sinceMs }, "x", takeover, undefined, sinceMs);
   const grant = (from: NodeId, id = 1) =>

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { Arbiter } from "../../../src/global/arbiter.ts";
 import type { ArbiterMembership } from "../../../src/global/arbiter-membership.ts";
 import { Claimer } from "../../../src/global/claimer.ts";
-import { Alone } from "./alone.ts";
+import { Alone, OPEN_CLAIMS } from "./alone.ts";
 import { nodeNamed } from "./entries.ts";
 
 function claiming() {
@@ -11,7 +11,7 @@ function claiming() {
   const claimer = new Claimer(
     alone,
     membership as unknown as ArbiterMembership,
-    new Arbiter(alone, () => true),
+    new Arbiter(alone, OPEN_CLAIMS),
     () => true,
   );
   return {

@@ -10,7 +10,7 @@ import { LookupCache } from "../../../src/global/lookup-cache.ts";
 import { memoryOfName } from "../../../src/global/name-entry.ts";
 import { SHARD_SCOPE } from "../../../src/global/table-limits.ts";
 import { makePid } from "../../../src/kernel/ids.ts";
-import { Alone } from "./alone.ts";
+import { Alone, OPEN_CLAIMS } from "./alone.ts";
 import { metaOf, nodeNamed } from "./entries.ts";
 import { NameCluster } from "./name-cluster.ts";
 
@@ -111,7 +111,7 @@ test("the queue of one name is limited, and drains without recursion", () => {
 
 test("an arbiter queues a limited number of claims, and has room again when they end", () => {
   const alone = new Alone();
-  const arbiter = new Arbiter(alone, () => true);
+  const arbiter = new Arbiter(alone, OPEN_CLAIMS);
   const [from, unread] = [nodeNamed("a"), { owner: nodeNamed("b"), id: 1 }];
   const isQueued = (claim: number) => {
     arbiter.handleClaim(

@@ -213,6 +213,64 @@ test("a silent connection is replaced once a new one is ready, and its late repl
   expect([clients.length, client(0).isClosed, client(1).requests.length]).toEqual([2, true, 1]);
 });
 
+test("a steady flow of new requests does not hide a silent connection", async () => {
+  const { clients, send, wait } = await openWithRequest();
+  for (let id = 2; id <= 17; id += 1) {
+    await wait(100);
+    send(id);
+  }
+  expect(clients).toHaveLength(1);
+  await wait(100);
+  expect(clients).toHaveLength(2);
+});
+
+test.each([1_000, 60_000])("an idle time of %i ms does not count as silence", async (idleMs) => {
+  const { clients, reply, send, wait } = await openWithRequest();
+  await reply(0, ["ready", 0]);
+  await wait(idleMs);
+  send(2);
+  await wait(1_600);
+  expect(clients).toHaveLength(1);
+  await wait(100);
+  expect(clients).toHaveLength(2);
+});
+
+test.each([
+  ["one and a half round trips", 1_400, 2_100],
+  ["a third of the timeout at most", 9_000, 3_334],
+])("after a slow reply, a silence is tolerated for %s", async (_, roundTripMs, toleratedMs) => {
+  const { clients, reply, send, wait } = await openWithRequest();
+  await wait(roundTripMs);
+  await reply(0, ["ready", 0]);
+  const before = clients.length;
+  send(2);
+  await wait(toleratedMs - 10);
+  expect(clients).toHaveLength(before);
+  await wait(20);
+  expect(clients).toHaveLength(before + 1);
+});
+
+test("a fast reply after a slow one restores the short tolerance for silence", async () => {
+  const { clients, reply, send, wait } = await openWithRequest();
+  await wait(3_000);
+  await reply(0, ["ready", 0]);
+  send(2);
+  // The timer fires here, and is set again while the slow round trip still counts.
+  await wait(400);
+  await reply(1, ["ready", 0]);
+  const before = clients.length;
+  send(3);
+  await wait(1_700);
+  expect(clients).toHaveLength(before + 1);
+});
+
+test("many pending requests share one silence timer", async () => {
+  const { clock, send } = await openWithRequest();
+  const timers = clock.pending;
+  for (let id = 2; id <= 20; id += 1) send(id);
+  expect(clock.pending).toBe(timers);
+});
+
 test("a connection that answers after a stall is kept, and the new ones are closed", async () => {
   const { accept, clients, events, reply, wait } = await openWithRequest();
   await wait(6_000);

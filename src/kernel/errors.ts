@@ -80,11 +80,13 @@ interface QuorumStatus {
   readonly slow?:
     | { readonly servers: number; readonly roundTripMs: number; readonly advisedTtlMs: number }
     | undefined;
+  /** The number of servers to which a connection is being opened. */
+  readonly connecting?: number | undefined;
 }
 
 function describeQuorum(
   servers: number,
-  { keptOut, keptOutMs, needed, reached, refusing, slow }: QuorumStatus,
+  { connecting = 0, keptOut, keptOutMs, needed, reached, refusing, slow }: QuorumStatus,
 ): string {
   const sentences = [`Not enough lease servers are available: ${reached} of ${servers} (${needed} needed).`];
   if (keptOut > 0) {
@@ -98,7 +100,8 @@ function describeQuorum(
       `${slow.servers} replied too slowly for leases.ttlMs, in up to ${slow.roundTripMs} ms. Use closer servers, or set ttlMs to at least ${slow.advisedTtlMs} on all nodes.`,
     );
   }
-  const silent = servers - reached - keptOut - (refusing?.servers ?? 0) - (slow?.servers ?? 0);
+  if (connecting > 0) sentences.push(`The node is still connecting to ${connecting}.`);
+  const silent = servers - reached - keptOut - connecting - (refusing?.servers ?? 0) - (slow?.servers ?? 0);
   if (silent > 0) sentences.push(`${silent} cannot be reached.`);
   return sentences.join(" ");
 }

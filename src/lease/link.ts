@@ -8,6 +8,8 @@ export type LinkDependencies = Pick<LeaseOpenOptions, "clientName" | "clock" | "
 
 /** The callbacks of `LeaseOpenOptions`, bound to one server. */
 export interface LinkHandlers {
+  onConnecting(): void;
+  onConnectFailed(): void;
   onConnected(): void;
   onDisconnected(): void;
   onReply(id: number, reply: LeaseReply): void;
@@ -16,6 +18,8 @@ export interface LinkHandlers {
 
 export function handlersOf(server: number, options: LeaseOpenOptions): LinkHandlers {
   return {
+    onConnecting: () => options.onConnecting?.(server),
+    onConnectFailed: () => options.onConnectFailed?.(server),
     onConnected: () => options.onConnected(server),
     onDisconnected: () => options.onDisconnected(server),
     onReply: (id, reply) => options.onReply(server, id, reply),

@@ -61,6 +61,13 @@ export interface LeaseOpenOptions {
   readonly clientName: string;
   readonly clock: Clock;
   readonly random: Random;
+  /**
+   * Reports an attempt to connect that is likely to succeed, so that requests wait for it. After a failure, report an attempt only
+   * once the server has answered. `onConnected` or `onConnectFailed` must follow. A store need not report attempts.
+   */
+  onConnecting?(server: number): void;
+  /** Called when an attempt to connect has failed. */
+  onConnectFailed?(server: number): void;
   /** Called when a connection to this server opens. Not called again until after `onDisconnected`. */
   onConnected(server: number): void;
   /** Called when the connection is lost. No more replies arrive for requests that were sent on it. */

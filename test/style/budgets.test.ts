@@ -17,7 +17,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/groups": 900,
   "src/http": 12_300,
   "src/kernel": 4_000,
-  "src/lease": 7_900,
+  "src/lease": 8_000,
   "src/machine": 2_000,
   "src/monitor": 3_900,
   "src/node": 9_200,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_400,
-  test: 94_800,
+  test: 94_900,
   tools: 19_500,
 };
 

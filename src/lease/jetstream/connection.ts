@@ -102,6 +102,12 @@ export class JetstreamConnection {
     return new JetstreamConnection(client, settings, handlers);
   }
 
+  /** True if nothing has come from the log for `silentMs`. */
+  get isSilent(): boolean {
+    const { clock, silentMs } = this.#settings;
+    return this.#lastMessageMs + silentMs <= clock.now().monotonicMs;
+  }
+
   async checkStream(): Promise<StreamCheck> {
     const { silentMs } = this.#settings;
     const plan = planFor(this.#settings.plan, this.#client.info?.cluster);

@@ -89,6 +89,7 @@ export class JetstreamLink {
     this.#replica = this.#makeReplica();
     this.#dialing = this.#dial();
     this.#checkTimeouts();
+    handlers.onConnecting();
   }
 
   send(id: number, request: LeaseRequest): void {
@@ -201,6 +202,7 @@ export class JetstreamLink {
       connection.fail(greeting.message);
       return;
     }
+    this.#handlers.onConnecting();
     for (const warning of greeting.warnings) this.#warnings.warn(warning);
     const { first_seq, last_seq } = greeting.info.state;
     session.catchUpTo = lastReadableSequence(greeting.info.state);
@@ -356,11 +358,17 @@ export class JetstreamLink {
     this.#servers.failed(session.address, session.connection !== undefined);
     void session.connection?.close();
     if (this.#isClosed) return;
+    const wasAnswering = session.isOpen && session.connection?.isSilent === false;
     this.#redial.schedule(() => {
       this.#dialing = this.#dial();
+      if (wasAnswering) this.#handlers.onConnecting();
     });
-    if (session.isOpen) this.#handlers.onDisconnected();
-    else this.#warnings.warn(`Cannot use the lease log, and will keep trying: ${reason}`);
+    if (session.isOpen) {
+      this.#handlers.onDisconnected();
+      return;
+    }
+    this.#warnings.warn(`Cannot use the lease log, and will keep trying: ${reason}`);
+    this.#handlers.onConnectFailed();
   }
 
   #onRefused(session: ConnectionState, id: number, refusal: JetstreamFailure): void {

@@ -2,12 +2,12 @@ import type { Vote } from "../requests.ts";
 import type { QuorumCore } from "./core.ts";
 import type { HeldNames } from "./held-names.ts";
 import type { HolderQueries } from "./holder-queries.ts";
-import { quorumExpectedAtMs, quorumOf } from "./quorum-status.ts";
+import { connectedAtMs, quorumExpectedAtMs, quorumOf } from "./quorum-status.ts";
 import type { ServerLink } from "./server-link.ts";
 import type { FailingServers, Refusal } from "./types.ts";
 import type { BallotWindow } from "./window.ts";
 
-/** How long a command waits for a majority to respond, in multiples of `requestMs`. A new node has to connect first. */
+/** How long a command waits for a majority to respond, in multiples of `requestMs`. */
 const QUORUM_WAIT_FACTOR = 2;
 /** After a guard period: an `open` in flight, one that finds the guard over, then `status`, `recover` and the `open` that succeeds. */
 const RECOVERY_ROUND_TRIPS = 6;
@@ -59,7 +59,7 @@ export abstract class Command {
     this.#cancelTimeout = core.after(timeoutMs, () => this.refuse(this.#timeoutRefusal()));
   }
 
-  /** Called when more servers may have become usable. */
+  /** Called when more servers may have become usable, or an attempt to connect has ended. */
   linksChanged(): void {
     if (this.#isStuck && !this.#hasEnded) this.attempt();
   }
@@ -112,7 +112,7 @@ export abstract class Command {
    * @param sinceMs when the shortage began
    */
   protected lacksQuorum(reached: number, sinceMs = this.port.core.now.monotonicMs): boolean {
-    const { core } = this.port;
+    const { core, links } = this.port;
     const { requestMs } = core;
     const nowMs = core.now.monotonicMs;
     this.#isStuck = reached < core.majority;
@@ -120,9 +120,14 @@ export abstract class Command {
     // Do not count time spent waiting for silent servers: they may be overloaded, or this node may have stalled.
     const askedMs = nowMs - sinceMs < requestMs ? sinceMs : nowMs;
     this.#quorumAskedMs ??= askedMs;
+    const waitMs = QUORUM_WAIT_FACTOR * requestMs;
+    // Later attempts do not count, or servers that drop each new connection would keep the command waiting.
+    const connectedMs = connectedAtMs(core, links, this.#quorumAskedMs + waitMs);
+    // `linksChanged` is called when the attempt ends.
+    if (connectedMs === Number.POSITIVE_INFINITY) return true;
     // Connecting to a distant server may have used up most of the wait, before any reply has shown how far away it is.
-    const fromMs = Math.max(this.#quorumAskedMs, ...this.port.links.map((link) => link.firstConnectedMs));
-    const leftMs = fromMs + QUORUM_WAIT_FACTOR * requestMs - nowMs;
+    const fromMs = Math.max(this.#quorumAskedMs, connectedMs, ...links.map((link) => link.firstConnectedMs));
+    const leftMs = fromMs + waitMs - nowMs;
     if (leftMs <= 0) {
       this.#waitForGuards(reached);
       return true;
@@ -160,7 +165,10 @@ export abstract class Command {
       return;
     }
     this.#cancelQuorumWait?.();
-    this.#cancelQuorumWait = core.after(leftMs, () => this.attempt());
+    this.#cancelQuorumWait = core.after(leftMs, () => {
+      this.#cancelQuorumWait = undefined;
+      this.attempt();
+    });
   }
 
   #countAnswering(sinceMs: number): number {

@@ -112,8 +112,10 @@ export class QuorumMachine {
 
   #handleInput(input: LeaseInput): void {
     switch (input.kind) {
+      case "connecting":
+      case "connectFailed":
       case "connected":
-        this.#links[input.server]?.connected();
+        this.#onConnectProgress(this.#links[input.server], input.kind);
         return;
       case "disconnected":
         this.#disconnected(this.#links[input.server]);
@@ -159,7 +161,7 @@ export class QuorumMachine {
       onRenewed: (link) => {
         this.#recovery.onRenewed(link);
         this.#held.onRenewed(link);
-        for (const command of this.#commands.values()) command.linksChanged();
+        this.#linksChanged();
       },
       onSessionLost: (link) => {
         this.#held.sessionLost(link);
@@ -168,6 +170,21 @@ export class QuorumMachine {
       onGuarded: (link, guarded) => this.#recovery.guarded(link, guarded),
       isNeeded: (link) => this.#held.dependsOn(link),
     });
+  }
+
+  #onConnectProgress(link: ServerLink | undefined, kind: "connecting" | "connectFailed" | "connected"): void {
+    if (link === undefined) return;
+    const attempt = link.connectAttempt;
+    const wasPending = attempt.isPending;
+    if (kind === "connected") link.connected();
+    else if (link.isConnected) return;
+    else if (kind === "connecting") attempt.begin(this.#core.now.monotonicMs);
+    else attempt.forget();
+    if (wasPending && !attempt.isPending) this.#linksChanged();
+  }
+
+  #linksChanged(): void {
+    for (const command of this.#commands.values()) command.linksChanged();
   }
 
   #disconnected(link: ServerLink | undefined): void {

@@ -13,7 +13,8 @@ export function quorumOf(core: QuorumCore, links: readonly ServerLink[], reached
   const unexplained = links.length - reached - ends.length - (refusing?.servers ?? 0);
   const slowServers = Math.min(links.length - quick.length, unexplained);
   const slow = slowServers > 0 ? core.latency.describeSlow(slowServers) : undefined;
-  return { reached, needed: core.majority, keptOut: ends.length, keptOutMs, refusing, slow };
+  const connecting = links.filter((link) => link.connectAttempt.isPending).length || undefined;
+  return { reached, needed: core.majority, keptOut: ends.length, keptOutMs, refusing, slow, connecting };
 }
 
 function refusingOf(links: readonly ServerLink[], maxServers: number): FailingServers | undefined {
@@ -25,6 +26,18 @@ function refusingOf(links: readonly ServerLink[], maxServers: number): FailingSe
 /** Returns when `missing` more servers are expected to have ended their guard period. Infinity if waiting will not be enough. */
 export function quorumExpectedAtMs(links: readonly ServerLink[], missing: number): number {
   return guardEndTimes(links)[missing - 1] ?? Number.POSITIVE_INFINITY;
+}
+
+/**
+ * Returns when the last of the connection attempts that began by `latestMs` succeeded, or Infinity if one is pending. Returns
+ * -Infinity if there are none, or if a majority would be missing even with them.
+ */
+export function connectedAtMs(core: QuorumCore, links: readonly ServerLink[], latestMs: number): number {
+  const possible = links.filter(
+    (link) => link.connectAttempt.isPending || (link.isConnected && link.failure === undefined),
+  );
+  if (possible.length < core.majority) return Number.NEGATIVE_INFINITY;
+  return Math.max(...possible.map((link) => link.connectAttempt.connectedMsIfBegunBy(latestMs)));
 }
 
 function guardEndTimes(links: readonly ServerLink[]): readonly number[] {

@@ -12,6 +12,7 @@ import {
   type ReleaseItem,
   type SessionId,
 } from "../requests.ts";
+import { ConnectAttempt } from "./connect-attempt.ts";
 import type { QuorumCore } from "./core.ts";
 
 /** Callbacks from one server's link to the rest of the machine. */
@@ -61,6 +62,7 @@ export class ServerLink {
   readonly bit: number;
   /** When this node first connected to the server, on the monotonic clock. */
   firstConnectedMs = Number.NEGATIVE_INFINITY;
+  readonly connectAttempt = new ConnectAttempt();
   readonly #core: QuorumCore;
   readonly #hooks: LinkHooks;
   readonly #inFlight = new Map<number, InFlight>();
@@ -119,6 +121,10 @@ export class ServerLink {
     return this.isReachable && !this.#isGuarded && !this.#hasReleaseBacklog && this.leftMs > 0;
   }
 
+  get isConnected(): boolean {
+    return this.#isConnected;
+  }
+
   /** True if the server can take requests that need no session. */
   get isReachable(): boolean {
     return this.#isConnected && this.#isResponsive;
@@ -157,12 +163,14 @@ export class ServerLink {
   connected(): void {
     this.#isConnected = true;
     this.#connection += 1;
+    this.connectAttempt.succeed(this.#core.now.monotonicMs);
     if (this.#connection === 1) this.firstConnectedMs = this.#core.now.monotonicMs;
     this.#openOrRenew();
   }
 
   disconnected(): void {
     this.#isConnected = false;
+    this.connectAttempt.forget();
     this.#core.latency.forget(this.index);
     const lost = [...this.#inFlight.values()];
     this.#inFlight.clear();

@@ -2,6 +2,9 @@ import type { LeaseReply, LeaseRequest, Vote } from "../requests.ts";
 
 /** An input to the quorum machine. `command` is a unique number chosen by the caller. */
 export type LeaseInput =
+  /** A connection to this server is being opened. */
+  | { readonly kind: "connecting"; readonly server: number }
+  | { readonly kind: "connectFailed"; readonly server: number }
   /** A connection to this server has opened. */
   | { readonly kind: "connected"; readonly server: number }
   | { readonly kind: "disconnected"; readonly server: number }
@@ -89,6 +92,8 @@ export interface Quorum {
   /** How many of the other servers reply with errors, and one of their messages. */
   readonly refusing?: FailingServers | undefined;
   readonly slow?: SlowServers | undefined;
+  /** Number of servers to which a connection is being opened, if any. */
+  readonly connecting?: number | undefined;
 }
 
 /** Why an `acquire` or a `lookup` failed. */

@@ -35,11 +35,15 @@ return type(info) == 'string' and string.find(info, 'run_id:', 1, true) and 1 or
 /** The version that introduced `SET … KEEPTTL`. */
 const OLDEST_VERSION = [6, 0] as const;
 
-/** Logs in, checks that the server is safe for leases, and loads the lease script. */
+/**
+ * Logs in, checks that the server is safe for leases, and loads the lease script.
+ * @param onChecked called when the server has passed the checks, one round trip before the end
+ */
 export async function handshake(
   connection: RedisConnection,
   address: RedisAddress,
   clientName: string,
+  onChecked: () => void,
 ): Promise<ServerCheck> {
   // The commands are pipelined. The server replies in order.
   const loggingIn = logIn(connection, address);
@@ -52,6 +56,7 @@ export async function handshake(
   if (login.userError !== undefined) return { kind: "refused", message: login.userError };
   if (checked.kind === "refused") return checked;
   if (login.databaseError !== undefined) return { kind: "refused", message: login.databaseError };
+  if (infoProbe.answer === 1) onChecked();
   // Load the script only after login: Redis disconnects a client that sends over 16 KiB before logging in, hiding the real error.
   const loaded = await toResult(connection.command("SCRIPT", "LOAD", SCRIPT));
   const scriptError = loaded.error ?? infoProbe.error;

@@ -78,6 +78,7 @@ export class RedisLink {
     this.#redial = new ReconnectBackoff(needs, REDIAL_MS, settings.ttlMs);
     this.#handlers = handlers;
     this.#dial();
+    handlers.onConnecting();
   }
 
   send(id: number, request: LeaseRequest): void {
@@ -145,7 +146,14 @@ export class RedisLink {
   }
 
   async #handshake(connection: RedisConnection): Promise<void> {
-    const greeting = await handshake(connection, this.#settings.address, this.#dependencies.clientName);
+    const greeting = await handshake(
+      connection,
+      this.#settings.address,
+      this.#dependencies.clientName,
+      () => {
+        if (this.#open === undefined && this.#candidates.has(connection)) this.#handlers.onConnecting();
+      },
+    );
     if (!this.#candidates.has(connection)) return;
     if (greeting.kind === "ready") {
       const same = this.#handlers.sameAs(greeting.process);
@@ -162,6 +170,7 @@ export class RedisLink {
       this.#warn(greeting.message);
     }
     void connection.close();
+    this.#handlers.onConnectFailed();
   }
 
   #scheduleCheck(connection: RedisConnection): void {
@@ -186,15 +195,24 @@ export class RedisLink {
     this.#connections.delete(connection);
     const wasOpen = this.#open?.connection === connection;
     if (!wasOpen && !this.#candidates.delete(connection)) return;
+    // With candidates, the server had gone silent. It is then unlikely to answer the next attempt.
+    const wasAnswering = wasOpen && this.#candidates.size === 0;
     if (wasOpen) {
       this.#dropOpen();
       this.#stopDialing();
     }
     // Several connections may end in a row. One attempt follows them.
     this.#redial.stop();
-    this.#redial.schedule(() => this.#dial());
-    if (wasOpen) this.#handlers.onDisconnected();
-    else if (this.#lastWarning === "") this.#warn(`Cannot connect, and will keep trying: ${reason}`);
+    this.#redial.schedule(() => {
+      this.#dial();
+      if (wasAnswering) this.#handlers.onConnecting();
+    });
+    if (wasOpen) {
+      this.#handlers.onDisconnected();
+      return;
+    }
+    if (this.#lastWarning === "") this.#warn(`Cannot connect, and will keep trying: ${reason}`);
+    this.#handlers.onConnectFailed();
   }
 
   #execute(open: OpenConnection, sent: SentRequest, command: string, script: string): void {

@@ -80,6 +80,8 @@ export class LeaseDriver {
       clientName: self,
       clock,
       random,
+      onConnecting: (server) => this.feed({ kind: "connecting", server }),
+      onConnectFailed: (server) => this.feed({ kind: "connectFailed", server }),
       onConnected: (server) => this.feed({ kind: "connected", server }),
       onDisconnected: (server) => this.feed({ kind: "disconnected", server }),
       onReply: (server, id, reply) => this.feed({ kind: "reply", server, id, reply }),

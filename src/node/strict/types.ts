@@ -78,7 +78,8 @@ export interface StrictNames {
    *
    * @throws NameTakenError if the name is held and `wait` is not set
    * @throws NoQuorumError if a majority of the lease servers is unreachable for a third of `ttlMs` (with `wait`: `timeoutMs`).
-   *   It waits for servers in their guard period, if that period is known to end within `timeoutMs`.
+   *   It waits for connections that are being opened, and for servers in their guard period, if that period is known to end
+   *   within `timeoutMs`.
    * @throws IndeterminateError if the votes do not show within `timeoutMs` whether the name is held
    * @throws TimeoutError if the request is still queued after `timeoutMs`
    * @throws NotLocalError for a process of another node, NoSuchProcessError if the process has exited or exits while waiting

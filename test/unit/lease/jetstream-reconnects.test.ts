@@ -83,3 +83,24 @@ test("closing during a login, a refusal or a reconnect leaves no timer and no co
   await Promise.all([loggingIn, refused, dropped].map(({ links }) => links.close()));
   expect([stream.clock.pending, loggingIn.client.isClosed(), loggingIn.calls]).toEqual([0, true, []]);
 });
+
+test("the first attempt is reported at once", async () => {
+  await using stream = new ScriptedStream();
+  const node = new StreamNode(stream, "a");
+  expect(node.attempts).toEqual(["connecting"]);
+  await node.links.close();
+});
+
+test.each([
+  ["reset", ["connecting", "failed", "connecting"]],
+  ["silent", ["failed", "connecting"]],
+])("after a %s connection, a failed attempt and a good one report %j", async (kind, expected) => {
+  await using stream = new ScriptedStream();
+  const node = await stream.connect("a");
+  node.attempts.length = 0;
+  vi.mocked(JetstreamConnection.open).mockRejectedValueOnce(new Error("refused"));
+  if (kind === "reset") await node.client.close();
+  else node.client.isStalled = true;
+  await stream.run(SILENCE_MS + 5 * REDIAL_MS.first);
+  expect(node.attempts).toEqual(expected);
+});

@@ -1,4 +1,5 @@
 import { expect, test, vi } from "vitest";
+import { ConnectAttempt } from "../../../src/lease/quorum/connect-attempt.ts";
 import type { QuorumCore } from "../../../src/lease/quorum/core.ts";
 import type { HeldNames } from "../../../src/lease/quorum/held-names.ts";
 import { HolderQueries } from "../../../src/lease/quorum/holder-queries.ts";
@@ -14,7 +15,7 @@ const links = [
   { failure: "full" },
   { failure: "old" },
   {},
-] as unknown as ServerLink[];
+].map((link) => ({ ...link, connectAttempt: new ConnectAttempt() })) as unknown as ServerLink[];
 
 test("the status counts each server once, and says how long the last guard lasts", () => {
   const refusing = { servers: 2, reason: "full" };

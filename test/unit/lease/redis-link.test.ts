@@ -10,11 +10,14 @@ function open(count = 3, url = "redis://127.0.0.1:700N") {
   const clients = scriptRedis();
   const clock = new VirtualClock();
   const [events, warnings]: [string[], string[]] = [[], []];
+  const attempts: string[] = [];
   const urls = Array.from({ length: count }, (_, index) => url.replace("N", String(index)));
   const links = new RedisLeaseStore(checkRedisLeases(urls, {})).open({
     clientName: "a",
     clock,
     random: new SeededRandom("a"),
+    onConnecting: () => attempts.push("connecting"),
+    onConnectFailed: () => attempts.push("failed"),
     onConnected: (server) => events.push(`up ${server}`),
     onDisconnected: (server) => events.push(`down ${server}`),
     onReply: (_server, id, reply) =>
@@ -39,7 +42,7 @@ function open(count = 3, url = "redis://127.0.0.1:700N") {
     clock.advanceBy(ms);
     await settle();
   };
-  return { accept, client, clients, clock, events, links, reply, send, wait, warnings };
+  return { accept, attempts, client, clients, clock, events, links, reply, send, wait, warnings };
 }
 
 const SAVES = { save: ["save", "60 1"], "stop-writes-on-bgsave-error": ["", "yes"] };
@@ -316,4 +319,29 @@ test("closing also ends a replacement that is still connecting", async () => {
   await wait(1_700);
   await links.close();
   expect([clock.pending, clients.map(({ isClosed }) => isClosed)]).toEqual([0, [true, true]]);
+});
+
+test("after a failure, an attempt is reported only once the server has passed the checks", async () => {
+  const { accept, attempts, client, wait } = open(1);
+  client().disconnect();
+  await wait(100);
+  await accept(1, { INFO: new Error("LOADING") });
+  await wait(200);
+  expect(attempts.splice(0)).toEqual(["connecting", "failed", "failed", "failed"]);
+  await accept(2);
+  expect(attempts).toEqual(["connecting"]);
+});
+
+test.each([
+  ["reset", 0, ["connecting"]],
+  ["silent", 2_000, []],
+])("the attempt after a %s connection (%d ms) reports %j", async (_kind, silentMs, expected) => {
+  const { accept, attempts, client, send, wait } = open(1);
+  await accept();
+  expect(attempts.splice(0)).toContain("connecting");
+  send(1);
+  await wait(silentMs);
+  client().disconnect();
+  await wait(100);
+  expect(attempts).toEqual(expected);
 });

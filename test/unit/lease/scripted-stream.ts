@@ -216,6 +216,7 @@ export class StreamNode {
   readonly replies = new Map<number, LeaseReply>();
   readonly warnings: string[] = [];
   readonly calls: ("connected" | "disconnected")[] = [];
+  readonly attempts: ("connecting" | "failed")[] = [];
   readonly session;
   readonly #stream: ScriptedStream;
   readonly #name: string;
@@ -229,6 +230,8 @@ export class StreamNode {
       clientName: name,
       clock: stream.clock,
       random: new SeededRandom(name),
+      onConnecting: () => this.attempts.push("connecting"),
+      onConnectFailed: () => this.attempts.push("failed"),
       onConnected: () => this.calls.push("connected"),
       onDisconnected: () => this.calls.push("disconnected"),
       onReply: (_server, id, reply) => this.replies.set(id, reply),

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { NoQuorumError } from "../../../../src/kernel/errors.ts";
+import type { LeaseOpenOptions } from "../../../../src/lease/port.ts";
 import { setUp, TTL_MS } from "./stage.ts";
 
 test("strict names on servers that all nodes have left alone come in the end, with the defaults", async () => {
@@ -30,6 +31,25 @@ test("strict names on servers that all nodes have left alone come in the end, wi
   );
   await shells.until(Promise.all(asked));
   expect(shells.clock.now().monotonicMs - beganMs).toBeLessThan(1.1 * TTL_MS);
+});
+
+test.each([
+  ["onConnected", undefined],
+  ["onConnectFailed", "(2 needed). The node is still connecting to 1. 2 cannot be reached."],
+] as const)("a registration waits until slow connections report %s", async (outcome, message) => {
+  const { failure, shells, start, store } = setUp("slow connections");
+  const open = (options: LeaseOpenOptions) => {
+    for (const server of store.servers.keys()) {
+      options.onConnecting?.(server);
+      shells.clock.after(0.6 * TTL_MS, () => options[outcome]?.(server));
+    }
+    return store.open({ ...options, onConnected: () => undefined });
+  };
+  const { kind, servers, settings } = store;
+  const node = await start("a", { leases: { kind, servers, settings, open } });
+  const registered = node.strictNames.register("x", node.spawn(), { timeoutMs: 3 * TTL_MS });
+  if (message === undefined) expect((await shells.until(registered)).isHeld()).toBe(true);
+  else expect(String(await failure(registered))).toContain(message);
 });
 
 test("whoever stands in line with the defaults does so for three ttl", async () => {

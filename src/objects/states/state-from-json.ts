@@ -342,6 +342,8 @@ class StateEncoder {
     if (position === undefined) {
       if (areKnown) throw this.#invalid(tag, from);
       this.hasEarlyReference = true;
+      // A placeholder keeps the node well-formed. The next pass writes the reference.
+      this.#refer(0);
       return;
     }
     this.#sharedNodes ??= new Uint32Array((reader.bytes.length >> 3) + 1);

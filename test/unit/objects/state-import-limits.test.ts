@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { MAX_HOLES } from "../../../src/kernel/value-walk.ts";
 import { encodeState, unpackState } from "../../../src/objects/host/activation/record.ts";
 import type { ImportTarget } from "../../../src/objects/states/line.ts";
@@ -36,6 +36,15 @@ test.each<[string, unknown]>([
   ['[{"$ref":0},{"$shared":[0,{"$date":"1970-01-01T00:00:00Z"}]},1]', [shared, shared, 1]],
 ])("%s is imported as a save would store it", async (json, value) => {
   expect(await importState(json)).toBe(hexOf(encodeState(value).bytes));
+});
+
+test("a $ref in front of its $shared is imported whatever unused memory holds", async () => {
+  const spy = vi.spyOn(Buffer, "allocUnsafe").mockImplementation((size) => Buffer.alloc(size, 0xd8));
+  onTestFinished(() => spy.mockRestore());
+  const point = { x: 1 };
+  expect(await importState('{"a":{"$ref":0},"b":{"$shared":[0,{"x":1}]}}')).toBe(
+    hexOf(encodeState({ a: point, b: point }).bytes),
+  );
 });
 
 test.each([

@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_400,
-  test: 95_100,
+  test: 95_200,
   tools: 19_500,
 };
 

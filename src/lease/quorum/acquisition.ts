@@ -89,12 +89,12 @@ export class Acquisition extends Command {
       item: { name, claim, proposal: core.proposeToken(), value, ticket },
       askOneFirst: oneFirst,
       links: oneFirst ? serverOrderFor(name, links) : links,
+      onRound: () => this.wakeAfter(core.requestMs, () => this.#onLost(ballot)),
       onWon: (won) => this.#onWon(ballot, won),
       onLost: () => this.#onLost(ballot),
       onLate: (link, session) => this.port.held.onLateReply({ name, claim }, link, session),
     });
     this.#ballot = ballot;
-    this.wakeAfter(core.requestMs, () => this.#onLost(ballot));
     ballot.begin();
   }
 

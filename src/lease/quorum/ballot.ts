@@ -26,6 +26,8 @@ interface BallotOptions {
    * asks for more, so contenders do not split the votes.
    */
   readonly askOneFirst: boolean;
+  /** Called before each round of requests. A ballot has up to three: the first server, the others, and the confirmation. */
+  onRound(): void;
   onWon(won: BallotWin): void;
   /** Called when the ballot can no longer be won. Not called after `giveUp`. */
   onLost(): void;
@@ -86,6 +88,7 @@ export class Ballot {
   }
 
   #askNext(count: number): void {
+    this.#options.onRound();
     const links = this.#unaskedLinks.slice(0, count);
     this.#unaskedLinks = this.#unaskedLinks.slice(count);
     const voteRequest = links.map(
@@ -123,6 +126,7 @@ export class Ballot {
 
   #confirm(granted: readonly VoteRequest[]): void {
     this.#state = "confirming";
+    this.#options.onRound();
     const { claim, name, value } = this.#options.item;
     const stored: VoteRequest[] = [];
     let open = granted.length;

@@ -48,6 +48,7 @@ export abstract class Command {
   /** When the command began to wait for a majority to respond. */
   #quorumAskedMs: number | undefined;
   #cancelQuorumWait: (() => void) | undefined;
+  #isWaitingForGuards = false;
 
   constructor(port: CommandPort, id: number, name: string, timeoutMs: number) {
     this.port = port;
@@ -116,6 +117,8 @@ export abstract class Command {
     const { requestMs } = core;
     const nowMs = core.now.monotonicMs;
     this.#isStuck = reached < core.majority;
+    // A guard period has used up the wait. Without a new one, the first slow reply would fail the command.
+    if (!this.#isStuck && this.#isWaitingForGuards) this.#endQuorumWait();
     if (!this.#isStuck || this.waitsForQuorum) return this.#isStuck;
     // Do not count time spent waiting for silent servers: they may be overloaded, or this node may have stalled.
     const askedMs = nowMs - sinceMs < requestMs ? sinceMs : nowMs;
@@ -147,10 +150,15 @@ export abstract class Command {
    */
   protected lacksQuorumOfReplies(sinceMs: number): boolean {
     if (this.lacksQuorum(this.#countAnswering(sinceMs), sinceMs)) return true;
+    this.#endQuorumWait();
+    return false;
+  }
+
+  #endQuorumWait(): void {
     this.#quorumAskedMs = undefined;
+    this.#isWaitingForGuards = false;
     this.#cancelQuorumWait?.();
     this.#cancelQuorumWait = undefined;
-    return false;
   }
 
   /** Waits for guard periods (of restarted servers, for example) if enough of them end before the timeout. Otherwise refuses. */
@@ -164,6 +172,7 @@ export abstract class Command {
       this.refuse({ kind: "noQuorum", ...quorumOf(core, links, reached) });
       return;
     }
+    this.#isWaitingForGuards = true;
     this.#cancelQuorumWait?.();
     this.#cancelQuorumWait = core.after(leftMs, () => {
       this.#cancelQuorumWait = undefined;

@@ -1,5 +1,6 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
+import { evictOldest } from "../kernel/evict-oldest.ts";
 import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import type { ObjectCounts } from "./counts.ts";
 import { type LruEntry, LruList } from "./lru-list.ts";
@@ -24,17 +25,15 @@ const FIXED_SHARE = {
   loads: 1 / 4,
   /** Limit for what is evicted in advance for waiting starts, so that the objects in frequent use stay. */
   demand: 1 / 2,
-  /** How much a full node may grow for any start, while an `onStop` is stuck in a call. */
-  loan: 1 / 24,
-  /** The same for two kinds of starts that an `onStop` is more likely to need. A backlog of others cannot use these up. */
-  otherTypeLoan: 1 / 12,
+  /** How much a stalled node may grow for a start. The likelier it is to end the stall, the more, so others cannot use that up. */
+  behindOwnTypeLoan: 1 / 24,
+  loan: 1 / 12,
   nestedLoan: 1 / 8,
-  /** The same for a start that is not nested, while busy objects fill the node. */
-  stallLoan: 1 / 12,
 } as const;
 
 /** In a stall, this many starts of each type may borrow whatever their size, which serves calls that are two levels deep. */
 const MIN_STALL_LOANS = 2;
+const MAX_REMEMBERED_BORROWERS = 64;
 /** The part of the memory freed in a stall that is lent again. Less than all, so that the node returns to its limit. */
 const RELENT_SHARE = 3 / 4;
 
@@ -42,8 +41,8 @@ const RELENT_SHARE = 3 / 4;
 const EVICTIONS_PER_PASS = 128;
 /** While objects have to be evicted or starts are waiting, a pass comes at least this often. */
 const RETRY_MS = 50;
-/** After this long, a wait may be one for a start that has no room. */
-export const STUCK_MS = 250;
+/** If no waiting start has been woken for this long, the node has stalled. */
+const STALL_MS = 250;
 
 /** An object with a store. */
 export interface Evictable extends LruEntry<Evictable> {
@@ -56,15 +55,17 @@ export interface Evictable extends LruEntry<Evictable> {
 /** The start of an object with a store. */
 export interface ObjectStart {
   readonly type: string;
+  /** Tells the object from others of the node. */
+  name(): string;
   isAwaited(): boolean;
   /** When the latest request for the object arrived, on the monotonic clock. */
   requestedAtMs(): number;
   /** The memory that the object will probably take. */
   expectedBytes(): number;
-  /** True if an `onStop` waits for the start. It may then use the memory of stopping objects, which they hold until that returns. */
+  /** True if an `onStop` waits for the start. */
   isForOnStop(): boolean;
-  /** True if the start has waited for long, and only objects of other types are stopping. */
-  isBehindOtherTypes(): boolean;
+  /** True if objects of the same type are stopping slowly. */
+  isBehindOwnType(): boolean;
   /** True if another object waits for the start. */
   isNested(): boolean;
   /** True if a caller is about to be refused. */
@@ -76,10 +77,14 @@ interface WaitingStart {
   readonly resolve: (hasRoom: boolean) => void;
 }
 
-/** Busy objects have filled the node, and may be waiting for starts that have no room. */
+/** Busy or stopping objects have filled the node, and may be waiting for starts that have no room. */
 interface Stall {
-  /** The used and reserved bytes after the last round of loans, or 0 if the node has had room since. */
+  /** The used and reserved bytes after the last round of loans, plus freed ones that it did not use. 0 if the node has had room since. */
   takenBytes: number;
+  /** The latest objects that borrowed. One that many others call is evicted between their calls, and borrows again at once. */
+  readonly borrowers: Set<string>;
+  /** Objects that have started in the stall and stop quickly. They return their memory without waiting for slow stops to make room. */
+  readonly started: Set<Evictable>;
 }
 
 /** Counts the memory of all objects of a node against `limits.objectBytes`, and makes room by evicting idle ones. */
@@ -93,11 +98,11 @@ export class ObjectMemory {
   stoppingBytes = 0;
   /** Expected memory of the starts whose load has been sent, and whose object is not counted yet. It is not part of the used bytes. */
   #reservedBytes = 0;
+  /** The part of that for starts that wait for an async `state()` or `upgrade()`. */
+  reservedForHooksBytes = 0;
   readonly #recent = new LruList<Evictable>();
   /** Objects that were due for eviction, but have names or groups. They go last. */
   readonly #spared = new LruList<Evictable>();
-  /** Stopping objects whose `onStop` waits for a call, and since when. Oldest first. */
-  readonly #waitingStops = new Map<Evictable, number>();
   /** The used and reserved bytes at the first loan since the node was last within its limit. A burst may have taken it far beyond that. */
   #loanBaseBytes: number | undefined;
   /** Expected memory of the starts that still waited for stops at the last retry. Slow stops must overlap to keep up with them. */
@@ -174,14 +179,9 @@ export class ObjectMemory {
   /** @param promisedBytes for starts that have just been woken, and have not reserved their memory yet */
   hasRoomFor(start: ObjectStart, promisedBytes = 0): boolean {
     if (!this.#exceeds(-promisedBytes, 1) || this.#stallBorrowers.has(start)) return true;
-    if (this.#exceeds(this.stoppingBytes - promisedBytes, 1)) return false;
-    return start.isForOnStop() || this.#grantsLoan(start, promisedBytes);
-  }
-
-  /** Records whether the `onStop` of an object waits for a call. */
-  markWaiting(entry: Evictable, isWaiting: boolean): void {
-    if (isWaiting) this.#waitingStops.set(entry, monotonicNow(this.#clock));
-    else this.#waitingStops.delete(entry);
+    if (this.stoppingBytes === 0 || !start.isForOnStop()) return false;
+    // A stopping object keeps its memory until its call returns. With any smaller loan, slow calls would time out in line for it.
+    return !this.#exceeds(Math.min(this.stoppingBytes, this.#budget.bytes) - promisedBytes, 1);
   }
 
   /** Resolves to true when there is room for the start, and to false once it is no longer awaited. */
@@ -200,6 +200,11 @@ export class ObjectMemory {
     this.#paused.delete(resume);
   }
 
+  /** Records a new object whose type is not known to stop slowly. */
+  markStarted(entry: Evictable): void {
+    this.#stall?.started.add(entry);
+  }
+
   markUsed(entry: Evictable): void {
     this.#recent.push(entry);
   }
@@ -207,7 +212,10 @@ export class ObjectMemory {
   readGauges(gauges: Gauges): void {
     const { stoppingBytes, storelessBytes, unsavedBytes, used } = this;
     gauges.releases({ objectBytes: used, stoppingBytes, storelessBytes, unsavedBytes });
-    gauges.releases({ reservedBytes: this.#reservedBytes, waitingStops: this.#waitingStops.size });
+    gauges.releases({
+      reservedBytes: this.#reservedBytes,
+      reservedForHooksBytes: this.reservedForHooksBytes,
+    });
     for (const list of [this.#recent, this.#spared]) {
       gauges.counts({ evictableBytes: list.bytes });
       for (let entry = list.oldest; entry !== undefined; entry = entry.newer)
@@ -225,27 +233,6 @@ export class ObjectMemory {
     const allowed = budget.allowedAt(Math.max(takenBytes, usedBytes));
     // Handed-over states may exceed their share, but must not crowd out objects with a store.
     return usedBytes - Math.max(0, this.storelessBytes - allowed * SHARE.storelessStart) > allowed * share;
-  }
-
-  /**
-   * Nothing identifies the starts that an `onStop` needs indirectly: its call may be queued behind work that began earlier, or a
-   * timer may call for it. So starts that it could be waiting for share a small loan. Each stop that this ends frees more.
-   */
-  #grantsLoan(start: ObjectStart, promisedBytes: number): boolean {
-    const [sinceMs] = this.#waitingStops.values();
-    const isStuck = sinceMs !== undefined && monotonicNow(this.#clock) - sinceMs >= STUCK_MS;
-    let loan: keyof typeof FIXED_SHARE;
-    if (isStuck && start.isNested()) loan = "nestedLoan";
-    else if (start.isBehindOtherTypes()) loan = "otherTypeLoan";
-    else if (isStuck) loan = "loan";
-    else return false;
-    return this.#fitsLoan(loan, promisedBytes);
-  }
-
-  #fitsLoan(loan: keyof typeof FIXED_SHARE, promisedBytes: number): boolean {
-    const takenBytes = this.used + this.#reservedBytes + promisedBytes;
-    this.#loanBaseBytes ??= takenBytes;
-    return takenBytes - this.#loanBaseBytes < this.share(loan);
   }
 
   get #mustEvict(): boolean {
@@ -276,14 +263,14 @@ export class ObjectMemory {
   #pass(isRetry = false): void {
     this.#evict(this.#recent, () => this.#mustEvict);
     this.#evict(this.#spared, () => this.#mustEvictSpared);
+    if (isRetry) this.#evictStartedInStall();
     // An object that pauses again is appended to the set, but `pausesCalls` then ends the loop.
     for (const resume of this.#paused) {
       if (this.pausesCalls) break;
       this.#paused.delete(resume);
       resume();
     }
-    const promisedBytes = this.#wakeFitting();
-    if (isRetry) this.#lendInStall(this.#wakeBorrowers(promisedBytes));
+    this.#lend(this.#wakeFitting(), isRetry);
     if (this.#waitingStarts.length === 0) this.#stall = undefined;
     if (this.#mustEvict || this.#waitingStarts.length > 0 || this.#hasGrown) this.#retryLater();
   }
@@ -316,54 +303,62 @@ export class ObjectMemory {
     return promisedBytes;
   }
 
-  /** Goes from the newest start to the oldest, because the one that running work needs is usually newer than a backlog of callers. */
-  #wakeBorrowers(alreadyPromisedBytes: number): number {
-    let promisedBytes = alreadyPromisedBytes;
-    const remaining: WaitingStart[] = [];
-    for (const waiting of this.#waitingStarts.reverse()) {
-      if (this.hasRoomFor(waiting.start, promisedBytes)) {
-        promisedBytes += waiting.start.expectedBytes();
-        waiting.resolve(true);
-      } else remaining.push(waiting);
-    }
-    this.#waitingStarts = remaining.reverse();
-    return promisedBytes;
-  }
-
   /**
-   * Busy objects cannot be evicted, and their hooks and calls may be waiting for starts. Only `self.object()` shows that, so the
-   * likeliest start borrows, one at a time: a further one that it needs is then the newest, and gets the next loan.
+   * The objects that fill the node may be waiting for starts, in a call or in any hook. Through a timer or `node.object()`, nothing
+   * shows that. So in a stall the likeliest start borrows, one at a time: a further one that it needs is then the newest.
    */
-  #lendInStall(alreadyPromisedBytes: number): void {
+  #lend(alreadyPromisedBytes: number, isRetry: boolean): void {
+    if (this.#waitingStarts.length === 0) return;
     const nowMs = monotonicNow(this.#clock);
-    const isStuck = nowMs - this.#progressAtMs >= STUCK_MS;
-    if (this.#waitingStarts.length === 0 || (this.#stall === undefined && !isStuck)) return;
-    // Stops and saves will make room, or loads may bring objects that can be evicted.
-    if (!this.#exceeds(this.stoppingBytes + this.unsavedBytes + this.#reservedBytes, 1)) return;
-    this.#stall ??= { takenBytes: 0 };
-    const loans = this.#stallLoans;
+    const isStuck = isRetry && nowMs - this.#progressAtMs >= STALL_MS;
+    // Saves will make room, and loads may bring objects that can be evicted.
+    const isBlocked = this.#exceeds(this.unsavedBytes + this.#reservedBytes - this.reservedForHooksBytes, 1);
+    if (isStuck && isBlocked) this.#stall ??= { takenBytes: 0, borrowers: new Set(), started: new Set() };
+    const stall = isBlocked ? this.#stall : undefined;
     const takenBytes = this.used + this.#reservedBytes;
-    const relentBytes = (this.#stall.takenBytes - takenBytes) * RELENT_SHARE;
+    const relentBytes = ((stall?.takenBytes ?? 0) - takenBytes) * RELENT_SHARE;
     let promisedBytes = alreadyPromisedBytes;
+    // Thousands of starts may be waiting, so only a retry looks at all of them.
+    const candidates = this.#waitingStarts.splice(isRetry ? 0 : -1);
+    if (stall !== undefined) candidates.sort(byLikelihood);
+    const next =
+      stall &&
+      candidates.findLast(({ start }) => {
+        const isNew = isRetry
+          ? start.requestedAtMs() >= this.#progressAtMs
+          : stall.borrowers.has(start.name());
+        return (isStuck || isNew) && this.#mayBorrow(start, promisedBytes);
+      });
+    if (stall !== undefined && next !== undefined) {
+      this.#stallLoans.set(next.start.type, (this.#stallLoans.get(next.start.type) ?? 0) + 1);
+      evictOldest(stall.borrowers.add(next.start.name()), MAX_REMEMBERED_BORROWERS);
+    }
     const remaining: WaitingStart[] = [];
-    const candidates = this.#waitingStarts.sort(byLikelihood).reverse();
-    const next = candidates.find(({ start }) => {
-      if (!isStuck && start.requestedAtMs() < this.#progressAtMs) return false;
-      const fits = this.#fitsLoan(start.isNested() ? "nestedLoan" : "stallLoan", promisedBytes);
-      return fits || (loans.get(start.type) ?? 0) < MIN_STALL_LOANS;
-    });
-    if (next !== undefined) loans.set(next.start.type, (loans.get(next.start.type) ?? 0) + 1);
-    for (const waiting of candidates) {
+    for (const waiting of candidates.reverse()) {
       const { start } = waiting;
-      if (waiting === next || promisedBytes + start.expectedBytes() <= relentBytes) {
-        promisedBytes += start.expectedBytes();
+      if (waiting === next || (isRetry && promisedBytes + start.expectedBytes() <= relentBytes)) {
         this.#progressAtMs = nowMs;
         this.#stallBorrowers.add(start);
+      }
+      if (this.hasRoomFor(start, promisedBytes)) {
+        promisedBytes += start.expectedBytes();
         waiting.resolve(true);
       } else remaining.push(waiting);
     }
-    this.#waitingStarts = remaining.reverse();
-    this.#stall.takenBytes = takenBytes + promisedBytes;
+    for (const waiting of remaining.reverse()) this.#waitingStarts.push(waiting);
+    if (stall === undefined || !isRetry) return;
+    // What is too little for one more object counts in the next round. Otherwise rounds of one object would never grow.
+    stall.takenBytes = takenBytes + promisedBytes + Math.max(0, relentBytes - promisedBytes) / RELENT_SHARE;
+  }
+
+  #mayBorrow(start: ObjectStart, promisedBytes: number): boolean {
+    const takenBytes = this.used + this.#reservedBytes + promisedBytes;
+    this.#loanBaseBytes ??= takenBytes;
+    const lentBytes = takenBytes - this.#loanBaseBytes;
+    const isNested = start.isNested();
+    if (!isNested && start.isBehindOwnType()) return lentBytes < this.share("behindOwnTypeLoan");
+    const loans = this.#stallLoans.get(start.type) ?? 0;
+    return loans < MIN_STALL_LOANS || lentBytes < this.share(isNested ? "nestedLoan" : "loan");
   }
 
   /** True if evictable objects exceed a default's share. Other code may then make memory short while no object changes. */
@@ -393,6 +388,15 @@ export class ObjectMemory {
     }
   }
 
+  #evictStartedInStall(): void {
+    const started = this.#stall?.started;
+    if (started === undefined) return;
+    for (const entry of started) {
+      if (entry.list === undefined) started.delete(entry);
+      else if (!entry.hasEntries && this.#exceeds(0, 1) && entry.evict()) this.#counts.evictions += 1;
+    }
+  }
+
   #retry(): void {
     this.#cancelRetry = undefined;
     // Only here, and not in every pass, because thousands of starts may be waiting.
@@ -410,5 +414,6 @@ export class ObjectMemory {
 /** Sorts the starts that a busy object most likely waits for to the end. */
 function byLikelihood({ start: first }: WaitingStart, { start: second }: WaitingStart): number {
   const nesting = Number(first.isNested()) - Number(second.isNested());
-  return nesting || first.requestedAtMs() - second.requestedAtMs();
+  const kinship = Number(second.isBehindOwnType()) - Number(first.isBehindOwnType());
+  return nesting || kinship || first.requestedAtMs() - second.requestedAtMs();
 }

@@ -21,7 +21,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/machine": 2_000,
   "src/monitor": 3_900,
   "src/node": 9_200,
-  "src/objects": 18_600,
+  "src/objects": 18_700,
   "src/otel": 300,
   "src/pubsub": 600,
   "src/replication": 1_400,
@@ -31,7 +31,7 @@ const BUDGETS: Readonly<Record<string, number>> = {
   "src/testing": 2_700,
   "src/web": 100,
   "src/wire": 3_400,
-  test: 95_200,
+  test: 95_300,
   tools: 19_500,
 };
 

@@ -4,7 +4,6 @@ import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import type { Value } from "../../kernel/value.ts";
-import type { OnStopContext } from "../../runtime/on-stop-context.ts";
 import { NotHolderError } from "../../runtime/reply.ts";
 import { formatOperation, Wait, type WaitOptions } from "../../runtime/waits.ts";
 import type { CallChain } from "../../wire/call-chain.ts";
@@ -21,8 +20,8 @@ export interface Caller {
   readonly chain: CallChain | undefined;
   /** The context of the call's span. */
   readonly span: string | undefined;
-  /** Set if the `onStop` of an object waits for the call. */
-  readonly onStop: OnStopContext | undefined;
+  /** True if the `onStop` of an object waits for the call. */
+  readonly isForOnStop: boolean;
 }
 
 /** Sends to a pid, once the strict name has been resolved. */

@@ -1,6 +1,7 @@
 import { monotonicNow } from "../../kernel/clock.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import type { FailingObject } from "../host-report.ts";
+import type { ObjectStart } from "../memory.ts";
 import { type CallLink, FULL, type HostReply, NOT_OWNER, NOT_STARTED } from "../messages.ts";
 import { hasRoom } from "../queue-capacity.ts";
 import { SHARDS, textOfKey } from "../shards.ts";
@@ -56,6 +57,8 @@ export class ObjectTable {
   #size = 0;
   #active = 0;
   #stopping = 0;
+  /** Since when some object has always been stopping. */
+  #stoppingSinceMs: number | undefined;
   readonly #sweeper: IdleSweeper;
 
   constructor(host: ObjectTableHost) {
@@ -161,9 +164,11 @@ export class ObjectTable {
     finishMs?: number,
     onStopped?: () => void,
   ): Promise<void> {
+    this.#stoppingSinceMs ??= monotonicNow(this.#host.cluster.clock);
     this.#stopping += 1;
     await activation.stop(why, finishMs);
     this.#stopping -= 1;
+    if (this.#stopping === 0) this.#stoppingSinceMs = undefined;
     onStopped?.();
     const { id, saver } = activation;
     if (!this.#remove(id, activation)) return;
@@ -333,9 +338,15 @@ export class ObjectTable {
     const included: (ObjectRecord | undefined)[] = [];
     try {
       const token = this.#host.tokenOf(id.shard);
-      const claimed = await this.#claim(id, text, token, starting);
       const isWanted = (): boolean => this.#shards[id.shard]?.get(text) === starting;
-      const loaded = claimed && isWanted() && (await this.#load(starting, claimed.record));
+      const start = starting.asStart(this.#loader, () => this.#stoppingSinceMs);
+      const { claimed, loaded } = await starting.obtainState(start, async () => {
+        const claimed = await this.#claim(id, text, token, starting, start);
+        return {
+          claimed,
+          loaded: claimed && isWanted() ? await this.#load(starting, claimed.record) : undefined,
+        };
+      });
       if (starting.noRoom !== undefined || (claimed && loaded && !this.#fits(claimed, loaded))) {
         refusal = this.#host.cluster.memory.refusal;
         this.#host.cluster.counts.refusedStarts += 1;
@@ -347,6 +358,7 @@ export class ObjectTable {
         starting.reserve(0);
         activation = new Activation(this.#host, id, token, claimed, loaded);
         starting.activation = activation;
+        if (!start.isBehindOwnType()) this.#host.cluster.memory.markStarted(activation.account);
         starting.enterHook("onStart");
         await activation.start(starting.isForOnStop);
         this.#failures.succeeded(text);
@@ -406,13 +418,14 @@ export class ObjectTable {
       const site = { describe: () => callbackName(starting.id, name) };
       return cluster.runQueue.runOrWait(() => {
         const result = cluster.callbacks.run(site, observer.inStart(starting.id, hook));
-        if (result instanceof Promise) starting.limitReservation();
+        if (result instanceof Promise) starting.awaitHook();
         return result;
       });
     };
     // Count the record's memory while the hooks run, because `upgrade` may be slow.
     const bytes = record?.state.length ?? 0;
-    if (record !== undefined && this.#loader !== undefined) starting.reserve(OBJECT_BYTES);
+    if (record !== undefined && this.#loader !== undefined)
+      starting.reserve(Math.max(OBJECT_BYTES, starting.reservedBytes - bytes));
     cluster.memory.add(bytes);
     try {
       return await loadState(definition, starting.id.key, record, run);
@@ -427,6 +440,7 @@ export class ObjectTable {
     text: string,
     token: bigint | undefined,
     starting: StartingObject,
+    start: ObjectStart,
   ): Promise<Claimed | undefined> {
     if (this.#loader === undefined) {
       // Yield once: if a call was waiting for the shard, the handed-over state is delivered right after that call.
@@ -437,14 +451,8 @@ export class ObjectTable {
     try {
       const loading = this.#loader.load(id, token, {
         span: this.#host.observer.startLoad(id),
-        isAwaited: () => starting.turns.some((request) => request.isAwaited()),
-        priority: {
-          isForOnStop: () => starting.isForOnStop,
-          isBehindOtherTypes: () => starting.isStuck && this.#stopping === 0,
-          isNested: () => starting.turns.some(({ chain }) => chain.length > 0),
-          isUrgent: () => starting.isUrgent,
-          requestedAtMs: () => starting.requestedAtMs,
-        },
+        isAwaited: start.isAwaited,
+        start,
         reserve: (bytes) => starting.reserve(bytes),
         onFull: (isFull) => {
           starting.noRoom = isFull ? this.#host.cluster.memory.refusal : undefined;

@@ -8,11 +8,15 @@ import {
   type QueuedCall,
   type WaitGraphNode,
 } from "../deadlock-detector.ts";
-import { type ObjectMemory, STUCK_MS } from "../memory.ts";
+import type { ObjectMemory, ObjectStart } from "../memory.ts";
 import { type HostReply, NOT_STARTED } from "../messages.ts";
-import type { ObjectId } from "../store.ts";
+import { textOfKey } from "../shards.ts";
+import type { Claimed, ObjectId } from "../store.ts";
 import { callbackName, isForOnStop } from "../turn.ts";
 import type { Activation } from "./activation/activation.ts";
+import type { LoadedState } from "./activation/load-state.ts";
+import type { Loader } from "./activation/loader.ts";
+import { OBJECT_BYTES } from "./activation/memory-account.ts";
 
 /**
  * A reply is sent this long before the caller's timeout, or this fraction of the remaining time if less, so that it arrives in
@@ -28,6 +32,10 @@ const DISTANT_MARGIN = { roundTrips: 1.25, share: 0.5 } as const;
 
 /** The time that a start needs after it has found room. It counts as at most a quarter of the time that the start can wait. */
 const URGENT_MS = 500;
+/** Stops that take less than this hold up no start. */
+const SLOW_STOP_MS = 100;
+/** A state may be this many times as large as expected before its start must find room again. */
+const SIZE_TOLERANCE = 9 / 8;
 
 /** Returns the latest time to reply before the caller times out, on the monotonic clock. */
 export function replyDeadline(
@@ -54,6 +62,12 @@ export interface PendingRequest extends QueuedCall {
   perform(activation: Activation): void;
 }
 
+/** The result of one attempt to load or create a state. A part is undefined if the start was given up before it. */
+interface Attempt {
+  readonly claimed: Claimed | undefined;
+  readonly loaded: LoadedState | undefined;
+}
+
 /** An object that is starting, with the requests that are waiting for it. */
 export class StartingObject implements WaitGraphNode {
   readonly id: ObjectId;
@@ -69,7 +83,9 @@ export class StartingObject implements WaitGraphNode {
   /** Set while `onStart` runs. */
   activation: Activation | undefined;
   /** When the latest request arrived, on the monotonic clock. */
-  requestedAtMs = 0;
+  #requestedAtMs = 0;
+  /** The memory that the object needs, if an earlier attempt has shown that. Otherwise 0. */
+  #knownBytes = 0;
   readonly #clock: Clock;
   readonly #probe: CycleProbe;
   readonly #memory: ObjectMemory;
@@ -79,7 +95,7 @@ export class StartingObject implements WaitGraphNode {
   #cancel: Cancel | undefined;
   #fullSinceMs: number | undefined;
   #reservedBytes = 0;
-  #cancelRelease: Cancel | undefined;
+  #reservedForHookBytes = 0;
 
   constructor(id: ObjectId, clock: Clock, probe: CycleProbe, memory: ObjectMemory) {
     this.id = id;
@@ -104,27 +120,66 @@ export class StartingObject implements WaitGraphNode {
     return this.turns.some(isForOnStop);
   }
 
-  /** True if the start has been short of memory for so long that a stopping object may be waiting for it. */
-  get isStuck(): boolean {
-    this.#fullSinceMs ??= this.#nowMs;
-    return this.#nowMs - this.#fullSinceMs >= STUCK_MS;
+  /** Describes the start to the node's memory. */
+  asStart(loader: Loader | undefined, stoppingSinceMs: () => number | undefined): ObjectStart {
+    return {
+      type: this.id.type,
+      name: () => `${this.id.type} ${textOfKey(this.id.key)}`,
+      isAwaited: () => this.turns.some((request) => request.isAwaited()),
+      requestedAtMs: () => this.#requestedAtMs,
+      expectedBytes: () => Math.max(this.#knownBytes, loader?.expectedBytes ?? 0),
+      isForOnStop: () => this.isForOnStop,
+      isBehindOwnType: () => this.#nowMs - (stoppingSinceMs() ?? this.#nowMs) >= SLOW_STOP_MS,
+      isNested: () => this.turns.some(({ chain }) => chain.length > 0),
+      isUrgent: () => this.#isUrgent,
+    };
+  }
+
+  get reservedBytes(): number {
+    return this.#reservedBytes;
   }
 
   /** Sets the memory that is kept free for the object until its activation is counted. */
   reserve(bytes: number): void {
-    this.#cancelRelease?.();
-    this.#cancelRelease = undefined;
+    this.#memory.reservedForHooksBytes -= this.#reservedForHookBytes;
+    this.#reservedForHookBytes = 0;
     if (bytes !== this.#reservedBytes) this.#memory.reserve(bytes - this.#reservedBytes);
     this.#reservedBytes = bytes;
   }
 
-  /** Ends the reservation soon. An async hook may be waiting for another start, which the reservations of a burst would block. */
-  limitReservation(): void {
-    if (this.#reservedBytes > 0) this.#cancelRelease ??= this.#clock.after(STUCK_MS, () => this.reserve(0));
+  /** Records that `state()` or `upgrade()` is async. It may be waiting for another start. */
+  awaitHook(): void {
+    this.#reservedForHookBytes = this.#reservedBytes;
+    this.#memory.reservedForHooksBytes += this.#reservedBytes;
+  }
+
+  /**
+   * The size of a state from an async hook is unknown until a whole burst has begun. If it is larger than expected and has no
+   * room, it is dropped, and the start is repeated with the right size. That happens only once, so that every start ends.
+   */
+  async obtainState(start: ObjectStart, attempt: () => Promise<Attempt>): Promise<Attempt> {
+    for (;;) {
+      const kept = await attempt().then((result) => (this.#mustRepeat(start, result) ? undefined : result));
+      if (kept !== undefined) return kept;
+    }
+  }
+
+  #mustRepeat(start: ObjectStart, { claimed, loaded }: Attempt): boolean {
+    if (loaded === undefined || this.#knownBytes > 0 || this.#reservedForHookBytes === 0) return false;
+    const bytes = OBJECT_BYTES + loaded.state.length;
+    if (bytes <= (this.#reservedBytes + (claimed?.record?.state.length ?? 0)) * SIZE_TOLERANCE) return false;
+    this.reserve(0);
+    if (this.#memory.hasRoomFor(start)) {
+      this.reserve(bytes);
+      return false;
+    }
+    this.#knownBytes = bytes;
+    this.#hook = undefined;
+    return true;
   }
 
   /** True if a waiting call is about to be refused. */
-  get isUrgent(): boolean {
+  get #isUrgent(): boolean {
     this.#fullSinceMs ??= this.#nowMs;
     const expiryMs = this.#nextExpiryMs;
     return expiryMs - this.#nowMs < Math.min(URGENT_MS, (expiryMs - this.#fullSinceMs) / 4);
@@ -136,7 +191,7 @@ export class StartingObject implements WaitGraphNode {
   }
 
   add(request: PendingRequest): void {
-    this.requestedAtMs = this.#nowMs;
+    this.#requestedAtMs = this.#nowMs;
     this.#enqueue(request);
   }
 
@@ -173,6 +228,11 @@ export class StartingObject implements WaitGraphNode {
         request.refuse(this.noRoom ?? [NOT_STARTED, cause]);
       else this.#enqueue(request);
     }
+    // A hook that never returns must not keep memory from others. If it does return, `obtainState` looks for room.
+    if (this.turns.length > 0 || this.#reservedForHookBytes === 0) return;
+    this.#knownBytes = 0;
+    this.reserve(OBJECT_BYTES);
+    this.awaitHook();
   }
 
   get #nowMs(): number {

@@ -8,6 +8,8 @@ const PAGE = "x".repeat(10_000);
 /** The memory of one object with a page, as a share of the limit. */
 const ONE_OBJECT = 12_000 / LIMIT;
 
+const upTo = (length: number): string[] => Array.from({ length }, (_, index) => `${index}`);
+
 async function start(latencyMs: number) {
   const shells = new Shells("memory limit");
   const node = await shells.start("a", { limits: { objectBytes: LIMIT } });
@@ -39,10 +41,10 @@ async function start(latencyMs: number) {
 
 describe.each([0, 5, 80])("with a store that loads in %d ms, a stream of new objects", (latencyMs) => {
   test.each([
-    ["sleeps", 0, 1],
-    ["sleeps, and state() is async", 30, 1],
-    ["calls a slow process", 0, 1 + 1 / 24],
-  ])("keeps the limit while onStop %s", async (how, stateMs, bound) => {
+    ["sleeps", 0],
+    ["sleeps, and state() is async", 30],
+    ["calls a slow process", 0],
+  ])("borrows at most 1/24 of the limit while onStop %s", async (how, stateMs) => {
     const { measure, node, seen, sleep, store, stream } = await start(latencyMs);
     const audit = node.spawn(() => sleep(2_000), { concurrency: 1_000 });
     const Session = defineObject("session", {
@@ -53,7 +55,7 @@ describe.each([0, 5, 80])("with a store that loads in %d ms, a stream of new obj
     node.host(Session, { store });
     await stream((key) => node.object(Session, key).look());
     expect(seen.peak).toBeGreaterThan(0.95);
-    expect(seen.peak).toBeLessThan(bound + 2 * ONE_OBJECT);
+    expect(seen.peak).toBeLessThan(1 + 1 / 24 + 2 * ONE_OBJECT);
     expect(seen.answers).toBeGreaterThan(90);
   });
 
@@ -81,6 +83,126 @@ test("a burst whose state() calls another object leaves room for that object", a
   await shells.until(node.object(Doc, "first").look());
   const calls = Array.from({ length: 150 }, (_, index) => node.object(Doc, `${index}`).look());
   expect(await shells.until(Promise.all(calls))).toHaveLength(150);
+});
+
+test.each([
+  ["at once", 0],
+  ["after a long pause", 600],
+])("a burst whose state() calls another object %s keeps the limit", async (_when, pauseMs) => {
+  const { measure, node, seen, shells, sleep, store } = await start(0);
+  const Config = defineObject("config", { state: () => 0, calls: { get: () => 1 } });
+  const Doc = defineObject("doc", {
+    async state(key) {
+      await sleep(pauseMs);
+      await node.object(Config, key).get();
+      return PAGE;
+    },
+    onStart: measure,
+    calls: { look: () => sleep(50) },
+  });
+  for (const type of [Config, Doc]) node.host(type, { store });
+  await shells.until(Promise.all(upTo(120).map((key) => node.object(Doc, key).look())));
+  expect(seen.peak).toBeGreaterThan(0.8);
+  expect(seen.peak).toBeLessThan(1 + 1 / 12 + 2 * ONE_OBJECT);
+});
+
+test.each([
+  ["once if the burst fits", 30, 1],
+  ["at most twice if it does not", 120, 2],
+])("an async state() runs %s", async (_how, count, mostRuns) => {
+  const { node, shells, sleep, store } = await start(0);
+  const runs = new Map<unknown, number>();
+  const Doc = defineObject("doc", {
+    async state(key) {
+      const run = (runs.get(key) ?? 0) + 1;
+      runs.set(key, run);
+      await sleep(300);
+      return PAGE.repeat(run);
+    },
+    calls: { look: () => sleep(50) },
+  });
+  node.host(Doc, { store });
+  await shells.until(Promise.all(upTo(count).map((key) => node.object(Doc, key).look())));
+  expect(Math.max(...runs.values())).toBe(mostRuns);
+});
+
+test("a state() that hangs gives its reserved memory back when its callers have gone", async () => {
+  const { node, shells, sleep, store } = await start(0);
+  const Doc = defineObject("doc", {
+    state: (key) => (`${key}`.startsWith("hung") ? sleep(8_000).then(() => PAGE) : PAGE),
+    calls: { look: () => sleep(100) },
+  });
+  node.host(Doc, { store });
+  await shells.until(node.object(Doc, "first").look());
+  const lookAt = (prefix: string, count: number) =>
+    upTo(count).map((key) => node.object(Doc, `${prefix} ${key}`, { timeoutMs: 500 }).look());
+  await shells.until(Promise.allSettled(lookAt("hung", 60)));
+  expect(await shells.until(Promise.all(lookAt("quick", 25)))).toHaveLength(25);
+  await shells.run(8_000);
+});
+
+test("onStop hooks whose calls are slow are all served, within twice the limit", async () => {
+  const { measure, node, seen, shells, sleep, store } = await start(0);
+  const Archive = defineObject("archive", {
+    state: () => PAGE,
+    onStart: measure,
+    calls: { add: () => sleep(3_000) },
+  });
+  const results: string[] = [];
+  const Session = defineObject("session", {
+    state: () => PAGE,
+    calls: { end: (self) => self.end(), look: () => 1 },
+    async onStop(self) {
+      const added = self.object(Archive, self.key).add();
+      results.push(await added.then(() => "answered", String));
+    },
+  });
+  for (const type of [Archive, Session]) node.host(type, { store });
+  const sessions = upTo(36).map((key) => node.object(Session, key));
+  await shells.until(Promise.all(sessions.map((session) => session.look())));
+  await shells.until(Promise.all(sessions.map((session) => session.end())));
+  await shells.run(6_000);
+  expect(results).toEqual(sessions.map(() => "answered"));
+  expect(seen.peak).toBeGreaterThan(1.5);
+  expect(seen.peak).toBeLessThan(2);
+});
+
+test.each([
+  ["its own", 0],
+  ["another", 0],
+  ["another", 10],
+])("an onStop whose timer calls %s type is served, with %d ms between starts", async (type, everyMs) => {
+  const { measure, node, seen, shells, sleep, store } = await start(0);
+  const jobs: (() => void)[] = [];
+  const results = new Set<string>();
+  const define = (name: string) =>
+    defineObject(name, {
+      state: () => PAGE,
+      calls: { look: measure },
+      async onStop({ key }): Promise<void> {
+        if (`${key}`.startsWith("archive")) return;
+        const flush = () => node.object(type === "another" ? Other : Session, `archive ${key}`).look();
+        const flushed = new Promise((resolve) => jobs.push(() => resolve(flush())));
+        results.add(await flushed.then(() => "answered", String));
+      },
+    });
+  const [Session, Other] = [define("session"), define("other")];
+  for (const hosted of [Session, Other]) node.host(hosted, { store });
+  // The timer is older than the hooks, so it does not inherit their context.
+  const timer = (async () => {
+    for (let tick = 0; tick < 250; tick += 1) {
+      await sleep(20);
+      for (const job of jobs.splice(0)) job();
+    }
+  })();
+  const calls: Promise<unknown>[] = [];
+  for (const key of upTo(120)) {
+    calls.push(node.object(Session, key).look());
+    if (everyMs > 0) await shells.run(everyMs);
+  }
+  await shells.until(Promise.all([...calls, timer]));
+  expect(results).toEqual(new Set(["answered"]));
+  expect(seen.peak).toBeLessThan(1 + 1 / 12 + 2 * ONE_OBJECT);
 });
 
 test("starts that fail give their reserved memory back", async () => {

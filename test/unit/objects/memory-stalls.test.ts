@@ -7,7 +7,7 @@ const LIMIT = 400_000;
 const PAGE = "x".repeat(10_000);
 /** The memory of one object with a page, as a share of the limit. */
 const ONE_OBJECT = 12_000 / LIMIT;
-const BURST = 120;
+const BURST = 150;
 
 async function start() {
   const shells = new Shells("memory stalls");
@@ -22,6 +22,7 @@ async function start() {
 describe.each(["onStart", "call", "onAlarm"])("a burst of objects that are busy in their %s", (busyIn) => {
   test.each([
     { via: "self", type: "other", child: "shared", depth: 1 },
+    { via: "self", type: "other", child: "shared", depth: 2 },
     { via: "node", type: "other", child: "own", depth: 2 },
     { via: "self", type: "same", child: "own", depth: 2 },
     { via: "node", type: "same", child: "shared", depth: 1 },
@@ -61,6 +62,27 @@ describe.each(["onStart", "call", "onAlarm"])("a burst of objects that are busy 
     expect(finished.size).toBe(BURST);
     expect(seen.peak).toBeLessThan(1.5);
   });
+});
+
+test("calls that have grown their states far beyond the limit reach the objects that they call", async () => {
+  const { node, shells, sleep } = await start();
+  const Index = defineObject("index", { state: () => PAGE, calls: { add: () => 1 } });
+  const Doc = defineObject("doc", {
+    state: () => ({ page: "" }),
+    calls: {
+      async write(self) {
+        await sleep(10);
+        self.state.page = PAGE;
+        await self.save();
+        await sleep(10);
+        return self.object(Index, self.key).add();
+      },
+    },
+  });
+  const store = memoryObjects();
+  for (const type of [Index, Doc]) node.host(type, { store });
+  const calls = Array.from({ length: BURST }, (_, index) => node.object(Doc, `${index}`).write());
+  expect(await shells.until(Promise.all(calls))).toHaveLength(BURST);
 });
 
 test.each([20, 400])(

@@ -22,20 +22,12 @@ const MAX_SLOW_OBJECTS = 10_000;
 
 const NOT_LOADED = "An object could not be loaded. Loading is retried while a caller is waiting.";
 
-const NO_PRIORITY = {
-  isForOnStop: () => false,
-  isBehindOtherTypes: () => false,
-  isNested: () => false,
-  isUrgent: () => false,
-  requestedAtMs: () => 0,
-} as const;
-
 interface LoadCallbacks {
   /** The span of the load, which the loader ends. */
   readonly span?: Span | undefined;
   isAwaited(): boolean;
   /** How the load competes for memory. Default: it only waits. */
-  readonly priority?: Omit<ObjectStart, "type" | "isAwaited" | "expectedBytes">;
+  readonly start?: ObjectStart;
   /** Given if the object will start. Called with its expected memory when an attempt is sent, and with 0 when that fails. */
   readonly reserve?: (bytes: number) => void;
   /** Called when a wait for memory begins, and when it ends with room. */
@@ -85,18 +77,12 @@ export class Loader {
   async #load(
     id: ObjectId,
     token: bigint | undefined,
-    { isAwaited, onFailed, onFull, priority = NO_PRIORITY, reserve, span }: LoadCallbacks,
+    { isAwaited, onFailed, onFull, reserve, span, start = this.#plainStart(id, isAwaited) }: LoadCallbacks,
   ): Promise<Claimed | undefined> {
     const { clock, logger, memory } = this.#cluster;
     const client = this.#client;
     const text = textOfKey(id.key);
     const late = new LateReply<Claimed | "superseded">();
-    const start = {
-      type: id.type,
-      isAwaited,
-      expectedBytes: () => OBJECT_BYTES + Math.ceil(this.#estimateBytes),
-      ...priority,
-    };
     let sent = 0;
     let failures = 0;
     while (isAwaited()) {
@@ -141,6 +127,26 @@ export class Loader {
       failures += 1;
     }
     return undefined;
+  }
+
+  /** The memory that the next object will probably take. */
+  get expectedBytes(): number {
+    return OBJECT_BYTES + Math.ceil(this.#estimateBytes);
+  }
+
+  #plainStart({ key, type }: ObjectId, isAwaited: () => boolean): ObjectStart {
+    const no = (): boolean => false;
+    return {
+      type,
+      name: () => `${type} ${textOfKey(key)}`,
+      isAwaited,
+      expectedBytes: () => this.expectedBytes,
+      requestedAtMs: () => 0,
+      isForOnStop: no,
+      isBehindOwnType: no,
+      isNested: no,
+      isUrgent: no,
+    };
   }
 
   /** Records a size that no load shows: that of an upgraded state, or of one that has grown and may be loaded again. */

@@ -6,7 +6,7 @@ import type { PendingCall } from "../runtime/calls.ts";
 import { Delivery } from "../runtime/delivery.ts";
 import { callerCodeOf } from "../runtime/metrics.ts";
 import { markNotStarted } from "../runtime/not-started.ts";
-import { isInOnStopContext } from "../runtime/on-stop-context.ts";
+import { currentOnStopContext, type OnStopContext } from "../runtime/on-stop-context.ts";
 import { toWaitOptions } from "../runtime/option-checks.ts";
 import { RemoteCall } from "../runtime/remote-call.ts";
 import { LocalReply } from "../runtime/reply.ts";
@@ -65,8 +65,8 @@ export class Messaging {
     const { limits, message: limit } = this.#core;
     const target = this.#resolve(to, "to");
     // A request to a host has its own mark, because it may be sent from the context of another caller.
-    const isForOnStop = !(message instanceof Envelope) && isInOnStopContext();
-    const caller = callerOf(this.#core, options?.from, span, isForOnStop);
+    const onStop = message instanceof Envelope ? undefined : currentOnStopContext();
+    const caller = callerOf(this.#core, options?.from, span, onStop);
     const value = Value.encode(message, limit, "message");
     const wait = toWaitOptions("call", options, limits.callMs);
     if (typeof target === "string") return this.#call(target, value, caller, wait, undefined);
@@ -95,7 +95,7 @@ export class Messaging {
     const targets = addresses.map((address, index) =>
       this.#resolve(address, isList(to) ? `to[${index}]` : "to"),
     );
-    const caller = callerOf(this.#core, options?.from, span?.context, isInOnStopContext());
+    const caller = callerOf(this.#core, options?.from, span?.context, currentOnStopContext());
     const value = Value.encode(message, limit, "message");
     const wait = toWaitOptions("multicall", options, limits.callMs);
     wait.signal?.throwIfAborted();
@@ -203,12 +203,13 @@ export class Messaging {
     if (!machine.isUp(node)) throw new NodeDownError(node);
     if (hasInvalidSerial(pid)) throw new NoSuchProcessError(pid);
     const call = calls.begin(pid, wait, process === undefined ? value.bytes.length : 0);
+    caller.onStop?.track(call.promise);
     if (process !== undefined) {
       const strictKey = holding === undefined ? undefined : keyOf(holding.scope, holding.name);
       const reply = new LocalReply(call, message);
-      const { chain, from, isForOnStop, span } = caller;
+      const { chain, from, onStop, span } = caller;
       const delivery = new Delivery(withTrace(payloadOf(value), span), from, strictKey, reply, chain);
-      delivery.isForOnStop = isForOnStop;
+      delivery.isForOnStop = onStop !== undefined;
       processes.deliverTo(process, delivery);
       return call.promise;
     }
@@ -242,7 +243,7 @@ export class Messaging {
       chain,
       span,
       isImpatient: call.isImpatient,
-      isForOnStop: caller.isForOnStop,
+      isForOnStop: caller.onStop !== undefined,
     });
     call.remote = new RemoteCall(this.#core.outbox, node, call.id, encoded);
     call.remote.send();
@@ -254,11 +255,11 @@ function callerOf(
   { processes, self }: NodeCore,
   option: PidLike | undefined,
   span: string | undefined,
-  isForOnStop = false,
+  onStop?: OnStopContext,
 ): Caller {
   const from = checkFrom(self, option);
   const chain = from === undefined ? undefined : processes.find(from)?.callChain();
-  return { from, chain, span, isForOnStop };
+  return { from, chain, span, onStop };
 }
 
 /** True for a well-formed pid whose serial is too large for any node to reach, and for the wire format. */

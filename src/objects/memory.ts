@@ -103,6 +103,8 @@ export class ObjectMemory {
   readonly #recent = new LruList<Evictable>();
   /** Objects that were due for eviction, but have names or groups. They go last. */
   readonly #spared = new LruList<Evictable>();
+  /** Stopping objects whose `onStop` waits for a call. */
+  readonly #waitingStops = new Set<Evictable>();
   /** The used and reserved bytes at the first loan since the node was last within its limit. A burst may have taken it far beyond that. */
   #loanBaseBytes: number | undefined;
   /** Expected memory of the starts that still waited for stops at the last retry. Slow stops must overlap to keep up with them. */
@@ -184,6 +186,12 @@ export class ObjectMemory {
     return !this.#exceeds(Math.min(this.stoppingBytes, this.#budget.bytes) - promisedBytes, 1);
   }
 
+  /** Records whether the `onStop` of an object waits for a call. */
+  markWaiting(entry: Evictable, isWaiting: boolean): void {
+    if (isWaiting) this.#waitingStops.add(entry);
+    else this.#waitingStops.delete(entry);
+  }
+
   /** Resolves to true when there is room for the start, and to false once it is no longer awaited. */
   waitForRoom(start: ObjectStart): Promise<boolean> {
     this.#passSoon();
@@ -215,6 +223,7 @@ export class ObjectMemory {
     gauges.releases({
       reservedBytes: this.#reservedBytes,
       reservedForHooksBytes: this.reservedForHooksBytes,
+      waitingStops: this.#waitingStops.size,
     });
     for (const list of [this.#recent, this.#spared]) {
       gauges.counts({ evictableBytes: list.bytes });
@@ -356,7 +365,9 @@ export class ObjectMemory {
     this.#loanBaseBytes ??= takenBytes;
     const lentBytes = takenBytes - this.#loanBaseBytes;
     const isNested = start.isNested();
-    if (!isNested && start.isBehindOwnType()) return lentBytes < this.share("behindOwnTypeLoan");
+    // The usual reason is a slow `onStop` that needs no start. The limit then stays exact.
+    if (!isNested && start.isBehindOwnType())
+      return this.#waitingStops.size > 0 && lentBytes < this.share("behindOwnTypeLoan");
     const loans = this.#stallLoans.get(start.type) ?? 0;
     return loans < MIN_STALL_LOANS || lentBytes < this.share(isNested ? "nestedLoan" : "loan");
   }

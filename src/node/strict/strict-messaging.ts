@@ -4,6 +4,7 @@ import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import type { Value } from "../../kernel/value.ts";
+import type { OnStopContext } from "../../runtime/on-stop-context.ts";
 import { NotHolderError } from "../../runtime/reply.ts";
 import { formatOperation, Wait, type WaitOptions } from "../../runtime/waits.ts";
 import type { CallChain } from "../../wire/call-chain.ts";
@@ -20,8 +21,8 @@ export interface Caller {
   readonly chain: CallChain | undefined;
   /** The context of the call's span. */
   readonly span: string | undefined;
-  /** True if the `onStop` of an object waits for the call. */
-  readonly isForOnStop: boolean;
+  /** Set if the `onStop` of an object waits for the call. */
+  readonly onStop: OnStopContext | undefined;
 }
 
 /** Sends to a pid, once the strict name has been resolved. */

@@ -14,7 +14,7 @@ import {
 import type { Pid } from "../../kernel/ids.ts";
 import { quote } from "../../kernel/quote.ts";
 import { Value } from "../../kernel/value.ts";
-import { isInOnStopContext } from "../../runtime/on-stop-context.ts";
+import { currentOnStopContext } from "../../runtime/on-stop-context.ts";
 import { isUnsentAnswer } from "../../runtime/reply.ts";
 import type { Cluster } from "../cluster.ts";
 import { TOGETHER_DIFFERS } from "../host-meta.ts";
@@ -115,7 +115,9 @@ export class ObjectCall implements RoutedCall {
       this.#resolve = resolve;
       this.#reject = reject;
     });
-    this.isForOnStop = isInOnStopContext();
+    const onStop = currentOnStopContext();
+    onStop?.track(this.promise);
+    this.isForOnStop = onStop !== undefined;
     this.#traced = traced;
     this.span = traced?.span.context;
     traced?.span.endWith(this.promise);

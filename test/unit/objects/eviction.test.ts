@@ -7,8 +7,6 @@ import { Shells } from "../../support/shells.ts";
 
 const LIMIT = 200_000;
 const PAGE = "x".repeat(10_000);
-/** A slow stop may be waiting for a start, so starts of its type borrow 1/24. The limit and the loan may each end within an object. */
-const SLOW_STOP_BOUND = LIMIT + LIMIT / 24 + 2 * 12_000;
 
 async function start() {
   const shells = new Shells("eviction");
@@ -206,7 +204,7 @@ test("work that outlives its onStop cannot use the memory of stopping objects", 
   await shells.until(node.object(Session, "first").end());
   await shells.run(25_000);
   expect(peakBytes).toBeGreaterThan(LIMIT * 0.9);
-  expect(peakBytes).toBeLessThan(SLOW_STOP_BOUND);
+  expect(peakBytes).toBeLessThan(LIMIT + 12_000);
 });
 
 test("onStop can send a call to its own object through node.object()", async () => {
@@ -240,7 +238,7 @@ test("the limit holds for a stream of new objects whose type stops slowly", asyn
       .look()
       .catch(() => undefined);
     await shells.run(50);
-    expect(node.stats().objects.bytes).toBeLessThan(SLOW_STOP_BOUND);
+    expect(node.stats().objects.bytes).toBeLessThan(LIMIT + 12_000);
   }
   await shells.run(20_000);
 });
@@ -255,7 +253,7 @@ test("a start waits for a slow onStop to free memory, and the limit holds meanwh
   node.host(Session, { store });
   for (const key of upTo(40)) {
     expect(await shells.until(node.object(Session, key).look())).toBe("seen");
-    expect(node.stats().objects.bytes).toBeLessThan(SLOW_STOP_BOUND);
+    expect(node.stats().objects.bytes).toBeLessThan(LIMIT + 12_000);
   }
 });
 

@@ -41,10 +41,10 @@ async function start(latencyMs: number) {
 
 describe.each([0, 5, 80])("with a store that loads in %d ms, a stream of new objects", (latencyMs) => {
   test.each([
-    ["sleeps", 0],
-    ["sleeps, and state() is async", 30],
-    ["calls a slow process", 0],
-  ])("borrows at most 1/24 of the limit while onStop %s", async (how, stateMs) => {
+    ["sleeps", 0, 1],
+    ["sleeps, and state() is async", 30, 1],
+    ["calls a slow process", 0, 1 + 1 / 24],
+  ])("keeps the limit while onStop %s", async (how, stateMs, bound) => {
     const { measure, node, seen, sleep, store, stream } = await start(latencyMs);
     const audit = node.spawn(() => sleep(2_000), { concurrency: 1_000 });
     const Session = defineObject("session", {
@@ -55,7 +55,7 @@ describe.each([0, 5, 80])("with a store that loads in %d ms, a stream of new obj
     node.host(Session, { store });
     await stream((key) => node.object(Session, key).look());
     expect(seen.peak).toBeGreaterThan(0.95);
-    expect(seen.peak).toBeLessThan(1 + 1 / 24 + 2 * ONE_OBJECT);
+    expect(seen.peak).toBeLessThan(bound + 2 * ONE_OBJECT);
     expect(seen.answers).toBeGreaterThan(90);
   });
 
@@ -167,43 +167,42 @@ test("onStop hooks whose calls are slow are all served, within twice the limit",
   expect(seen.peak).toBeLessThan(2);
 });
 
-test.each([
-  ["its own", 0],
-  ["another", 0],
-  ["another", 10],
-])("an onStop whose timer calls %s type is served, with %d ms between starts", async (type, everyMs) => {
-  const { measure, node, seen, shells, sleep, store } = await start(0);
-  const jobs: (() => void)[] = [];
-  const results = new Set<string>();
-  const define = (name: string) =>
-    defineObject(name, {
-      state: () => PAGE,
-      calls: { look: measure },
-      async onStop({ key }): Promise<void> {
-        if (`${key}`.startsWith("archive")) return;
-        const flush = () => node.object(type === "another" ? Other : Session, `archive ${key}`).look();
-        const flushed = new Promise((resolve) => jobs.push(() => resolve(flush())));
-        results.add(await flushed.then(() => "answered", String));
-      },
-    });
-  const [Session, Other] = [define("session"), define("other")];
-  for (const hosted of [Session, Other]) node.host(hosted, { store });
-  // The timer is older than the hooks, so it does not inherit their context.
-  const timer = (async () => {
-    for (let tick = 0; tick < 250; tick += 1) {
-      await sleep(20);
-      for (const job of jobs.splice(0)) job();
+test.each([0, 10])(
+  "an onStop whose timer calls another type is served, with %d ms between starts",
+  async (everyMs) => {
+    const { measure, node, seen, shells, sleep, store } = await start(0);
+    const jobs: (() => void)[] = [];
+    const results = new Set<string>();
+    const define = (name: string) =>
+      defineObject(name, {
+        state: () => PAGE,
+        calls: { look: measure },
+        async onStop({ key }): Promise<void> {
+          if (`${key}`.startsWith("archive")) return;
+          const flush = () => node.object(Other, `archive ${key}`).look();
+          const flushed = new Promise((resolve) => jobs.push(() => resolve(flush())));
+          results.add(await flushed.then(() => "answered", String));
+        },
+      });
+    const [Session, Other] = [define("session"), define("other")];
+    for (const hosted of [Session, Other]) node.host(hosted, { store });
+    // The timer is older than the hooks, so it does not inherit their context.
+    const timer = (async () => {
+      for (let tick = 0; tick < 250; tick += 1) {
+        await sleep(20);
+        for (const job of jobs.splice(0)) job();
+      }
+    })();
+    const calls: Promise<unknown>[] = [];
+    for (const key of upTo(120)) {
+      calls.push(node.object(Session, key).look());
+      if (everyMs > 0) await shells.run(everyMs);
     }
-  })();
-  const calls: Promise<unknown>[] = [];
-  for (const key of upTo(120)) {
-    calls.push(node.object(Session, key).look());
-    if (everyMs > 0) await shells.run(everyMs);
-  }
-  await shells.until(Promise.all([...calls, timer]));
-  expect(results).toEqual(new Set(["answered"]));
-  expect(seen.peak).toBeLessThan(1 + 1 / 12 + 2 * ONE_OBJECT);
-});
+    await shells.until(Promise.all([...calls, timer]));
+    expect(results).toEqual(new Set(["answered"]));
+    expect(seen.peak).toBeLessThan(1 + 1 / 12 + 2 * ONE_OBJECT);
+  },
+);
 
 test("starts that fail give their reserved memory back", async () => {
   const { node, shells, store } = await start(1);

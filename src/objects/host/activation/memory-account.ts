@@ -117,6 +117,11 @@ export class MemoryAccount implements Evictable {
     this.list?.remove(this);
   }
 
+  /** Records whether the running hook or call waits for a call of its own. It matters only while the object is stopping. */
+  markWaiting(isWaiting: boolean): void {
+    this.#memory.markWaiting(this, isWaiting && this.#phase === "stopping");
+  }
+
   close(): void {
     if (this.#resume !== undefined) this.#memory.unpause(this.#resume);
     this.list?.remove(this);

@@ -114,7 +114,7 @@ export class ObjectSelf implements Self<unknown> {
   /** Runs the call or hook that this `self` belongs to. */
   open(turn: Turn): unknown {
     if (!isForOnStop(turn)) return turn.run(this);
-    this.#context = new OnStopContext();
+    this.#context = new OnStopContext((isWaiting) => this.#activation.account.markWaiting(isWaiting));
     return this.#context.run(() => turn.run(this));
   }
 

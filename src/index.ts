@@ -39,6 +39,7 @@ export type { NodeId, Pid } from "./kernel/ids.ts";
 export type { LeaseStore } from "./lease/port.ts";
 export type { FailureDetection } from "./machine/types.ts";
 export type { Down, NodeEvent, NodeView } from "./monitor/types.ts";
+export type { ClusterNode } from "./node/cluster-node.ts";
 export type { EnvironmentOptions } from "./node/environment.ts";
 export { optionsFromEnvironment } from "./node/environment.ts";
 export { startNode } from "./node/launch.ts";
@@ -56,7 +57,9 @@ export type {
   Subscription,
   TypedPubSubOptions,
 } from "./node/pubsub/types.ts";
-export type { LeaseStats, NodeStats } from "./node/stats.ts";
+export type { Role, Running, Singleton, SingletonOptions } from "./node/singleton-types.ts";
+export type { NodeStats } from "./node/stats.ts";
+export type { LeaseStats } from "./node/strict/stats.ts";
 export type {
   Lease,
   StrictHolder,
@@ -67,7 +70,6 @@ export type {
 export type {
   Address,
   CallOptions,
-  ClusterNode,
   DrainOptions,
   GroupAddress,
   Groups,
@@ -84,13 +86,9 @@ export type {
   PublishOptions,
   RegisterOptions,
   ResolvedRegisterOptions,
-  Role,
-  Running,
   Scope,
   ScopeOptions,
   SendOptions,
-  Singleton,
-  SingletonOptions,
   StrictNameAddress,
   UnregisterOptions,
 } from "./node/types.ts";

@@ -1,6 +1,6 @@
 import type { HttpBindings } from "@hono/node-server";
 import type { Clock } from "../kernel/clock.ts";
-import type { ClusterNode } from "../node/types.ts";
+import type { ClusterNode } from "../node/cluster-node.ts";
 import type { TracingLogger } from "../runtime/logger.ts";
 import type { AccessControl } from "./access.ts";
 import type { TableFeeds } from "./feeds/table-feeds.ts";

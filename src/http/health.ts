@@ -3,7 +3,8 @@ import { messageOf, TimeoutError } from "../kernel/errors.ts";
 import { asInternal } from "../kernel/internal.ts";
 import { quote } from "../kernel/quote.ts";
 import { MAX_RETRY_MS, retryDelayMs } from "../kernel/retry-delay.ts";
-import type { ClusterNode, Scope } from "../node/types.ts";
+import type { ClusterNode } from "../node/cluster-node.ts";
+import type { Scope } from "../node/types.ts";
 import { groupOf, hostMetaOf } from "../objects/host-meta.ts";
 import type { Process } from "../runtime/types.ts";
 

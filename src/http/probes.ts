@@ -1,4 +1,4 @@
-import type { ClusterNode } from "../node/types.ts";
+import type { ClusterNode } from "../node/cluster-node.ts";
 import { safeLogger, warningsToStderr } from "../runtime/logger.ts";
 import { createMetrics } from "./metrics.ts";
 import { type ProbeOptions, parseProbeOptions, parseServiceOptions } from "./options.ts";

@@ -4,11 +4,24 @@ import { quote } from "../kernel/quote.ts";
 import { checkText } from "../kernel/text.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
 import type { NodeMachinePort } from "../machine/types.ts";
+import type { ReplyTo } from "../runtime/reply.ts";
 import type { PidLike } from "../runtime/types.ts";
 import { toPid } from "./arguments.ts";
 import type { NodeCore } from "./core.ts";
 import type { ScopedName } from "./strict/key.ts";
 import type { Address, GroupAddress, NameAddress, StrictNameAddress } from "./types.ts";
+
+/**
+ * A call to this serial number goes to the node itself, and skips all mailboxes. No process has it and no valid pid contains it,
+ * so users cannot call it, and nodes of earlier versions answer at once that there is no such process.
+ */
+export const NODE_SERIAL = 0;
+
+/** Answers the calls to `NODE_SERIAL`. */
+export interface Reporter {
+  report(request: unknown): unknown;
+  answer(request: unknown, reply: ReplyTo): void;
+}
 
 const EXPECTED_ADDRESS = "a pid, a process, { name, scope? } or { strictName, scope? }";
 const GROUP_HINT = ". To reach a group, use multicall() or publish()";

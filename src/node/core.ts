@@ -3,7 +3,6 @@ import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Random } from "../kernel/random.ts";
 import type { ByteLimit } from "../kernel/value-walk.ts";
 import type { NodeEffect, NodeInput, NodeMachinePort } from "../machine/types.ts";
-import type { ObjectMetrics } from "../objects/metrics.ts";
 import type { Callbacks } from "../runtime/callbacks.ts";
 import type { Calls } from "../runtime/calls.ts";
 import type { Counts } from "../runtime/counts.ts";
@@ -43,7 +42,6 @@ export interface NodeCore {
   readonly counts: Counts;
   /** Undefined without the option `telemetry`. */
   readonly tracer: Tracer | undefined;
-  readonly objectMetrics: ObjectMetrics;
   /** Counts the calls that this node makes, by what they are made to. */
   readonly outgoing: Readonly<Record<"process" | "object", OutgoingCalls>>;
   readonly machine: NodeMachinePort;

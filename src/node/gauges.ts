@@ -22,7 +22,6 @@ export function readNodeGauges({ core, inbox, leases, monitors, scopes }: NodePa
     subscriptions: counts.subscriptions,
     singletons: counts.singletons,
     singletonsRunning: counts.singletonsRunning,
-    objectMailboxBytes: sumOf(core.objectMetrics.mailboxBytes().values(), (bytes) => bytes),
   });
 }
 

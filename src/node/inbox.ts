@@ -24,8 +24,8 @@ import { type Prelude, preludes, type UserMessage, userMessages } from "../wire/
 import { type Payload, readPayload, withTrace } from "../wire/payload.ts";
 import type { Messages } from "../wire/schema.ts";
 import { attachTrace } from "../wire/trace-wire.ts";
+import { NODE_SERIAL, type Reporter } from "./addressing.ts";
 import type { NodeCore } from "./core.ts";
-import { NODE_SERIAL, type NodeReporter } from "./node-report.ts";
 import type { Scopes } from "./scopes.ts";
 import { keyOf, type ScopedName } from "./strict/key.ts";
 
@@ -50,7 +50,7 @@ const ENTRIES_PER_TURN = 2_000;
 /** Dispatches frames that passed the frame gate: cluster messages go to the state machine, and user messages go to mailboxes. */
 export class Inbox {
   /** Answers calls to the node itself. Undefined until the node has started. */
-  reporter: NodeReporter | undefined;
+  reporter: Reporter | undefined;
   readonly #options: InboxOptions;
   readonly #clocks = new PeerClocks();
   /** Incoming calls that have no reply yet, by calling node and call id. */

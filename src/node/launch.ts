@@ -12,15 +12,16 @@ import type { Random } from "../kernel/random.ts";
 import { type EnvVariables, isPadded, readVariable } from "../kernel/variables.ts";
 import { withLeases } from "../lease/embedded.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
+import { ObjectMetrics } from "../objects/metrics.ts";
 import { safeLogger } from "../runtime/logger.ts";
 import { ProcessMemory } from "../runtime/process-memory.ts";
 import { realClock } from "../runtime/real-clock.ts";
 import { SystemRandom } from "../runtime/system-random.ts";
 import { checkMaxPayload } from "../wire/payload-limit.ts";
+import type { ClusterNode } from "./cluster-node.ts";
 import { type NodeOptions, type NodeSettings, parseOptions } from "./options.ts";
 import { RunningNode } from "./running-node.ts";
 import { Shell } from "./shell.ts";
-import type { ClusterNode } from "./types.ts";
 
 /** A node's external dependencies: real in production, simulated in tests. */
 export interface Environment {
@@ -38,10 +39,11 @@ const MAX_HOST_CHARS = 100;
 
 /** Starts a node in the given environment. `startNode` calls this with the real environment. */
 export async function launch(settings: NodeSettings, environment: Environment): Promise<ClusterNode> {
-  const shell = await launchShell(settings, environment);
+  const metrics = new ObjectMetrics();
+  const shell = await launchShell(settings, environment, metrics);
   const scope = shell.parts.scopes.get(DEFAULT_SCOPE);
   if (scope === undefined) throw new InvariantError("a node that has started has the default scope open");
-  const node = new RunningNode(shell, settings.cluster, scope);
+  const node = new RunningNode(shell, scope, metrics);
   const { signal } = settings;
   const onAbort = (): void => void node.stop();
   signal?.addEventListener("abort", onAbort, { once: true });
@@ -51,7 +53,11 @@ export async function launch(settings: NodeSettings, environment: Environment): 
 }
 
 /** Starts a node and returns its internal `Shell`, without the public wrapper. */
-export async function launchShell(settings: NodeSettings, environment: Environment): Promise<Shell> {
+export async function launchShell(
+  settings: NodeSettings,
+  environment: Environment,
+  metrics = new ObjectMetrics(),
+): Promise<Shell> {
   const { clock, memory = new ProcessMemory(), random } = environment;
   const { signal } = settings;
   const { startMs } = settings.limits;
@@ -66,7 +72,8 @@ export async function launchShell(settings: NodeSettings, environment: Environme
     await connection.close();
     throw payloadError;
   }
-  const shell = new Shell({ id, settings, clock, random, memory, connection });
+  const mailboxBytes = () => metrics.mailboxBytes();
+  const shell = new Shell({ id, settings, clock, random, memory, connection, mailboxBytes });
   const { tracer } = shell.parts.core;
   if (tracer !== undefined) void shell.closed.then(() => tracer.detach());
   callbacks.attach(shell);

@@ -16,9 +16,8 @@ import type { WaitOptions } from "../runtime/waits.ts";
 import type { Stream } from "../wire/frame.ts";
 import { repeatedStream, userMessages } from "../wire/message-wire.ts";
 import { payloadOf, withTrace } from "../wire/payload.ts";
-import { checkFrom, membersOf, nameIn, noPeersHint, resolveAddress } from "./addressing.ts";
+import { checkFrom, membersOf, NODE_SERIAL, nameIn, noPeersHint, resolveAddress } from "./addressing.ts";
 import type { NodeCore } from "./core.ts";
-import { NODE_SERIAL, type ReportRequest } from "./node-report.ts";
 import { keyOf, type ScopedName } from "./strict/key.ts";
 import type { Leases } from "./strict/leases.ts";
 import { type Caller, isStrict, StrictMessaging } from "./strict/strict-messaging.ts";
@@ -120,7 +119,7 @@ export class Messaging {
   }
 
   /** Calls another node itself, instead of one of its processes. */
-  async callNode(node: NodeId, request: ReportRequest, timeoutMs: number): Promise<unknown> {
+  async callNode(node: NodeId, request: unknown, timeoutMs: number): Promise<unknown> {
     const value = Value.encode(request, this.#core.message, "message");
     const wait = toWaitOptions("call", undefined, timeoutMs);
     return this.#call(

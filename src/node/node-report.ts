@@ -1,14 +1,9 @@
 import { getHeapStatistics } from "node:v8";
 import { monotonicNow } from "../kernel/clock.ts";
 import type { ReplyTo } from "../runtime/reply.ts";
+import type { Reporter } from "./addressing.ts";
 import type { NodeCore } from "./core.ts";
 import type { NodeStats } from "./stats.ts";
-
-/**
- * A call to this serial number goes to the node itself, and skips all mailboxes. No process has it and no valid pid contains it,
- * so users cannot call it, and nodes of earlier versions answer at once that there is no such process.
- */
-export const NODE_SERIAL = 0;
 
 /** A question to a node. Newer versions may add kinds and fields. */
 export type ReportRequest =
@@ -55,7 +50,7 @@ interface Reading {
 }
 
 /** Answers other nodes' questions about this node, so that one HTTP service can show all of them. */
-export class NodeReporter {
+export class NodeReporter implements Reporter {
   readonly #core: NodeCore;
   readonly #stats: () => NodeStats;
   #reading: Reading | undefined;

@@ -1,6 +1,6 @@
 import type { MemberList } from "../groups/member-lists.ts";
 import { BusClosedError } from "../kernel/errors.ts";
-import { exposeGauges } from "../kernel/gauges.ts";
+import { exposeGauges, sumOf } from "../kernel/gauges.ts";
 import { nameOfNode } from "../kernel/ids.ts";
 import { Envelope } from "../kernel/value.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
@@ -8,12 +8,13 @@ import type { Cluster, HostView } from "../objects/cluster.ts";
 import { ObjectCounts } from "../objects/counts.ts";
 import { hostMetaOf } from "../objects/host-meta.ts";
 import { ObjectMemory } from "../objects/memory.ts";
+import type { ObjectMetrics } from "../objects/metrics.ts";
 import { Objects } from "../objects/objects.ts";
 import { checkSpawnOptions } from "./arguments.ts";
 import { spawnProcess } from "./core.ts";
 import type { Limits } from "./options.ts";
 import type { NodeParts } from "./parts.ts";
-import type { ClusterNode } from "./types.ts";
+import type { CoreNode } from "./types.ts";
 
 /** The timeout of each `settled()` call with which a leaving host waits for the other nodes to apply its changes. */
 const SETTLE_TIMEOUT = { minMs: 2_000, roundTrips: 2 } as const;
@@ -21,7 +22,8 @@ const SETTLE_TIMEOUT = { minMs: 2_000, roundTrips: 2 } as const;
 const LOAD_SHED_WARNING =
   "Objects get more calls than they or their store can answer in time. Some are refused before they begin.";
 
-export function openObjects(node: ClusterNode, { core, leases, log, messaging }: NodeParts): Objects {
+export function openObjects(node: CoreNode, parts: NodeParts, metrics: ObjectMetrics): Objects {
+  const { core, leases, log, messaging } = parts;
   const { clock, limits, machine, message, outbox, random } = core;
   const counts = new ObjectCounts();
   const cluster: Cluster = {
@@ -32,7 +34,7 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
     // Rate-limited, because an unreachable store would otherwise log a line for each object and attempt.
     logger: log,
     counts,
-    ...{ metrics: core.objectMetrics, outgoing: core.outgoing.object, tracer: core.tracer },
+    ...{ metrics, outgoing: core.outgoing.object, tracer: core.tracer },
     memory: new ObjectMemory(core.memory.objects, clock, counts),
     messageLimit: message,
     ...limitsOf(limits),
@@ -82,6 +84,9 @@ export function openObjects(node: ClusterNode, { core, leases, log, messaging }:
     exposeGauges: (read) => exposeGauges(core, read),
   };
   const objects = new Objects(cluster);
+  exposeGauges(core, (gauges) =>
+    gauges.releases({ objectMailboxBytes: sumOf(metrics.mailboxBytes().values(), (bytes) => bytes) }),
+  );
   void node.closed.then(() => objects.close(() => new BusClosedError()));
   return objects;
 }

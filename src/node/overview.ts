@@ -11,9 +11,9 @@ import {
 } from "../objects/host-report.ts";
 import { REPORT } from "../objects/messages.ts";
 import { hasBit, SHARDS } from "../objects/shards.ts";
+import type { ClusterNode } from "./cluster-node.ts";
 import { reportTimeoutMs } from "./running-node.ts";
 import { type CandidateStatus, singletonOfGroup } from "./singleton.ts";
-import type { ClusterNode } from "./types.ts";
 
 /*
  * Reports on objects and singletons for operators, used by the command line, the HTTP service and the doctor. Any node can build

@@ -9,8 +9,6 @@ import { NodeMachine } from "../machine/node-machine.ts";
 import { clusterMessages } from "../machine/protocol.ts";
 import type { NodeEffect, NodeInput } from "../machine/types.ts";
 import type { NodeEvent } from "../monitor/types.ts";
-import { ObjectMetrics } from "../objects/metrics.ts";
-import type { Objects } from "../objects/objects.ts";
 import { AbortListeners } from "../runtime/abort-listeners.ts";
 import { Callbacks } from "../runtime/callbacks.ts";
 import { Calls } from "../runtime/calls.ts";
@@ -51,7 +49,6 @@ import { NodeProcessHost } from "./process-host.ts";
 import { Scopes } from "./scopes.ts";
 import { failUnsent, SendFailures } from "./send-failures.ts";
 import { ServerCheck } from "./server-check.ts";
-import { NO_LEASES, type NodeStats } from "./stats.ts";
 import { Leases, type LeasesOptions } from "./strict/leases.ts";
 import { ScopeStrictNames } from "./strict/scope-strict-names.ts";
 
@@ -78,6 +75,8 @@ export interface NodeDependencies {
   readonly random: Random;
   readonly memory: MemorySource;
   readonly connection: BusConnection;
+  /** For telemetry: the size of the arguments of waiting calls, by object type. */
+  mailboxBytes(): ReadonlyMap<string, number>;
 }
 
 /** Callbacks from a node's components to the shell that owns them. */
@@ -236,17 +235,16 @@ function makeCore(
 }
 
 function makeObservers(
-  { id, settings: { cluster, telemetry } }: NodeDependencies,
+  { id, mailboxBytes, settings: { cluster, telemetry } }: NodeDependencies,
   log: LogLimiter,
-): Pick<NodeCore, "tracer" | "objectMetrics" | "outgoing"> {
-  const objectMetrics = new ObjectMetrics();
-  const node = { name: nameOfNode(id), cluster, mailboxBytes: () => objectMetrics.mailboxBytes() };
+): Pick<NodeCore, "tracer" | "outgoing"> {
+  const node = { name: nameOfNode(id), cluster, mailboxBytes };
   const tracer = telemetry && new Tracer(telemetry, node, log);
   const outgoing = {
     process: new OutgoingCalls(tracer, "process"),
     object: new OutgoingCalls(tracer, "object"),
   };
-  return { tracer, objectMetrics, outgoing };
+  return { tracer, outgoing };
 }
 
 function makeTurn(clock: Clock, outbox: Outbox): Pick<CoreParts, "runQueue" | "turn"> {
@@ -382,42 +380,4 @@ function makeGate(core: NodeCore, scopes: Scopes, seal: FrameSigner | undefined,
       else log.warn({ cause, subject, sender: subject.split(".").at(-1) }, DROP_WARNINGS[cause]);
     },
   });
-}
-
-export function statsOf(parts: NodeParts, objects: Objects): NodeStats {
-  const { core, leases, monitors, scopes } = parts;
-  const { calls, counts, machine, outbox, processes, pump, waits, watchQuota } = core;
-  return {
-    frames: {
-      sent: outbox.framesSent,
-      received: counts.framesReceived,
-      bytesSent: outbox.bytesSent,
-      bytesReceived: counts.bytesReceived,
-      dropped: { ...counts.dropped },
-    },
-    messages: { ...counts.messages },
-    calls: { process: core.outgoing.process.snapshot(), object: core.outgoing.object.snapshot() },
-    outbound: { queuedBytes: outbox.queuedBytes },
-    leases: leases?.stats() ?? NO_LEASES,
-    processes: processes.size,
-    mailboxes: processes.queuedMessages,
-    inboundBytes: core.memory.inbound.used,
-    pendingBytes: waits.budget.used,
-    tableBytes: machine.budgets.tables.used,
-    logBytes: machine.budgets.logs.tails.used + machine.budgets.logs.held.used,
-    pendingCalls: calls.size,
-    pendingRequests: waits.size,
-    awaitingNames: scopes.awaitingNames + (leases?.stats().waiting ?? 0),
-    monitors: monitors.size,
-    watches: watchQuota.used,
-    subscriptions: counts.subscriptions,
-    singletons: { standing: counts.singletons, running: counts.singletonsRunning },
-    objects: objects.stats(),
-    resyncs: watchQuota.resyncs,
-    reconnects: counts.reconnects,
-    resolverErrors: counts.resolverErrors,
-    bugs: counts.bugs,
-    worstStallMs: pump.worstLatenessMs,
-    cluster: machine.counters(),
-  };
 }

@@ -10,6 +10,7 @@ import { quote } from "../kernel/quote.ts";
 import { checkText } from "../kernel/text.ts";
 import type { NodeEvent, NodeView } from "../monitor/types.ts";
 import { nameOfCall } from "../objects/caller/object-call.ts";
+import type { ObjectMetrics } from "../objects/metrics.ts";
 import type { Objects } from "../objects/objects.ts";
 import type { States } from "../objects/states/types.ts";
 import type { Key } from "../objects/store.ts";
@@ -40,23 +41,24 @@ import type {
 import { Wait, type WaitOptions } from "../runtime/waits.ts";
 import { holderOf } from "./addressing.ts";
 import { checkOptions, checkSpawnOptions, toPid } from "./arguments.ts";
+import type { ClusterNode } from "./cluster-node.ts";
 import { spawnProcess } from "./core.ts";
 import { MonitorHandles } from "./monitor-handles.ts";
 import { NodeReporter, type ReportRequest } from "./node-report.ts";
 import { isObjectAddress, ObjectMessaging } from "./object-messaging.ts";
 import { openObjects } from "./objects.ts";
-import { type NodeParts, statsOf } from "./parts.ts";
+import type { NodeParts } from "./parts.ts";
 import { openPubSub } from "./pubsub/create.ts";
 import { attachFactory, PUBSUB_FACTORY } from "./pubsub/factories.ts";
 import { drain, type Shell } from "./shell.ts";
 import { openSingleton } from "./singleton.ts";
-import type { NodeStats } from "./stats.ts";
+import type { Role, Singleton, SingletonOptions, Started } from "./singleton-types.ts";
+import { type NodeStats, statsOf } from "./stats.ts";
 import type { StrictNames } from "./strict/types.ts";
 import { startOutgoing } from "./tracing.ts";
 import type {
   Address,
   CallOptions,
-  ClusterNode,
   DrainOptions,
   GroupAddress,
   Groups,
@@ -66,13 +68,9 @@ import type {
   Names,
   NodeClosed,
   ObjectAddress,
-  Role,
   Scope,
   ScopeOptions,
   SendOptions,
-  Singleton,
-  SingletonOptions,
-  Started,
 } from "./types.ts";
 
 const EXPECTED_TARGET = "a pid, a process, { node }, or { name, scope? }";
@@ -140,8 +138,8 @@ export class RunningNode implements ClusterNode {
   readonly #objects: Objects;
   readonly #objectMessaging: ObjectMessaging;
 
-  constructor(shell: Shell, cluster: string, defaultScope: Scope) {
-    const { self } = shell.parts.core;
+  constructor(shell: Shell, defaultScope: Scope, objectMetrics: ObjectMetrics) {
+    const { cluster, self } = shell.parts.core;
     this.id = self;
     this.name = nameOfNode(self);
     this.cluster = cluster;
@@ -151,7 +149,7 @@ export class RunningNode implements ClusterNode {
     this.#shell = shell;
     this.#parts = shell.parts;
     partsOfNodes.set(this, shell.parts);
-    this.#objects = openObjects(this, shell.parts);
+    this.#objects = openObjects(this, shell.parts, objectMetrics);
     this.#objectMessaging = new ObjectMessaging(shell.parts, this.#objects);
     shell.parts.inbox.reporter = new NodeReporter(shell.parts.core, () =>
       statsOf(this.#parts, this.#objects),

@@ -4,7 +4,7 @@ import { isKeepOldest } from "../resolve/resolvers.ts";
 import type { Contender, Resolver } from "../resolve/types.ts";
 import type { NodeCore } from "./core.ts";
 import { SAME_OUTAGE_MS } from "./lost-nodes.ts";
-import type { ClusterNode } from "./types.ts";
+import type { CoreNode } from "./types.ts";
 
 /**
  * Resolves the clashes of one run of a singleton. It is asked while this run is the oldest contender. With `keepOldest`, a node
@@ -59,7 +59,7 @@ interface Run {
 }
 
 /** Aborts `lost` when a run no longer has its name. A watch is needed because `unregister` does not notify the holder. */
-export function watchName(node: ClusterNode, core: NodeCore, run: Run, lost: AbortController): void {
+export function watchName(node: CoreNode, core: NodeCore, run: Run, lost: AbortController): void {
   const { name, pid, stopping } = run;
   const names = core.machine.names(DEFAULT_SCOPE);
   // A clash shows the oldest contender as the holder, but the resolver may still choose this one.

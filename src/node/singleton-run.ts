@@ -6,7 +6,7 @@ import type { CallbackName } from "../runtime/callbacks.ts";
 import type { Handler, HandlerContext } from "../runtime/types.ts";
 import { deferred } from "../runtime/waits.ts";
 import type { NodeCore } from "./core.ts";
-import type { Role, Running, Started } from "./types.ts";
+import type { Role, Running, Started } from "./singleton-types.ts";
 
 const BAD_RESULT =
   "The start of a singleton returned something that cannot stop it. Return a function, { stop, handle }, or nothing and listen to signal.";

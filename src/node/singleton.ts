@@ -26,8 +26,9 @@ import { checkSpawnOptions } from "./arguments.ts";
 import { type NodeCore, spawnProcess } from "./core.ts";
 import { SingletonResolver, watchName } from "./singleton-name.ts";
 import { SingletonRun } from "./singleton-run.ts";
+import type { Role, Singleton, SingletonOptions, Started } from "./singleton-types.ts";
 import type { Lease } from "./strict/types.ts";
-import type { ClusterNode, Role, Singleton, SingletonOptions, Started } from "./types.ts";
+import type { CoreNode } from "./types.ts";
 
 const OPTION_KEYS = keysOf<SingletonOptions>({ strict: true });
 
@@ -108,7 +109,7 @@ export function singletonOfGroup(group: string): string | undefined {
 
 /** @throws InvalidArgumentError, also if another node uses a different `strict` option; BusClosedError */
 export function openSingleton<T>(
-  node: ClusterNode,
+  node: CoreNode,
   core: NodeCore,
   name: string,
   start: (role: Role<T>) => Started<T>,
@@ -126,7 +127,7 @@ export function openSingleton<T>(
 }
 
 /** Throws if another candidate uses a different `strict` option. There would be two names, and one instance would run for each. */
-function checkSameStrictness(node: ClusterNode, name: string, strict: boolean): void {
+function checkSameStrictness(node: CoreNode, name: string, strict: boolean): void {
   for (const other of node.groups.members(groupOf(name))) {
     if (!isCandidateStatus(other.meta) || other.meta.strict === strict) continue;
     const theirs = other.meta.strict;
@@ -144,7 +145,7 @@ class Candidate<T> implements Singleton {
     printAs(Candidate, "Singleton", (singleton) => ({ name: singleton.#name, runsHere: singleton.runsHere }));
   }
 
-  readonly #node: ClusterNode;
+  readonly #node: CoreNode;
   readonly #core: NodeCore;
   readonly #name: string;
   readonly #start: (role: Role<T>) => Started<T>;
@@ -160,7 +161,7 @@ class Candidate<T> implements Singleton {
   #runsHere = false;
 
   constructor(
-    node: ClusterNode,
+    node: CoreNode,
     core: NodeCore,
     name: string,
     start: (role: Role<T>) => Started<T>,

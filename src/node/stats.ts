@@ -1,7 +1,10 @@
 import type { ObjectStats } from "../objects/counts.ts";
+import type { Objects } from "../objects/objects.ts";
 import type { MessageCounts } from "../runtime/counts.ts";
 import type { CallStats } from "../runtime/metrics.ts";
 import type { DropCause } from "../wire/frame-gate.ts";
+import type { NodeParts } from "./parts.ts";
+import { type LeaseStats, NO_LEASES } from "./strict/stats.ts";
 
 /** A node's counters (since its start) and current sizes. It is plain data that can be sent, printed and compared. */
 export interface NodeStats {
@@ -55,46 +58,40 @@ export interface NodeStats {
   readonly cluster: Readonly<Record<string, number>>;
 }
 
-/** The lease section of `NodeStats`: current sizes, and counters since the node's start. */
-export interface LeaseStats {
-  /** The number of lease servers. 0 without the `leases` option. */
-  readonly servers: number;
-  /** The number of servers that can vote now. While it is below `needed`, strict names are not available. */
-  readonly reached: number;
-  /** The number of servers that form a majority. */
-  readonly needed: number;
-  /** Strict names that processes of this node hold. */
-  readonly held: number;
-  /** Pending `register` calls. `waiting` counts those of them that were made with `wait`. */
-  readonly registering: number;
-  readonly waiting: number;
-  /** Pending `lookup` calls. */
-  readonly lookups: number;
-  /** Requests sent to lease servers. */
-  readonly requests: number;
-  readonly granted: number;
-  /** Leases that were lost because a majority no longer confirmed them. */
-  readonly lost: number;
-  /** Leases released by `release()`, by the exit of their process, or by stopping the node. */
-  readonly released: number;
-  /** `register` and `lookup` calls that did not reach a majority. */
-  readonly noQuorum: number;
-  /** Warnings about lease servers that were written to the log. */
-  readonly warnings: number;
+export function statsOf(parts: NodeParts, objects: Objects): NodeStats {
+  const { core, leases, monitors, scopes } = parts;
+  const { calls, counts, machine, outbox, processes, pump, waits, watchQuota } = core;
+  return {
+    frames: {
+      sent: outbox.framesSent,
+      received: counts.framesReceived,
+      bytesSent: outbox.bytesSent,
+      bytesReceived: counts.bytesReceived,
+      dropped: { ...counts.dropped },
+    },
+    messages: { ...counts.messages },
+    calls: { process: core.outgoing.process.snapshot(), object: core.outgoing.object.snapshot() },
+    outbound: { queuedBytes: outbox.queuedBytes },
+    leases: leases?.stats() ?? NO_LEASES,
+    processes: processes.size,
+    mailboxes: processes.queuedMessages,
+    inboundBytes: core.memory.inbound.used,
+    pendingBytes: waits.budget.used,
+    tableBytes: machine.budgets.tables.used,
+    logBytes: machine.budgets.logs.tails.used + machine.budgets.logs.held.used,
+    pendingCalls: calls.size,
+    pendingRequests: waits.size,
+    awaitingNames: scopes.awaitingNames + (leases?.stats().waiting ?? 0),
+    monitors: monitors.size,
+    watches: watchQuota.used,
+    subscriptions: counts.subscriptions,
+    singletons: { standing: counts.singletons, running: counts.singletonsRunning },
+    objects: objects.stats(),
+    resyncs: watchQuota.resyncs,
+    reconnects: counts.reconnects,
+    resolverErrors: counts.resolverErrors,
+    bugs: counts.bugs,
+    worstStallMs: pump.worstLatenessMs,
+    cluster: machine.counters(),
+  };
 }
-
-export const NO_LEASES: LeaseStats = {
-  servers: 0,
-  reached: 0,
-  needed: 0,
-  held: 0,
-  registering: 0,
-  waiting: 0,
-  lookups: 0,
-  requests: 0,
-  granted: 0,
-  lost: 0,
-  released: 0,
-  noQuorum: 0,
-  warnings: 0,
-};

@@ -3,25 +3,10 @@ import type { GroupEvent, Member } from "../groups/types.ts";
 import type { RollcallError } from "../kernel/errors.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Down, NodeEvent, NodeView } from "../monitor/types.ts";
-import type { States } from "../objects/states/types.ts";
-import type { Key } from "../objects/store.ts";
-import type {
-  AnyObjectType,
-  Args,
-  HostOptions,
-  ObjectCallOptions,
-  ObjectHost,
-  ObjectWatch,
-  ObjectWatchOptions,
-  Read,
-  Remote,
-  Result,
-} from "../objects/types.ts";
 import type { Registration, Resolver } from "../resolve/types.ts";
 import type {
   AnyHandler,
   Handler,
-  HandlerContext,
   PidLike,
   Process,
   SpawnOptions,
@@ -29,7 +14,6 @@ import type {
   WatchIterator,
   WatchOptions,
 } from "../runtime/types.ts";
-import type { NodeStats } from "./stats.ts";
 import type { StrictNames } from "./strict/types.ts";
 
 /** Addresses the holder of a name. */
@@ -52,7 +36,7 @@ export interface StrictNameAddress {
  */
 export interface ObjectAddress {
   readonly object: string;
-  readonly key: Key;
+  readonly key: string | readonly string[];
 }
 
 /** A message to an object. */
@@ -86,13 +70,8 @@ export interface GroupAddress {
  */
 export type MonitorTarget = Pid | Process | { readonly node: NodeId } | NameAddress | ObjectAddress;
 
-/**
- * One running member of a cluster.
- *
- * After `stop()`, every method throws or rejects with `BusClosedError`; only `stop()` itself can be called again. A malformed
- * argument or an unknown option throws `InvalidArgumentError` before anything happens.
- */
-export interface ClusterNode extends AsyncDisposable {
+/** The part of `ClusterNode` that the core implements. Objects, topics and singletons are built on it. */
+export interface CoreNode extends AsyncDisposable {
   /** The node's id, `name@incarnation`. The incarnation is new at each start. */
   readonly id: NodeId;
   readonly name: string;
@@ -129,46 +108,6 @@ export interface ClusterNode extends AsyncDisposable {
    */
   spawn(handler?: AnyHandler, options?: SpawnOptions): Process;
   spawn<Message, Answer>(handler: Handler<Message, Answer>, options?: SpawnOptions): Process<Message, Answer>;
-
-  /**
-   * Makes this node a candidate for a singleton: a job that runs on one node of the cluster. Every node calls this; one of them
-   * gets the name and runs `start`. If that node leaves or crashes, or its `start` throws, another node takes over. Address the
-   * singleton as `{ name }` or `{ strictName }`.
-   *
-   * @throws InvalidArgumentError, also if another node uses a different `strict` option for this singleton
-   */
-  singleton<T>(name: string, start: (role: Role<T>) => Started<T>, options?: SingletonOptions): Singleton;
-
-  /**
-   * Makes this node a host for the objects of a type. The objects are spread over all hosts, and each object runs on one host.
-   *
-   * @throws InvalidArgumentError also if another node hosts the type with different settings
-   * @throws BusClosedError if the node is draining
-   */
-  host(type: AnyObjectType, options?: HostOptions): ObjectHost;
-
-  /**
-   * Returns a proxy for an object, wherever it runs. This has no effect by itself: the first call starts the object. Calls from
-   * one node to one object start in order. If the object throws, the call fails with a `CallFailedError` whose `cause` is the
-   * thrown error. An error's `outcome` says whether the state changed.
-   */
-  object<D extends AnyObjectType>(type: D, key: Key, options?: ObjectCallOptions): Remote<D>;
-
-  /**
-   * Yields the value of an object's read, then each new value, also across moves and crashes of its owner. It shows only saved
-   * states. It starts the object, and keeps it active until the watch ends.
-   *
-   * @throws LimitExceededError over `limits.objectWatches`
-   */
-  watch<D extends AnyObjectType, R extends Read<D>>(
-    type: D,
-    key: Key,
-    read: R,
-    options?: ObjectWatchOptions<Args<Remote<D>[R]>>,
-  ): ObjectWatch<Result<Remote<D>[R]>>;
-
-  /** Lists, shows, deletes, exports and imports the saved states of an object type, through the nodes that host it. */
-  states(type: AnyObjectType | string): States;
 
   /**
    * Reports once when the target dies. It reports immediately if the target is already dead, the name has no holder, or the
@@ -231,9 +170,6 @@ export interface ClusterNode extends AsyncDisposable {
    */
   flushed(options?: WaitingOptions): Promise<void>;
 
-  /** Returns this node's counters (since its start) and current sizes, as plain data. */
-  stats(): NodeStats;
-
   /**
    * Shuts the node down gracefully. It refuses joins and registrations of its processes, even if other nodes request them, sends
    * the processes a `draining` notice, and hands its work as an arbiter of names to the other nodes. It stops once they have
@@ -254,43 +190,6 @@ export interface ClusterNode extends AsyncDisposable {
 
   /** Resolves when the node has stopped, for whatever reason. Never rejects. */
   readonly closed: Promise<NodeClosed>;
-}
-
-/** The argument of a singleton's `start` function. */
-export interface Role<T> {
-  /** The value that the previous holder's `stop` returned, if that holder left gracefully. It is a private copy. */
-  readonly handed: T | undefined;
-  /** The fencing token of a `strict` singleton, to send along with writes to external systems. */
-  readonly token: bigint | undefined;
-  /** Aborted when the singleton must stop on this node. */
-  readonly signal: AbortSignal;
-  /**
-   * True if the job may continue. With `strict` it checks the clock, because after a stall timers can fire before `signal`
-   * aborts.
-   */
-  readonly isHeld: () => boolean;
-}
-
-/** The handlers that a singleton's `start` function can return. */
-export interface Running<T> {
-  /** Handles messages to the singleton's name. */
-  handle?(message: unknown, context: HandlerContext): unknown;
-  /** Called on a graceful leave, after `signal` aborts. Its result (at most `limits.messageBytes`) is the next holder's `handed`. */
-  readonly stop?: () => T | Promise<T>;
-}
-
-export interface SingletonOptions {
-  /** Uses a lease, so that two instances never run at once. Default: false, where each side of a network split runs one. */
-  readonly strict?: boolean | undefined;
-}
-
-/** This node's candidacy for a singleton, a job that runs on one node of the cluster. */
-export interface Singleton {
-  readonly runsHere: boolean;
-  /** The process that holds the singleton's name, as known to this node. */
-  readonly holder: Pid | undefined;
-  /** Withdraws this node. Resolves when the local instance has stopped and the next holder has received its state. */
-  leave(): Promise<void>;
 }
 
 export interface NodeClosed {
@@ -451,9 +350,3 @@ export interface PublishOptions extends SendOptions {
   /** Delivers only to the members on this node (`"local"`) or on the given node. */
   readonly only?: "local" | NodeId | undefined;
 }
-
-/** The return type of a singleton's `start`. It can return nothing if it handles no messages and hands over no state. */
-export type Started<T> = StartResult<T> | Promise<StartResult<T>>;
-
-/** A function is short for `{ stop }`, but is also called when the name is lost or the node stops. */
-type StartResult<T> = Running<T> | (() => T | Promise<T>) | undefined;

@@ -1,7 +1,7 @@
 import { fraction, type Random, SeededRandom } from "../kernel/random.ts";
+import type { ClusterNode } from "../node/cluster-node.ts";
 import { launch } from "../node/launch.ts";
 import { type NodeOptions, parseOptions } from "../node/options.ts";
-import type { ClusterNode } from "../node/types.ts";
 import { keepOldest, WRAPPED } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
 import type { Logger } from "../runtime/logger.ts";

@@ -6,7 +6,7 @@ import type { Gauges } from "../../kernel/gauges.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal.ts";
 import type { Random } from "../../kernel/random.ts";
-import type { ClusterNode } from "../../node/types.ts";
+import type { ClusterNode } from "../../node/cluster-node.ts";
 import type { HandlerContext, Process } from "../../runtime/types.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";

@@ -5,7 +5,7 @@ import { checkPubSubName } from "../../pubsub/names.ts";
 import { createValidator, type StandardSchema } from "../../pubsub/schema.ts";
 import { checkMethodOptions, keysOf } from "../../runtime/option-checks.ts";
 import type { NodeParts } from "../parts.ts";
-import type { ClusterNode } from "../types.ts";
+import type { CoreNode } from "../types.ts";
 import { attachFactory, getFactory, PRESENCE_FACTORY, PUBSUB_FACTORY } from "./factories.ts";
 import { NodePresence } from "./node-presence.ts";
 import { NodePubSub } from "./node-pubsub.ts";
@@ -34,15 +34,15 @@ const refGenerators = new WeakMap<NodeParts, () => string>();
  * @throws InvalidArgumentError, BusClosedError
  */
 export function createPubSub<Input, Output>(
-  node: ClusterNode,
+  node: CoreNode,
   options: TypedPubSubOptions<Input, Output>,
 ): PubSub<Input, Output>;
 export function createPubSub<Schemas extends Readonly<Record<string, StandardSchema>>>(
-  node: ClusterNode,
+  node: CoreNode,
   options: PubSubOptionsByTopic<Schemas>,
 ): PubSubByTopic<Schemas>;
-export function createPubSub(node: ClusterNode, options?: PubSubOptions): PubSub;
-export function createPubSub(node: ClusterNode, options?: PubSubOptions): PubSub {
+export function createPubSub(node: CoreNode, options?: PubSubOptions): PubSub;
+export function createPubSub(node: CoreNode, options?: PubSubOptions): PubSub {
   return getFactory(node, PUBSUB_FACTORY, "node", "startNode")(options) as PubSub;
 }
 

@@ -26,7 +26,6 @@ import type { LocalProcess } from "../../runtime/process.ts";
 import { formatOperation, type WaitOptions } from "../../runtime/waits.ts";
 import { STATE } from "../../wire/frame.ts";
 import type { NodeCore } from "../core.ts";
-import { type LeaseStats, NO_LEASES } from "../stats.ts";
 import { type CommandTable, LookupCommand, RegisterCommand, type RegisterRequest } from "./commands.ts";
 import { LeaseDriver, type OwnerEffect } from "./driver.ts";
 import { encodeHolder, makeHolder, readHolder } from "./holder.ts";
@@ -35,6 +34,7 @@ import { type HolderChange, KnownHolders } from "./known-holders.ts";
 import { HeldLease, LeaseHandle, type LeaseHost } from "./lease.ts";
 import { LeaseQuota } from "./lease-quota.ts";
 import { BACKSTOP_MS, MAX_IN_FLIGHT, MAX_PENDING_QUESTIONS, RELEASE_MS } from "./limits.ts";
+import { type LeaseStats, NO_LEASES } from "./stats.ts";
 import type { StrictHolder } from "./types.ts";
 
 export interface LeasesOptions {

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { History } from "../../../src/channels/history/history.ts";
 import { exposeGauges } from "../../../src/kernel/gauges.ts";
+import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import { partsOf } from "../../../src/node/running-node.ts";
-import type { ClusterNode } from "../../../src/node/types.ts";
 import { times } from "../../support/distant-nodes.ts";
 import { Shells } from "../../support/shells.ts";
 

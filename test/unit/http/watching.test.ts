@@ -2,7 +2,8 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { TableFeeds, WATCH_KINDS } from "../../../src/http/feeds/table-feeds.ts";
 import { DEFAULT_LIMITS } from "../../../src/http/limits.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import type { ClusterNode, Scope } from "../../../src/node/types.ts";
+import type { ClusterNode } from "../../../src/node/cluster-node.ts";
+import type { Scope } from "../../../src/node/types.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 /** A watch that tells what it is given until it is ended. */

@@ -4,7 +4,7 @@ import { pino } from "pino";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { createPresence, createPubSub, keepBy } from "../../../src/index.ts";
 import { pause } from "../../../src/kernel/clock.ts";
-import type { ClusterNode } from "../../../src/node/types.ts";
+import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import { defineObject, objectNamed } from "../../../src/objects/define.ts";
 import type { ObjectStore } from "../../../src/objects/store.ts";
 import type { AnyDefinition } from "../../../src/objects/types.ts";

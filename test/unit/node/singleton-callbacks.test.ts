@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { pause } from "../../../src/kernel/clock.ts";
-import type { ClusterNode, Role, Started } from "../../../src/node/types.ts";
+import type { ClusterNode } from "../../../src/node/cluster-node.ts";
+import type { Role, Started } from "../../../src/node/singleton-types.ts";
 import { Shells } from "../../support/shells.ts";
 import { setUp } from "./strict/stage.ts";
 

@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { InvalidArgumentError, NoSuchProcessError } from "../../../src/kernel/errors.ts";
-import type { ClusterNode, Role } from "../../../src/node/types.ts";
+import type { ClusterNode } from "../../../src/node/cluster-node.ts";
+import type { Role } from "../../../src/node/singleton-types.ts";
 import { Shells } from "../../support/shells.ts";
 import { setUp, stall, TTL_MS } from "./strict/stage.ts";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { hashText, rendezvousWeight } from "../../../src/kernel/hash.ts";
-import type { ClusterNode } from "../../../src/node/types.ts";
+import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import { defineObject } from "../../../src/objects/define.ts";
 import { type Simulation, simulate } from "../../../src/testing.ts";
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { pause } from "../../../src/kernel/clock.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import type { ClusterNode } from "../../../src/node/types.ts";
+import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import { defineObject, objectNamed } from "../../../src/objects/define.ts";
 import { memoryObjects } from "../../../src/objects/stores/memory.ts";
 import { repeated } from "../marathon.ts";

@@ -1,5 +1,5 @@
+import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import type { NodeOptions } from "../../../src/node/options.ts";
-import type { ClusterNode } from "../../../src/node/types.ts";
 import { objectNamed } from "../../../src/objects/define.ts";
 import { groupOf } from "../../../src/objects/host-meta.ts";
 import type { HostReply, HostRequest } from "../../../src/objects/messages.ts";

@@ -1,5 +1,5 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import type { ClusterNode } from "../../../src/node/types.ts";
+import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import { SimulatedObjects } from "../../../src/testing/memory-objects.ts";
 import { Shells } from "../../support/shells.ts";
 

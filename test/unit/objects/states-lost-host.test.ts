@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { ClusterNode } from "../../../src/node/types.ts";
+import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import { defineObject } from "../../../src/objects/define.ts";
 import { failureOf, startStage } from "./stage.ts";
 

@@ -4,7 +4,7 @@ import { cursorOf, parseBatch } from "../../../src/channels/history/log.ts";
 import { LiveObjects } from "../../../src/channels/live/live-objects.ts";
 import { randomId } from "../../../src/kernel/random.ts";
 import { Value } from "../../../src/kernel/value.ts";
-import type { ClusterNode } from "../../../src/node/types.ts";
+import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import { checked, defineObject } from "../../../src/objects/define.ts";
 import { unpackState } from "../../../src/objects/host/activation/record.ts";
 import type { ObjectId, ObjectRecord, ObjectStore } from "../../../src/objects/store.ts";

@@ -1,5 +1,5 @@
 import { CallCircleError, CallFailedError, type Outcome, RollcallError } from "../../../src/kernel/errors.ts";
-import type { ClusterNode } from "../../../src/node/types.ts";
+import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import { objectNamed } from "../../../src/objects/define.ts";
 import type { Remote } from "../../../src/objects/types.ts";
 import { stackOf } from "./context.ts";

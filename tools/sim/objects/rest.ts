@@ -1,4 +1,4 @@
-import type { ClusterNode } from "../../../src/node/types.ts";
+import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import { groupOf, hostMetaOf } from "../../../src/objects/host-meta.ts";
 import { hasBit, SHARDS } from "../../../src/objects/shards.ts";
 import { stackOf } from "./context.ts";

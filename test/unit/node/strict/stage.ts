@@ -1,6 +1,6 @@
 import { SeededRandom } from "../../../../src/kernel/random.ts";
+import type { ClusterNode } from "../../../../src/node/cluster-node.ts";
 import type { NodeOptions } from "../../../../src/node/options.ts";
-import type { ClusterNode } from "../../../../src/node/types.ts";
 import { MemoryLeases } from "../../../../src/testing/memory-lease-store.ts";
 import { Shells } from "../../../support/shells.ts";
 

@@ -8,8 +8,8 @@ import {
   NotLocalError,
   TimeoutError,
 } from "../../../../src/kernel/errors.ts";
+import type { ClusterNode } from "../../../../src/node/cluster-node.ts";
 import type { Lease } from "../../../../src/node/strict/types.ts";
-import type { ClusterNode } from "../../../../src/node/types.ts";
 import { Shells } from "../../../support/shells.ts";
 import { setUp, TTL_MS } from "./stage.ts";
 

@@ -1,5 +1,5 @@
 import { MalformedError } from "../../kernel/malformed.ts";
-import { MAX_MARK } from "./limits.ts";
+import { MAX_MARK } from "../codec/limits.ts";
 
 // Validators for the fields of log entries and snapshots. Each throws a MalformedError for an invalid value.
 

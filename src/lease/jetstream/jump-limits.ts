@@ -1,4 +1,5 @@
-import { MAX_EPOCH_JUMP, MAX_MARK, MAX_PLAUSIBLE_TOKEN, MAX_TOKEN_JUMP } from "./limits.ts";
+import { MAX_MARK } from "../codec/limits.ts";
+import { MAX_EPOCH_JUMP, MAX_PLAUSIBLE_TOKEN, MAX_TOKEN_JUMP } from "./limits.ts";
 
 // Limits how far one entry may raise the epoch or the token floor. Neither ever decreases, so one bad value must not use them up.
 // The limits depend only on the replicated state, so all readers agree.

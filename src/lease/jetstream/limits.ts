@@ -21,23 +21,8 @@ export const MIN_STREAM_BYTES = 65_536;
 /** If the stream has a size limit, the entries between two snapshots take at most that limit divided by this number. */
 export const SNAPSHOTS_PER_STREAM = 8;
 
-/** Size of each part of a snapshot. Well below the default NATS payload limit of 1 MiB. */
-export const SNAPSHOT_PART_BYTES = 262_144;
-
-/** Maximum number of parts in one snapshot: 1 GiB. */
-export const MAX_SNAPSHOT_PARTS = 4_096;
-
-/** Maximum number of incomplete snapshots that a reader assembles at once. The least recently updated one is dropped. */
-export const MAX_PARTIAL_SNAPSHOTS = 4;
-
 /** Maximum number of entries buffered until the snapshot that they follow has been read. */
 export const MAX_BUFFERED = 1_000_000;
-
-/**
- * How many past log digests a node keeps (128 KiB) to check that other nodes have read the same log. A node that lags further
- * behind is not checked by this node, but still runs its own check.
- */
-export const MARK_HISTORY_SIZE = 16_384;
 
 /**
  * Epochs increase in steps of this size, and the lower bits are random. So two nodes that report a lost log at the same time pick
@@ -50,9 +35,6 @@ export const EPOCH_STEP = 2 ** 20;
  * limit, one bad value could use up all epochs. With it, that takes four million entries.
  */
 export const MAX_EPOCH_JUMP = 1_024 * EPOCH_STEP;
-
-/** The highest valid epoch or entry count. Higher values are rejected, because they would leave no room to keep counting. */
-export const MAX_MARK = 2 ** 52;
 
 /** Tokens up to this value are always plausible: wall-clock times up to the year 2112, in microseconds. */
 export const MAX_PLAUSIBLE_TOKEN = Math.floor(MAX_TOKEN / 2);

@@ -1,5 +1,5 @@
 import { digestBytes } from "../../kernel/hash.ts";
-import { MARK_HISTORY_SIZE } from "./limits.ts";
+import { MARK_HISTORY_SIZE } from "../codec/limits.ts";
 
 /**
  * Identifies how much of the log a node has applied. Nodes with the same `epoch` and `count` must have the same `digest`.

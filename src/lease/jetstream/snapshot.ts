@@ -1,12 +1,12 @@
 import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
 import { pack, unpack } from "../../kernel/msgpack.ts";
+import { MAX_PARTIAL_SNAPSHOTS, MAX_SNAPSHOT_PARTS, SNAPSHOT_PART_BYTES } from "../codec/limits.ts";
 import type { DataDump } from "../memory/data.ts";
 import type { QueueDump } from "../memory/queue.ts";
 import type { SessionId, Vote } from "../requests.ts";
 import { markFields, readMark } from "./entry.ts";
 import { bytes, finite, integer, list, text } from "./fields.ts";
-import { MAX_PARTIAL_SNAPSHOTS, MAX_SNAPSHOT_PARTS, SNAPSHOT_PART_BYTES } from "./limits.ts";
 import type { LogMark } from "./log-mark.ts";
 
 /** The complete state of a replica at one log position. */

@@ -2,13 +2,13 @@ import { NatsError } from "nats";
 import { describe, expect, test } from "vitest";
 import { MalformedError } from "../../../src/kernel/malformed.ts";
 import { pack } from "../../../src/kernel/msgpack.ts";
-import { decodeEntry, encodeEntry, type LogEntry } from "../../../src/lease/jetstream/entry.ts";
-import { isFull, readAcknowledgement, refusalOf, remedyFor } from "../../../src/lease/jetstream/errors.ts";
 import {
   MAX_PARTIAL_SNAPSHOTS,
   MAX_SNAPSHOT_PARTS,
   SNAPSHOT_PART_BYTES,
-} from "../../../src/lease/jetstream/limits.ts";
+} from "../../../src/lease/codec/limits.ts";
+import { decodeEntry, encodeEntry, type LogEntry } from "../../../src/lease/jetstream/entry.ts";
+import { isFull, readAcknowledgement, refusalOf, remedyFor } from "../../../src/lease/jetstream/errors.ts";
 import { LogReader } from "../../../src/lease/jetstream/log-reader.ts";
 import { LeaseReplica } from "../../../src/lease/jetstream/replica.ts";
 import { encodeSnapshot, type Snapshot, SnapshotAssembler } from "../../../src/lease/jetstream/snapshot.ts";

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { digestBytes } from "../../../src/kernel/hash.ts";
 import { pack } from "../../../src/kernel/msgpack.ts";
-import { MARK_HISTORY_SIZE } from "../../../src/lease/jetstream/limits.ts";
+import { MARK_HISTORY_SIZE } from "../../../src/lease/codec/limits.ts";
 import { makeSessionId } from "../../../src/lease/requests.ts";
 import { leaseTimes } from "../../../src/lease/settings.ts";
 import { leaseRequest } from "../../support/lease-requests.ts";

@@ -1,11 +1,7 @@
 import { expect, test } from "vitest";
+import { MAX_MARK } from "../../../src/lease/codec/limits.ts";
 import { encodeEntry, type LogEntry } from "../../../src/lease/jetstream/entry.ts";
-import {
-  MAX_EPOCH_JUMP,
-  MAX_MARK,
-  MAX_PLAUSIBLE_TOKEN,
-  MAX_TOKEN_JUMP,
-} from "../../../src/lease/jetstream/limits.ts";
+import { MAX_EPOCH_JUMP, MAX_PLAUSIBLE_TOKEN, MAX_TOKEN_JUMP } from "../../../src/lease/jetstream/limits.ts";
 import { LOG_START } from "../../../src/lease/jetstream/log-mark.ts";
 import { MAX_TOKEN } from "../../../src/lease/limits.ts";
 import { makeSessionId } from "../../../src/lease/requests.ts";

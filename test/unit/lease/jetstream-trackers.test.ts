@@ -1,12 +1,11 @@
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
+import { MARK_HISTORY_SIZE, MAX_MARK } from "../../../src/lease/codec/limits.ts";
 import { bytes, counter, finite, flag, integer, list, text } from "../../../src/lease/jetstream/fields.ts";
 import { maxNextEpoch, maxNextToken } from "../../../src/lease/jetstream/jump-limits.ts";
 import {
   EPOCH_STEP,
-  MARK_HISTORY_SIZE,
   MAX_EPOCH_JUMP,
-  MAX_MARK,
   MAX_PLAUSIBLE_TOKEN,
   MAX_TOKEN_JUMP,
   MAX_TRACKED_SESSIONS,
